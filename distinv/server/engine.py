@@ -601,9 +601,10 @@ class Engine:
         self.front.on_end(client, message)
 
     def _on_client_query(self, client: NodeId, message: messages.Query, now: int) -> None:
-        if self._permissions.holders and self.front.denies_query(client, message):
+        claims = self._permissions.holders.get(client)
+        if claims is not None and self.front.denies_query(client, message):
             return
-        if message.patience_us and self._watchers.add(client, message, now):
+        if message.patience_us and self._watchers.add(client, message, now, claims):
             return
         self._look()
         self.front.on_query(client, message)
@@ -634,16 +635,18 @@ class Engine:
         """The inventory digest takes long: the answer waits for it, if it is wanted."""
         claims = self._permissions.holders.get(client)
 
+        def may_read() -> bool:
+            return claims is None or (
+                claims.may("read") and not self._permissions.why_not(claims.name, claims)
+            )
+
         def answer(digest: StoreDigest | None, now: int) -> None:
-            status = self.status(message.number, digest)
+            status = self.status(message.number, digest if may_read() else None)
             if claims is not None:
                 status = msgspec.structs.replace(status, keys=())  # they name the other clients
             self._send(client, status, now)
 
-        reads = claims is None or (
-            claims.may("read") and not self._permissions.why_not(claims.name, claims)
-        )
-        wanted = message.digest and reads
+        wanted = message.digest and may_read()
         if not wanted or not self._jobs.ask(_DIGEST, answer):  # or too many want to know it
             answer(None, now)
 

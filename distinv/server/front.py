@@ -455,11 +455,11 @@ class Front:
         self._reads[ticket] = _Read(client, query, claims)
         self.asked.append(ticket)
 
-    def tell(self, watchers: Iterable[tuple[NodeId, Query]]) -> None:
+    def tell(self, watchers: Iterable[tuple[NodeId, Query, Claims | None]]) -> None:
         """Answer those that have waited for news. Most of them ask the same: it is read once."""
         answers: dict[bytes, bytes] = {}
-        for client, query in watchers:
-            if self._permissions.holders and self.denies_query(client, query):
+        for client, query, claims in watchers:
+            if self._denies(client, query, claims):
                 continue
             question = query.query
             if question not in answers:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from distinv.config import Limits, Timing
+from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.server.machine import Machine
 from distinv.wire.messages import Query
@@ -23,6 +24,8 @@ long."""
 class _Watcher:
     client: NodeId
     query: Query
+    claims: Claims | None
+    """Kept here: the front may have forgotten the client by the time of the answer."""
     until: int
     """Then it is told that nothing has happened."""
 
@@ -39,13 +42,13 @@ class Watchers:
         self._rests_until = 0
         """Nobody is told anything new before."""
 
-    def add(self, client: NodeId, query: Query, now: int) -> bool:
+    def add(self, client: NodeId, query: Query, now: int, claims: Claims | None = None) -> bool:
         """False: there are too many, this one is to be answered as it is."""
         if len(self.waiting) >= self._most:
             return False
         until = now + min(query.patience_us, self._timing.watch_patience_us)
         self._until = min(self._until, until) if self.waiting else until
-        self.waiting[client, query.number] = _Watcher(client, query, until)
+        self.waiting[client, query.number] = _Watcher(client, query, claims, until)
         self._stirred = True
         return True
 
@@ -58,7 +61,7 @@ class Watchers:
             return None
         return min(self._rests_until, self._until) if self._stirred else self._until
 
-    def take(self, machine: Machine, now: int) -> list[tuple[NodeId, Query]]:
+    def take(self, machine: Machine, now: int) -> list[tuple[NodeId, Query, Claims | None]]:
         """Whom to answer now."""
         at = self.deadline()
         if at is None or at > now:
@@ -77,4 +80,4 @@ class Watchers:
         for watcher in ready:
             del self.waiting[watcher.client, watcher.query.number]
         self._until = min([watcher.until for watcher in self.waiting.values()], default=0)
-        return [(watcher.client, watcher.query) for watcher in ready]
+        return [(watcher.client, watcher.query, watcher.claims) for watcher in ready]

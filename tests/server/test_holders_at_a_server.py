@@ -1,4 +1,4 @@
-"""Somebody with a credential speaks to a server as servers do: that has no effect, and is told."""
+"""A whole server and a client with a credential: what it ignores, and what it holds back."""
 
 from __future__ import annotations
 
@@ -7,10 +7,24 @@ from lone_server import LoneServer, log_of
 
 from distinv.credentials import make_claims
 from distinv.entry import NO_BALLOT, Ballot, NodeId
+from distinv.inventory import asks
+from distinv.wire.batch import Revoked
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Incoming
 from distinv.wire.keyring import ClusterSeal
-from distinv.wire.messages import Beacon, Claim, Join, KeyRequest, Message, Prepare, TransferOrder
+from distinv.wire.messages import (
+    Beacon,
+    Claim,
+    Join,
+    KeyRequest,
+    Message,
+    Prepare,
+    Query,
+    QueryFailed,
+    StatusReply,
+    StatusRequest,
+    TransferOrder,
+)
 
 TILL = make_claims("till-7", "office")
 WHERE = ("10.0.0.9", 4000)
@@ -44,3 +58,36 @@ def test_it_is_not_listened_to(message: Message) -> None:
     assert sent == []
     (said,) = server.told("till-7")
     assert "speaks as servers do: that needs the cluster key" in said
+
+
+def asked_by_the_till(message: Message) -> tuple[LoneServer, list[Message]]:
+    """A server that has received the message, and a list of what it sends from now on."""
+    server = LoneServer(1, log_of(7, 1, has_client_data=True))
+    server.turn(10_000)
+    arrived = Incoming(
+        *(NodeId(9), WHERE, encode(message), True, False, 7, True), ClusterSeal(bytes(32)), TILL
+    )
+    sent: list[Message] = []
+    server.engine.endpoint.receive_untrusted = lambda *_: [arrived]
+    server.engine._send = lambda to, message, now: sent.append(message)
+    server.engine.receive(b"", WHERE, 20_000)
+    return server, sent
+
+
+def test_a_revoked_watcher_is_refused_after_the_server_has_forgotten_it() -> None:
+    server, sent = asked_by_the_till(Query(1, False, 0, asks.history((0, 0), 9).encode(), 9))
+    server.engine.front.forget_silent(30_000)
+    server.engine.machine.revoked["till-7"] = Revoked(1, "")
+    server.turn(30_000)
+    assert [each.reason for each in sent if type(each) is QueryFailed] == ["permission_denied"]
+
+
+@pytest.mark.parametrize("revoked", [False, True])
+def test_a_digest_is_held_back_if_the_name_is_revoked_while_it_is_computed(revoked: bool) -> None:
+    server, sent = asked_by_the_till(StatusRequest(1, True))
+    jobs = server.engine.end_turn(20_000).jobs
+    if revoked:
+        server.engine.machine.revoked["till-7"] = Revoked(1, "")
+    for job in jobs:
+        job.finish(job.run(), 30_000)
+    assert [bool(each.digest) for each in sent if type(each) is StatusReply] == [not revoked]

@@ -47,7 +47,7 @@ def ask(number: int, after: int, patience_us: int = PATIENCE) -> Query:
 
 
 def answered(watchers: Watchers, machine: StateMachine, now: int) -> list[tuple[NodeId, int]]:
-    return [(client, query.number) for client, query in watchers.take(machine, now)]
+    return [(client, query.number) for client, query, _ in watchers.take(machine, now)]
 
 
 def test_who_has_missed_something_is_answered_at_once_and_the_others_when_it_happens() -> None:

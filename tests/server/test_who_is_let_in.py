@@ -262,7 +262,8 @@ def test_who_waits_for_news_is_told_nothing_once_it_is_revoked() -> None:
     shop = Counter()
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.apply(shop.order(BOSS, "revoke", "reader"))
-    shop.front.tell([(THIEF, Query(1, False, 0, asks.history((0, 0), 9).encode(), 9))])
+    query = Query(1, False, 0, asks.history((0, 0), 9).encode(), 9)
+    shop.front.tell([(THIEF, query, shop.front.holders[THIEF])])
     (denied,) = shop.said()
     assert denied.reason == "permission_denied"
 
