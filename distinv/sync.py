@@ -81,6 +81,7 @@ class InventoryClient(BlockingInventory):
         insecure: bool = False,
         seed: int | None = None,
         backend: str = "asyncio",
+        tracer: client.Tracer | None = None,
     ) -> None:
         """What `distinv.InventoryClient` takes; `backend` is the event loop, asyncio or trio.
 
@@ -104,6 +105,7 @@ class InventoryClient(BlockingInventory):
                 config=config,
                 insecure=insecure,
                 seed=seed,
+                tracer=tracer,
             )
 
         self._claims = make()._claims  # what is wrong with the settings is told now
@@ -238,6 +240,11 @@ class InventoryClient(BlockingInventory):
         """What this client has heard and a person should know: other keys, versions, clusters."""
         line = self._line()
         return line.portal.call(lambda: line.client.noticed)
+
+    def counters(self) -> dict[str, int]:
+        """Counts since this process has opened it: `command_retries`, datagrams, repairs."""
+        line = self._line()
+        return line.portal.call(line.client.counters)
 
     def promote_server(self, server: str | int, *, timeout: float | None = None) -> None:
         """Give a server a vote; with it another one, as they stay odd."""

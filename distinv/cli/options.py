@@ -7,6 +7,7 @@ import getpass
 import os
 from collections.abc import Awaitable, Callable
 from functools import partial
+from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
@@ -61,7 +62,7 @@ def add_network(parser: argparse.ArgumentParser) -> None:
     group.add_argument(
         "--discovery",
         metavar="NAME[:ARGUMENT]",
-        help="how servers are found: beacon, static with --servers, or a plugin",
+        help="how servers are found: beacon, static with --servers, dns:NAME, or a plugin",
     )
     group.add_argument(
         "--beacon-port", metavar="PORT", type=port, help="where servers are looked for (4746)"
@@ -166,6 +167,27 @@ def servers_of(options: argparse.Namespace) -> list[str] | None:
     return [part.strip() for part in options.servers.split(",") if part.strip()]
 
 
+def require_extra(extra: str, *modules: str) -> None:
+    """Raises ConfigError when one of the modules of this extra is not installed."""
+    from distinv.errors import ConfigError
+
+    try:
+        for module in modules:
+            import_module(module)
+    except ImportError:
+        raise ConfigError(f"this needs more packages: pip install 'distinv[{extra}]'") from None
+
+
+def listen_address(text: str) -> tuple[str, int]:
+    """HOST:PORT of an HTTP server; without a host on loopback. Raises ConfigError."""
+    from distinv.errors import ConfigError
+
+    host, _, number = text.rpartition(":")
+    if not number.isdecimal() or len(number) > 5 or int(number) > 65_535:
+        raise ConfigError(f"{text!r} is no place to listen: give HOST:PORT")
+    return host or "127.0.0.1", int(number)
+
+
 def run_on(backend: str, main: Callable[[], Awaitable[T]]) -> T:
     """Run an event loop. Raises ConfigError when it is an extra and not installed."""
     import anyio
@@ -220,4 +242,5 @@ def make_client(options: argparse.Namespace, key: bytes | Credential | None) -> 
         timeout=options.timeout,
         transport=transport_of(options),
         config=config_of(options),
+        tracer=getattr(options, "tracer", None),
     )

@@ -8,31 +8,31 @@ import os
 import signal
 import sys
 from collections.abc import AsyncIterator
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from distinv.cli.background import output_in_background
+from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
 from distinv.cli.options import (
     Commands,
     add_json,
     add_network,
     config_of,
     count,
+    listen_address,
+    require_extra,
     run_on,
     servers_of,
     transport_of,
 )
-from distinv.cli.output import JsonLogFormatter, LogFormatter, print_json
+from distinv.cli.output import print_json
 from distinv.cli.problems import DONE, ServerStopped
 
 if TYPE_CHECKING:
     from anyio.abc import TaskGroup
 
     from distinv.runtime.cluster import Cluster
-
-_LOG_FORMAT = "%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s"
-_LOG_LEVELS = ("debug", "info", "warning", "error")
 
 
 def add_to(commands: Commands) -> None:
@@ -61,13 +61,10 @@ def add_to(commands: Commands) -> None:
         help="where to listen (every interface with a key, else loopback; port 4747, or another "
         "one if that is taken)",
     )
-    parser.add_argument("--log-level", choices=_LOG_LEVELS, default="info")
     parser.add_argument(
-        "--log-format",
-        choices=("text", "json"),
-        default="text",
-        help="json: one object a line, for programs that collect logs",
+        "--metrics", metavar="HOST:PORT", help="serve /metrics, /healthz and /readyz there"
     )
+    add_monitoring(parser)
     parser.add_argument(
         "--until-stdin-closes",
         action="store_true",
@@ -79,17 +76,24 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    with output_in_background():
-        handler = logging.StreamHandler(sys.stderr)
-        lines = LogFormatter(_LOG_FORMAT, "%Y-%m-%d %H:%M:%S")
-        handler.setFormatter(JsonLogFormatter() if options.log_format == "json" else lines)
-        logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
-        logging.getLogger("distinv").setLevel(options.log_level.upper())
-        run_on(options.backend, partial(_serve, options))
+    with output_in_background(), ExitStack() as stack:
+        set_up_log(options)
+        plugins: list[object] = []
+        if options.metrics is not None:
+            require_extra("metrics", "prometheus_client")
+            from distinv.telemetry.metrics import ServerMetrics
+
+            metrics = ServerMetrics()
+            host, port = stack.enter_context(metrics.serving(*listen_address(options.metrics)))
+            logging.getLogger("distinv").info("metrics are at http://%s:%s/metrics", host, port)
+            plugins.append(metrics)
+        if options.traces:
+            plugins.append(stack.enter_context(exported_traces("distinv")))
+        run_on(options.backend, partial(_serve, options, plugins))
     return DONE
 
 
-async def _serve(options: argparse.Namespace) -> None:
+async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
     import anyio
 
     from distinv.runtime.cluster import Cluster
@@ -111,6 +115,7 @@ async def _serve(options: argparse.Namespace) -> None:
         config=config_of(options),
         preempt=options.preempt,
         seed=options.seed,
+        plugins=plugins,
     )
     # A signal that comes while the server is being opened waits until it can be stopped.
     with anyio.open_signal_receiver(*_stopping_signals()) as signals:

@@ -29,7 +29,12 @@ def add_to(commands: Commands) -> None:
         description="Ask every server of the cluster that can be found what it is. `lag` is how "
         "many log entries a server has yet to apply; `quorum` says of one without a leader for how "
         "long that has been so; `state_digest` is equal at equal index. Exit status 3 when "
-        "nobody leads or nobody answers, so that it can be a health check.",
+        "nobody leads or nobody answers.",
+    )
+    parser.add_argument(
+        "--check",
+        action="store_true",
+        help="a health check: one line, and exit status 0 only if a quorum confirms a read",
     )
     parser.add_argument(
         "--digest",
@@ -44,6 +49,13 @@ def run(options: argparse.Namespace) -> int:
     timeout = options.timeout
     if timeout is None and not options.digest:
         timeout = GLANCE_S
+    if options.check:
+        page = with_client(options, lambda client: client.list_items(limit=1, timeout=timeout))
+        if options.json:
+            print_json({"status": "ok", "seq": page.as_of})
+        else:
+            say(f"ok: the cluster {options.cluster} serves, at seq {page.as_of}")
+        return DONE
     found = with_client(
         options, lambda client: client.cluster(digest=options.digest, timeout=timeout)
     )

@@ -13,10 +13,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable
-from contextlib import AsyncExitStack, suppress
+from contextlib import AbstractContextManager, AsyncExitStack, suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, Self, TypeVar
+from typing import Any, Protocol, Self, TypeVar
 
 import anyio
 import anyio.to_thread
@@ -58,7 +58,7 @@ from distinv.inventory import asks
 from distinv.inventory.asks import Ask, ReadOptions
 from distinv.inventory.calls import Call
 from distinv.inventory.methods import AsyncInventory
-from distinv.inventory.protocol.commands import parse_session_key, session_key
+from distinv.inventory.protocol.commands import kind_of, parse_session_key, session_key
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.inventory.protocol.queries import Fate, History
 from distinv.inventory.values import Refusal, Resolution
@@ -84,6 +84,15 @@ T = TypeVar("T")
 KEY_VARIABLE = "DISTINV_KEY"
 
 _TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND_US
+
+
+class Tracer(Protocol):
+    """Records the commands of a client."""
+
+    def command(self, cluster_name: str, kind: str) -> AbstractContextManager[bytes]:
+        """Entered for the time of a command. Its value, at most 64 bytes, goes to the observers
+        of the leader."""
+        ...
 
 
 class InventoryClient(AsyncInventory):
@@ -117,6 +126,7 @@ class InventoryClient(AsyncInventory):
         config: Config | None = None,
         insecure: bool = False,
         seed: int | None = None,
+        tracer: Tracer | None = None,
     ) -> None:
         """What is not given has a working default.
 
@@ -127,7 +137,8 @@ class InventoryClient(AsyncInventory):
         actor in the ledger; who has a credential signs by the name in that. `timeout`: seconds that
         a call may take, 10 by default. `discovery` and `transport` name a plugin, or are a factory;
         a discovery that wants to be told something is named as "NAME:ARGUMENT". `seed` makes what
-        is random reproducible, but for the ids and the session.
+        is random reproducible, but for the ids and the session. `tracer` records a span for each
+        command: see `distinv.telemetry.tracing`.
 
         Raises ConfigError and PluginError.
         """
@@ -143,6 +154,7 @@ class InventoryClient(AsyncInventory):
             )
         self._claims = self._key.claims if isinstance(self._key, Credential) else None
         self._insecure = insecure
+        self._tracer = tracer
         self._servers = parse_addresses(servers or (), self._config.network)
         self._timeout_us = self._config.timing.client_deadline_us
         if timeout is not None:
@@ -282,6 +294,10 @@ class InventoryClient(AsyncInventory):
     def noticed(self) -> tuple[Notice, ...]:
         """What this client has heard and a person should know: other keys, versions, clusters."""
         return tuple(self._opened().noticed)
+
+    def counters(self) -> dict[str, int]:
+        """Counts since the start: `command_retries`, datagrams, repairs."""
+        return self._opened().session.counters()
 
     async def status(
         self, *, digest: bool = True, timeout: float | None = None
@@ -432,11 +448,19 @@ class InventoryClient(AsyncInventory):
 
     # --- how ----------------------------------------------------------------------------------
 
-    async def _begin(self, call: Call[T], timeout: float | None) -> tuple[Call[T], Waiter]:
+    async def _command(self, call: Call[T], timeout: float | None) -> T:
+        if self._tracer is None:
+            return await self._end(await self._begin(call, timeout))
+        with self._tracer.command(self._cluster_name, kind_of(call.operations)) as trace:
+            return await self._end(await self._begin(call, timeout, trace))
+
+    async def _begin(
+        self, call: Call[T], timeout: float | None, trace: bytes = b""
+    ) -> tuple[Call[T], Waiter]:
         driver = self._require_driver()
         span_us = self._timeout_us if timeout is None else _span_us(timeout)
         body, key, submit = call.encode(), call.idempotency_key, driver.session.submit
-        return call, await driver.begin(lambda now: submit(body, now, now + span_us, key))
+        return call, await driver.begin(lambda now: submit(body, now, now + span_us, key, trace))
 
     async def _end(self, begun: tuple[Call[T], Waiter]) -> T:
         call, waiter = begun

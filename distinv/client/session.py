@@ -18,6 +18,8 @@ from collections.abc import Callable, Sequence
 from random import Random
 from typing import Any
 
+from attrs import asdict
+
 from distinv.client.availability import RETRY_AFTER, Standing
 from distinv.client.cluster_requests import Ending, Endings, Survey, SurveyRequest, Surveys
 from distinv.client.open_calls import Completion, OpenCalls
@@ -132,7 +134,9 @@ class ClientSession:
 
     # --- calls --------------------------------------------------------------------------------
 
-    def submit(self, command: bytes, now: int, deadline: int, key: str | None = None) -> int:
+    def submit(
+        self, command: bytes, now: int, deadline: int, key: str | None = None, trace: bytes = b""
+    ) -> int:
         """Take in a command, to be applied once and after those submitted before it.
 
         `key` is the caller's own idempotency key, named by `OutcomeUnknown`. The completion's
@@ -140,7 +144,7 @@ class ClientSession:
         Overloaded.
         """
         self._router.wake(now)
-        return self._stream.submit(command, deadline, key)
+        return self._stream.submit(command, deadline, key, trace)
 
     def query(
         self,
@@ -281,6 +285,10 @@ class ClientSession:
     def servers(self) -> list[Server]:
         """The servers known, in the order they became known."""
         return self._router.table.everything()
+
+    def counters(self) -> dict[str, int]:
+        """Counts since the start."""
+        return asdict(self._endpoint.stats) | {"command_retries": self._stream.retries}
 
     # --- the network --------------------------------------------------------------------------
 

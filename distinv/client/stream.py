@@ -56,6 +56,7 @@ class PendingCommand:
     key: str | None
     """The caller's own idempotency key."""
     stream: CommandStream
+    trace: bytes = b""
     id: int = 0
     number: int = 0
     """0 until a copy is sent."""
@@ -90,6 +91,8 @@ class CommandStream:
         """The id of the open session, 0 while there is none."""
         self.held = 0
         """How many commands wait to be sent or to be decided."""
+        self.retries = 0
+        """Copies of commands that were sent after the first one."""
         self._calls = calls
         self._nonces = nonces
         self._timing = timing
@@ -122,7 +125,7 @@ class CommandStream:
 
     # --- callers ------------------------------------------------------------------------------
 
-    def submit(self, body: bytes, deadline: int, key: str | None) -> int:
+    def submit(self, body: bytes, deadline: int, key: str | None, trace: bytes = b"") -> int:
         """Take a command in. Raises InvalidRequest (empty, too large) and Overloaded."""
         limits, size = self._limits, len(body)
         if not 0 < size <= limits.client_window_bytes:
@@ -135,7 +138,7 @@ class CommandStream:
             raise Overloaded(
                 "This client has too many unanswered commands.", retry_after=RETRY_AFTER
             )
-        command = PendingCommand(body, deadline, key, self)
+        command = PendingCommand(body, deadline, key, self, trace)
         call = self._calls.enter(command)
         self._waiting[call] = command
         self.held += 1
@@ -217,13 +220,18 @@ class CommandStream:
                 command.number = self._next
                 window[self._next] = command
                 self._next += 1
+            else:
+                self.retries += 1
             self._cursor = command.number + 1
             command.copies += 1
             if body:
                 command.open_copies |= 1 << command.copies
             command.bytes_under_way = size
             self._bytes_under_way = under_way + size
-            yield Request(self.session, command.number, command.copies, self._lowest, body, pass_on)
+            number, copy = command.number, command.copies
+            yield Request(
+                self.session, number, copy, self._lowest, body, pass_on, b"", command.trace
+            )
 
     def _wait_first(self, command: PendingCommand) -> None:
         """It is the next to be sent."""

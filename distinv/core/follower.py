@@ -38,7 +38,7 @@ class Follower:
         self.verified = 0
         """Invariant 6: the own log up to here was compared with this leader's in this ballot.
         It starts at nothing with every new leader: this object is made anew."""
-        self._leader_commit = 0
+        self.leader_commit = 0
         self._round = 0
         self._ack_due = False
         wait_us = grace_us + timing.suspect_floor_us
@@ -175,11 +175,11 @@ class Follower:
         return verified if verified < durable else durable
 
     def _learn_commit(self, leader_commit: int) -> None:
-        if leader_commit > self._leader_commit:
-            self._leader_commit = leader_commit
+        if leader_commit > self.leader_commit:
+            self.leader_commit = leader_commit
         node = self._node
-        if self._leader_commit > node.commit or node.commit > node.commit_told:
-            node.advance_commit(min(self._leader_commit, self._acknowledged()))
+        if self.leader_commit > node.commit or node.commit > node.commit_told:
+            node.advance_commit(min(self.leader_commit, self._acknowledged()))
 
     def _acknowledge(self) -> None:
         node = self._node

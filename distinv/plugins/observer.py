@@ -14,6 +14,8 @@ from attrs import frozen
 
 
 class Observer(Protocol):
+    """The last event that it gets is `Stopped`: that is the time to close what it has opened."""
+
     def on_events(self, events: Sequence[object]) -> None:
         """What happened in this turn, in order. An observer skips the classes it does not know."""
         ...

@@ -20,7 +20,6 @@ from typing import NoReturn
 
 import anyio
 import anyio.to_thread
-from attrs import asdict
 
 from distinv.config import Config, lan
 from distinv.core.leader import Leader
@@ -286,10 +285,8 @@ class Cluster:
         return self._require_driver().status()
 
     def counters(self) -> dict[str, int]:
-        """Counts since the start: datagrams, repairs, what was dropped and why."""
-        driver, endpoint = self._require_driver(), self._engine.endpoint
-        dropped = {f"dropped: {reason}": count for reason, count in endpoint.dropped.items()}
-        return asdict(endpoint.stats) | dropped | {"dropped: inbox full": driver.overflowed}
+        """Counts since the start: datagrams, repairs, what was dropped or not taken, and why."""
+        return self._require_driver().counters()
 
     # --- inside ---------------------------------------------------------------------------------
 

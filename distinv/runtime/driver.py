@@ -28,7 +28,8 @@ from distinv.discovery.api import Discovery
 from distinv.entry import NodeId, SnapshotHead
 from distinv.errors import DistinvError, StorageError
 from distinv.eventloop import Alarm
-from distinv.runtime.observers import LOGGER, Audience, Progress
+from distinv.runtime.measuring import Measurements, counters_of, tick_of
+from distinv.runtime.observers import LOGGER, Audience, Started, Stopped
 from distinv.runtime.resources import Resources
 from distinv.runtime.snapshots import Depot
 from distinv.runtime.storage_thread import CommitSignal, Committer, StorageInline, StorageThread
@@ -48,6 +49,8 @@ _ANSWER_US = 1_000
 """After so much time of applying, what was applied is answered: clients go on meanwhile."""
 _CLOCK_US = 10_000
 """How often a busy server looks whether its wall clock was set."""
+_TICK_S = 1.0
+"""How often observers get a `Tick`."""
 _FOREVER_US = 3_600 * _SECOND_US
 """Nothing is due: whoever has set this wakes the loop."""
 
@@ -78,10 +81,12 @@ class Driver:
         renew: Renew,
         in_memory: bool = False,
         group: GroupListener | None = None,
+        measurements: Measurements | None = None,
     ) -> None:
         """`renew` sets aside what the engine has and makes a blank one, when its cluster has
         dissolved. `in_memory`: the storage waits for nothing, so nothing is done in threads.
-        `group`: what is heard besides, if the multicast uses one."""
+        `group`: what is heard besides, if the multicast uses one. `measurements`: only when
+        there are observers."""
         self.engine = engine
         self._transport = transport
         self._discovery = discovery
@@ -96,6 +101,7 @@ class Driver:
         self._probing: dict[NodeId, None] = {}
         self._committed = CommitSignal()
         self._in_memory = in_memory
+        self._measurements = measurements
         self._storage = self._committer(storage)
         self._depot = depot
         self._renew = renew
@@ -114,7 +120,7 @@ class Driver:
         self._alarm = Alarm()
         self._changed = anyio.Event()
         self._situation: tuple[Any, ...] = ()
-        self._progress: Progress | None = None
+        self._leadership: LeaderChanged | None = None
         self._stopping = False
         self.ended = anyio.Event()
         """The loop has ended: nothing is heard or said any more."""
@@ -131,6 +137,9 @@ class Driver:
         with anyio.CancelScope(shield=True):
             try:
                 async with anyio.create_task_group() as group:
+                    if self._measurements is not None:
+                        self._tell_started()
+                        self._start(group, self._tick)
                     self._start(group, self._read, self._transport, group)
                     if self._group is not None:
                         self._start(group, self._read, self._group, group)
@@ -177,7 +186,8 @@ class Driver:
 
     def _committer(self, storage: Storage) -> Committer:
         kind = StorageInline if self._in_memory else StorageThread
-        return kind(storage, self._committed.put)
+        measured = self._measurements
+        return kind(storage if measured is None else measured.timed(storage), self._committed.put)
 
     async def _close(self) -> None:
         await self._aside(self._storage.close)
@@ -185,6 +195,7 @@ class Driver:
             if isinstance(outcome, StorageError):
                 self._fail(outcome)
         self._committed.close()
+        self._audience.tell([Stopped(self.failure)])
         self.ended.set()
         self._changed.set()
 
@@ -215,6 +226,9 @@ class Driver:
     def status(self) -> StatusReply:
         """In the words of `distinv status`."""
         return self._status_before or self.engine.status()
+
+    def counters(self) -> dict[str, int]:
+        return counters_of(self.engine) | {"dropped: inbox full": self.overflowed}
 
     async def wait_until(self, condition: Callable[[], bool]) -> None:
         """Wait until `condition` holds; it is looked at when leadership changes here.
@@ -329,6 +343,7 @@ class Driver:
         self._unflushed, self._flush_at = 0, None
         self._deadline, self._clock_read_at = 0, -_CLOCK_US
         self._status_before = None
+        self._tell_started()
         self._alarm.ring()
 
     async def _aside(self, work: Callable[[], T], *, abandon: bool = False) -> T:
@@ -471,8 +486,21 @@ class Driver:
         node = self.engine.node
         hands_over = type(node.role) is Leader and node.role.hand_over.target is not None
         situation = (node.role, hands_over, node.leader, node.leader_ballot, node.serving)
-        if turn.lines or self._audience.attentive or situation != self._situation:
+        if turn.lines or self._measurements is not None or situation != self._situation:
             self._tell(turn, situation)
+
+    # --- observers ------------------------------------------------------------------------------
+
+    def _tell_started(self) -> None:
+        if self._measurements is not None:
+            self._measurements.attach(self.engine)
+            self._audience.tell([Started(self.engine.self_id, self._transport.address)])
+
+    async def _tick(self) -> None:
+        while True:
+            await anyio.sleep(_TICK_S)
+            if not self.renewing:
+                self._audience.tell([tick_of(self.engine, len(self._inbox), self.counters())])
 
     def _tell(self, turn: Turn, situation: tuple[Any, ...]) -> None:
         """Spread the news: lines, who leads, and to those who listen how far the log has come."""
@@ -482,12 +510,14 @@ class Driver:
             self._situation = situation
             self._changed.set()
             self._changed = anyio.Event()
-            events.append(LeaderChanged(node.leader, node.leader_ballot, node.serving))
-        if self._audience.attentive:
-            progress = Progress(node.commit, node.applied, self.engine.machine.seq)
-            if progress != self._progress:
-                self._progress = progress
-                events.append(progress)
+            leadership = LeaderChanged(node.leader, node.leader_ballot, node.serving)
+            if leadership != self._leadership:
+                self._leadership = leadership
+                events.append(leadership)
+            if self._measurements is not None:
+                events.append(tick_of(self.engine, len(self._inbox), self.counters()))
+        if self._measurements is not None:
+            events += self._measurements.take(self.engine)
         if events:
             self._audience.tell(events)
 

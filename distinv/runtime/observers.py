@@ -1,20 +1,22 @@
 """Who hears what happens in a server: the log of the program, and the observers plugged in.
 
 All of them are resolved once, at the start, and called once per turn in which something
-happened, with the batch of what happened: `Tell` (a line for people), `LeaderChanged`, and,
-when there are observers, `Progress`. An observer that raises is logged, and heard no more of.
+happened, with the batch of what happened: `Tell` (a line for people), `LeaderChanged`, and the
+classes below. An observer that raises is logged, and heard no more of.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from attrs import frozen
 
 from distinv.core.events import LeaderChanged, Tell
 from distinv.errors import PluginError
 from distinv.plugins.observer import Observer, ObserverContext, ObserverFactory
+from distinv.transport.api import Address
+from distinv.wire.messages import ServerInfo
 
 LOGGER = logging.getLogger("distinv")
 
@@ -33,6 +35,77 @@ class Progress:
     commit: int
     applied: int
     seq: int
+
+
+@frozen
+class Started:
+    """The server takes part. Sent again, with another id, if it has to join as a new server."""
+
+    node: int
+    address: Address
+
+
+@frozen
+class Stopped:
+    """The last event of a server that has `Started`."""
+
+    failure: Exception | None
+
+
+@frozen
+class LeaderElected:
+    """Sent once for each leadership that this server learns of, its own included."""
+
+    leader: int
+    name: str
+    term: int
+
+
+@frozen
+class Tick:
+    """The server's state: once a second, and when the leader changes."""
+
+    role: str
+    """leader, follower, learner, candidate or blank."""
+    term: int
+    has_leader: bool
+    """It follows a leader, or it leads and serves."""
+    progress: Progress
+    lag: int
+    """Log entries that are known to be committed and are not applied here."""
+    servers: tuple[ServerInfo, ...]
+    """All of the cluster, each with `node`, `name`, `role`, `votes` and `lag`."""
+    clients: int
+    queues: Mapping[str, int]
+    counters: Mapping[str, int]
+    """As `Cluster.counters` returns them."""
+
+
+@frozen
+class Synced:
+    """The storage has made a write durable. Times are those of `time.monotonic_ns`, in µs."""
+
+    index: int
+    """Of the last log entry in it; 0 when it held none."""
+    start_us: int
+    end_us: int
+
+
+@frozen
+class CommandAnswered:
+    """This server has taken a command as the leader, and now answers it."""
+
+    kind: str
+    """ship, receive, put_item, …; `execute` for several kinds in one command."""
+    outcome: str
+    """accepted, replayed, or the `code` of the refusal."""
+    seq: int
+    index: int
+    """Of the log entry that holds it."""
+    start_us: int
+    end_us: int
+    trace: bytes
+    """What the client's tracer has sent with it; usually empty."""
 
 
 class Audience:
@@ -82,4 +155,16 @@ class Audience:
                 )
 
 
-__all__ = ["LOGGER", "Audience", "LeaderChanged", "Progress", "Tell"]
+__all__ = [
+    "LOGGER",
+    "Audience",
+    "CommandAnswered",
+    "LeaderChanged",
+    "LeaderElected",
+    "Progress",
+    "Started",
+    "Stopped",
+    "Synced",
+    "Tell",
+    "Tick",
+]

@@ -20,6 +20,7 @@ from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.api import Multicast, MulticastContext
 from distinv.runtime.driver import Driver, monotonic_us
+from distinv.runtime.measuring import Measurements
 from distinv.runtime.resources import Plan, Resources, begin_anew, blaming, open_resources
 from distinv.runtime.roll_call import call_the_roll
 from distinv.runtime.settings import Binding, choose_binding, group_of, random_id
@@ -86,6 +87,7 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
         renew=renew,
         in_memory=holder.resources.inline,
         group=group,
+        measurements=Measurements(monotonic_us) if plan.audience.attentive else None,
     )
     return Opened(driver, transport.address)
 

@@ -17,11 +17,17 @@ from typing import Protocol
 
 from distinv.errors import StorageError
 from distinv.eventloop import SocketReader
-from distinv.storage.api import Record, Storage
+from distinv.storage.api import Record
 
 _END: tuple[int, Sequence[Record]] = (0, ())
 _LOOK_EVERY_S = 5.0
 """How often the storage is asked whether all is well, with a commit of nothing."""
+
+
+class Commits(Protocol):
+    """The part of a `Storage` that is used here."""
+
+    def commit(self, records: Sequence[Record]) -> None: ...
 
 
 class Committer(Protocol):
@@ -41,7 +47,7 @@ class StorageThread:
 
     __slots__ = ("_done", "_is_over", "_queue", "_storage", "_thread")
 
-    def __init__(self, storage: Storage, done: Callable[[int | StorageError], None]) -> None:
+    def __init__(self, storage: Commits, done: Callable[[int | StorageError], None]) -> None:
         self._storage = storage
         self._done = done
         self._queue: SimpleQueue[tuple[int, Sequence[Record]]] = SimpleQueue()
@@ -106,7 +112,7 @@ class StorageInline:
 
     __slots__ = ("_done", "_has_ended", "_storage")
 
-    def __init__(self, storage: Storage, done: Callable[[int | StorageError], None]) -> None:
+    def __init__(self, storage: Commits, done: Callable[[int | StorageError], None]) -> None:
         self._storage = storage
         self._done = done
         self._has_ended = False

@@ -278,6 +278,22 @@ class Engine:
         """This server in the words of `distinv status`; with a digest, at that digest's seq."""
         return self._presence.status(self.machine, number, digest)
 
+    def servers(self) -> tuple[messages.ServerInfo, ...]:
+        """Every server of the cluster as far as this one knows, itself included."""
+        return self._presence.server_list.servers()
+
+    def queues(self) -> dict[str, int]:
+        """How much waits, by what it is."""
+        return {
+            "commands": self.front.pending,
+            "reads": self.front.reads_waiting,
+            "watchers": len(self._watchers.waiting),
+            "unsynced_entries": max(
+                0, self.node.log.last_index - self.node.durability.durable_index
+            ),
+            "unapplied_entries": self.commit - self.machine.position.index,
+        }
+
     def refused(self, peer: NodeId, now: int) -> None:
         """A probe found that nobody listens at the peer's port."""
         self._step(events.PeerRefused(peer), now)
@@ -594,7 +610,7 @@ class Engine:
 
     def _on_client_request(self, client: NodeId, message: messages.Request, now: int) -> None:
         self._look()
-        self.front.on_request(client, message)
+        self.front.on_request(client, message, now)
 
     def _on_client_end(self, client: NodeId, message: messages.EndSession, now: int) -> None:
         self._look()

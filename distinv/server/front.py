@@ -85,6 +85,9 @@ class _Read:
 class _Waiter:
     client: NodeId
     copy: int
+    request: Request | None = None
+    """The copy that went into the log, and when it arrived."""
+    taken_us: int = 0
 
 
 class Front:
@@ -120,6 +123,10 @@ class Front:
         self.submitted: list[LogCommand] = []
         self.asked: list[int] = []
         self.situation = Situation(False, False, False, None, None)
+        self.not_taken: dict[str, int] = {}
+        """How many copies of commands were turned away, by reason."""
+        self.on_answered: Callable[[Request, int, bytes], None] | None = None
+        """For observers: gets each command that was taken here, when that was, and its result."""
 
     # --- what the engine takes away -----------------------------------------------------------
 
@@ -183,6 +190,7 @@ class Front:
         self, client: NodeId, key: tuple[int, int], copy: int, reason: str, detail: str = ""
     ) -> None:
         situation = self.situation
+        self.not_taken[reason] = self.not_taken.get(reason, 0) + 1
         if reason == "no_leader" and situation.dissolving:
             detail = _DISSOLVING
         message = NotTaken(
@@ -272,7 +280,7 @@ class Front:
             self._closing[message.session] = client
             self.submitted.append(CloseSession(message.session))
 
-    def on_request(self, client: NodeId, message: Request) -> None:
+    def on_request(self, client: NodeId, message: Request, now: int = 0) -> None:
         """Take a command at most once, and only right after the number before it."""
         session, number = message.session, message.number
         key = (session, number)
@@ -310,14 +318,15 @@ class Front:
         # here is settled at apply: only the log may say "expired".
         before = self.in_log.get(session, applied if applied is not None else number - 1)
         if number <= before and (applied is not None or key in self._waiting):
-            self._waiting[key] = _Waiter(client, message.copy)
+            waiter = self._waiting.setdefault(key, _Waiter(client, message.copy))
+            waiter.client, waiter.copy = client, message.copy
         elif refusal is not None:
             self._not_taken(client, key, message.copy, refusal)
         elif number != before + 1:
             self._not_taken(client, key, message.copy, "gap", f"expected {before + 1}")
         elif self._acceptable(client, message):
             self.in_log[session] = number
-            self._waiting[key] = _Waiter(client, message.copy)
+            self._waiting[key] = _Waiter(client, message.copy, message, now)
             self.submitted.append(SessionCommand(session, number, message.lowest, message.command))
 
     def _acceptable(self, client: NodeId, message: Request) -> bool:
@@ -400,6 +409,8 @@ class Front:
                 continue
             if each.kind == "result":
                 self.outbox.append((waiter.client, Reply(*key, each.result)))
+                if self.on_answered is not None and waiter.request is not None:
+                    self.on_answered(waiter.request, waiter.taken_us, each.result)
             elif each.kind in ("expired", "gap"):
                 reason = "session_expired" if each.kind == "expired" else "gap"
                 self._not_taken(waiter.client, key, waiter.copy, reason)
@@ -489,8 +500,8 @@ class Front:
                 self._answer(read)
 
     @property
-    def reads_waiting(self) -> bool:
-        return bool(self._reads or self._behind)
+    def reads_waiting(self) -> int:
+        return len(self._reads) + len(self._behind) if self._reads or self._behind else 0
 
     def on_read_failed(self, tickets: Iterable[int], reason: str) -> None:
         for ticket in tickets:

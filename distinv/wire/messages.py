@@ -379,6 +379,8 @@ class Request(_Message, frozen=True, tag=52):
     claims: bytes = b""
     """Of the client for whom a follower passes it on: encoded `distinv.credentials.Claims`, empty
     for one that has the cluster key."""
+    trace: Annotated[bytes, Meta(max_length=64)] = b""
+    """The caller's trace context, for observers. It never enters the log."""
 
 
 class Reply(_Message, frozen=True, tag=53):

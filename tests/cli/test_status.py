@@ -102,3 +102,9 @@ def test_without_a_leader_it_says_so_to_a_health_check(
     ran = distinv("status", "--cluster", "shop", *options)
     assert ran.status == exit_status
     assert "north" in ran.out, "it is told all the same"
+
+
+def test_a_check_succeeds_only_when_the_cluster_serves(shop: CommandLine) -> None:
+    served = shop("status", "--check")
+    assert (served.status, served.out[:4]) == (0, "ok: ")
+    assert shop("status", "--check", "--cluster", "another", "--timeout", "0.2").status == 3

@@ -294,6 +294,17 @@ def decode_command_untrusted(data: bytes, limits: Limits = LIMITS) -> Command:
     return _decode_untrusted(data, limits)
 
 
+def kind_of(operations: Sequence[Operation]) -> str:
+    """A command's name for metrics and traces: `ship`, `put_item`, or `execute` for a mix."""
+    names = {type(operation).__name__ for operation in operations}
+    return _snake_case(names.pop()) if len(names) == 1 else "execute"
+
+
+@lru_cache
+def _snake_case(name: str) -> str:
+    return "".join([f"_{char.lower()}" if char.isupper() else char for char in name]).lstrip("_")
+
+
 def is_of_later_release(data: bytes) -> bool:
     """Whether these bytes, which are no command, are well-formed all the same.
 

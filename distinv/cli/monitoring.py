@@ -1,0 +1,63 @@
+"""The log and the traces of the commands that run as services: `serve` and `web`."""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import os
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from distinv.cli.options import require_extra
+from distinv.cli.output import JsonLogFormatter, LogFormatter
+
+if TYPE_CHECKING:
+    from distinv.telemetry.tracing import Tracing
+
+_LOG_FORMAT = "%(asctime)s.%(msecs)03d %(levelname)-7s %(message)s"
+_LOG_LEVELS = ("debug", "info", "warning", "error")
+
+
+def add_monitoring(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--log-level", choices=_LOG_LEVELS, default="info")
+    parser.add_argument(
+        "--log-format",
+        choices=("text", "json"),
+        default="text",
+        help="json: one object a line, for programs that collect logs",
+    )
+    parser.add_argument(
+        "--traces",
+        action="store_true",
+        help="send OpenTelemetry traces to the environment's OTEL_EXPORTER_OTLP_ENDPOINT",
+    )
+
+
+def set_up_log(options: argparse.Namespace) -> None:
+    handler = logging.StreamHandler(sys.stderr)
+    lines = LogFormatter(_LOG_FORMAT, "%Y-%m-%d %H:%M:%S")
+    handler.setFormatter(JsonLogFormatter() if options.log_format == "json" else lines)
+    logging.basicConfig(level=logging.WARNING, handlers=[handler], force=True)
+    logging.getLogger("distinv").setLevel(options.log_level.upper())
+
+
+@contextmanager
+def exported_traces(service: str) -> Iterator[Tracing]:
+    """Spans leave by OTLP over HTTP, in a thread. The OTEL_* variables configure it."""
+    require_extra("tracing", "opentelemetry.sdk", "opentelemetry.exporter.otlp.proto.http")
+    from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
+    from opentelemetry.sdk.resources import Resource
+    from opentelemetry.sdk.trace import TracerProvider
+    from opentelemetry.sdk.trace.export import BatchSpanProcessor
+
+    from distinv.telemetry.tracing import Tracing
+
+    name = os.environ.get("OTEL_SERVICE_NAME", service)
+    provider = TracerProvider(resource=Resource.create({"service.name": name}))
+    provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
+    try:
+        yield Tracing(provider)
+    finally:
+        provider.shutdown()

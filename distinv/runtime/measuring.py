@@ -1,0 +1,108 @@
+"""Measures a running server, and makes the events of `distinv.runtime.observers` from it."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from attrs import asdict, frozen
+
+from distinv.core.follower import Follower
+from distinv.entry import NO_BALLOT
+from distinv.inventory.protocol.commands import decode_command_untrusted, kind_of
+from distinv.inventory.protocol.outcomes import Accepted, Refused, Voided, decode_outcome
+from distinv.runtime.observers import CommandAnswered, LeaderElected, Progress, Synced, Tick
+from distinv.server.engine import Engine
+from distinv.storage.api import EntryRecord, Record, Storage
+from distinv.wire.messages import Request
+
+
+@frozen
+class TimedStorage:
+    """Reports how long each commit takes. Called in the storage thread."""
+
+    storage: Storage
+    clock_us: Callable[[], int]
+    report: Callable[[Synced], None]
+
+    def commit(self, records: Sequence[Record]) -> None:
+        start_us = self.clock_us()
+        self.storage.commit(records)
+        if records:
+            indexes = (each.entry.index for each in reversed(records) if type(each) is EntryRecord)
+            self.report(Synced(next(indexes, 0), start_us, self.clock_us()))
+
+
+class Measurements:
+    """Collects events until the driver takes them, at the end of each turn."""
+
+    def __init__(self, clock_us: Callable[[], int]) -> None:
+        self._clock_us = clock_us
+        self._events: deque[object] = deque()
+        """The storage thread appends to it as well."""
+        self._progress: Progress | None = None
+        self._elected = NO_BALLOT
+
+    def timed(self, storage: Storage) -> TimedStorage:
+        return TimedStorage(storage, self._clock_us, self._events.append)
+
+    def attach(self, engine: Engine) -> None:
+        engine.front.on_answered = partial(self._on_answered, engine)
+
+    def take(self, engine: Engine) -> list[object]:
+        """What has happened since the last call."""
+        node = engine.node
+        events = [self._events.popleft() for _ in range(len(self._events))]
+        if node.leader is not None and node.leader_ballot != self._elected:
+            self._elected = node.leader_ballot
+            events.append(LeaderElected(node.leader, node.name_of(node.leader), self._elected.term))
+        progress = _progress_of(engine)
+        if progress != self._progress:
+            self._progress = progress
+            events.append(progress)
+        return events
+
+    def _on_answered(self, engine: Engine, request: Request, taken_us: int, result: bytes) -> None:
+        decided = decode_outcome(result)
+        if isinstance(decided, Voided) or not request.command:
+            return
+        if isinstance(decided, Refused) or (not isinstance(decided, Accepted) and decided.code):
+            outcome = decided.code
+        else:
+            outcome = "replayed" if decided.replayed else "accepted"
+        # It has passed the same check when it was taken, and is usually still cached.
+        kind = kind_of(decode_command_untrusted(request.command).operations)
+        index, now = engine.machine.position.index, self._clock_us()
+        self._events.append(
+            CommandAnswered(kind, outcome, decided.seq, index, taken_us, now, request.trace)
+        )
+
+
+def counters_of(engine: Engine) -> dict[str, int]:
+    endpoint = engine.endpoint
+    dropped = {f"dropped: {reason}": count for reason, count in endpoint.dropped.items()}
+    not_taken = {f"not taken: {reason}": count for reason, count in engine.front.not_taken.items()}
+    return asdict(endpoint.stats) | dropped | not_taken
+
+
+def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
+    """`inbox`: how many datagrams wait."""
+    node, servers = engine.node, engine.servers()
+    (own,) = [server for server in servers if server.node == node.self_id]
+    commit = max(node.commit, node.role.leader_commit if type(node.role) is Follower else 0)
+    return Tick(
+        role=own.role,
+        term=node.leader_ballot.term,
+        has_leader=node.serving or node.leader not in (None, node.self_id),
+        progress=_progress_of(engine),
+        lag=commit - node.applied,
+        servers=servers,
+        clients=len(engine.front.clients),
+        queues=engine.queues() | {"datagrams": inbox},
+        counters=counters,
+    )
+
+
+def _progress_of(engine: Engine) -> Progress:
+    return Progress(engine.node.commit, engine.node.applied, engine.machine.seq)

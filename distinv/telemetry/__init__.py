@@ -1,0 +1,1 @@
+"""Metrics and traces, as plugins. They need `distinv[metrics]` and `distinv[tracing]`."""

@@ -1,0 +1,257 @@
+"""Prometheus metrics and health checks of one server: an observer, and its HTTP endpoint.
+
+    metrics = ServerMetrics()
+    with metrics.serving("127.0.0.1", 9747):
+        async with Cluster("shop", data_dir="node-1", plugins=[metrics]) as cluster:
+            await cluster.serve()
+
+Requests are answered in threads, from the last `Tick`. They never wait for the server's event loop,
+so they can also report that it hangs.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingTCPServer
+from threading import Semaphore, Thread
+from typing import Any
+
+from prometheus_client import CollectorRegistry, Counter, Histogram, ProcessCollector
+from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
+from prometheus_client.exposition import choose_encoder
+from prometheus_client.registry import Collector
+
+import distinv
+from distinv.errors import ConfigError
+from distinv.plugins.hookspecs import hookimpl
+from distinv.plugins.observer import ObserverContext, ObserverFactory
+from distinv.runtime.observers import CommandAnswered, LeaderElected, Started, Stopped, Synced, Tick
+
+BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
+HANGS_AFTER_S = 10
+"""Without a `Tick`, which is due each second."""
+READY_LAG_MAX = 1_000
+"""Log entries. A server that keeps up is a few behind."""
+CONNECTIONS_MAX = 16
+
+_SECOND_US = 1_000_000
+_ROLES = ("leader", "follower", "learner", "candidate", "blank")
+_COUNTERS = {
+    "received_datagrams": "Datagrams received.",
+    "received_bytes": "Bytes received in datagrams.",
+    "sent_datagrams": "Datagrams sent.",
+    "sent_bytes": "Bytes sent in datagrams.",
+    "repaired_segments": "Segments that were sent again after a loss.",
+}
+_COUNTERS_BY_REASON = {
+    "dropped: ": ("dropped_datagrams", "Datagrams that were received and not used."),
+    "not taken: ": ("commands_not_taken", "Commands that were turned away before the log."),
+}
+
+
+class ServerMetrics(Collector):
+    """A plugin for one `Cluster`. Its metrics go to `registry`, by default one of its own."""
+
+    def __init__(self, registry: CollectorRegistry | None = None) -> None:
+        if registry is None:
+            registry = CollectorRegistry()
+            ProcessCollector(registry=registry)
+        self.registry = registry
+        self._commands = Counter(
+            "distinv_commands",
+            "Commands that this server has answered as the leader.",
+            ("kind", "outcome"),
+            registry=registry,
+        )
+        self._durations = Histogram(
+            "distinv_command_duration_seconds",
+            "Time from the arrival of a command to its answer.",
+            ("kind",),
+            buckets=BUCKETS_S,
+            registry=registry,
+        )
+        self._syncs = Histogram(
+            "distinv_disk_sync_duration_seconds",
+            "Time to write to the journal and sync it.",
+            buckets=BUCKETS_S,
+            registry=registry,
+        )
+        self._elections = Counter(
+            "distinv_elections", "Leaderships that this server has seen begin.", registry=registry
+        )
+        self._series: dict[tuple[str, str], tuple[Counter, Histogram]] = {}
+        """By kind and outcome: looking labels up costs more than counting."""
+        self._info = {"version": distinv.__version__}
+        self._tick: Tick | None = None
+        self._ticked_at = 0.0
+        self._stopped = False
+        registry.register(self)
+
+    @hookimpl
+    def distinv_observers(self) -> Mapping[str, ObserverFactory]:
+        return {"prometheus": self._observer}
+
+    def _observer(self, context: ObserverContext) -> ServerMetrics:
+        self._info = self._info | {"cluster": context.cluster_name, "server": context.server_name}
+        return self
+
+    def on_events(self, events: Sequence[object]) -> None:
+        for event in events:
+            if type(event) is CommandAnswered:
+                self._count(event)
+            elif type(event) is Synced:
+                self._syncs.observe((event.end_us - event.start_us) / _SECOND_US)
+            elif type(event) is Tick:
+                self._ticked_at, self._tick = time.monotonic(), event
+            elif type(event) is LeaderElected:
+                self._elections.inc()
+            elif type(event) is Started:
+                self._stopped, self._info = False, self._info | {"id": f"{event.node:016x}"}
+            elif type(event) is Stopped:
+                self._stopped, self._tick = True, None
+
+    def _count(self, command: CommandAnswered) -> None:
+        labels = command.kind, command.outcome
+        if labels not in self._series:
+            self._series[labels] = self._commands.labels(*labels), self._durations.labels(labels[0])
+        count, duration = self._series[labels]
+        count.inc()
+        duration.observe((command.end_us - command.start_us) / _SECOND_US)
+
+    def collect(self) -> Iterator[Metric]:
+        """Called by the registry, in any thread."""
+        tick, labels = self._tick, self._info
+        info = GaugeMetricFamily("distinv_server_info", "Which server this is.", labels=[*labels])
+        info.add_metric([*labels.values()], 1)
+        yield info
+        yield GaugeMetricFamily("distinv_ready", "1 if /readyz says ok.", not self.why_not_ready())
+        if tick is not None:
+            yield from _gauges(tick)
+            yield from _counters(tick.counters)
+
+    def why_not_healthy(self) -> str:
+        """Why the process should be restarted; empty if there is no reason."""
+        if self._stopped:
+            return "the server has stopped"
+        if self._tick is not None and time.monotonic() - self._ticked_at > HANGS_AFTER_S:
+            return "the server's event loop hangs"
+        return ""
+
+    def why_not_ready(self) -> str:
+        """Why the server is of no use to clients now; empty if it is."""
+        tick = self._tick
+        if problem := self.why_not_healthy():
+            return problem
+        if tick is None:
+            return "the server is starting"
+        if not tick.has_leader:
+            return "the server has no leader"
+        return f"the server is {tick.lag} log entries behind" if tick.lag > READY_LAG_MAX else ""
+
+    @contextmanager
+    def serving(self, host: str, port: int) -> Iterator[tuple[str, int]]:
+        """Answer /metrics, /healthz and /readyz. Yields the address. Raises ConfigError."""
+        try:
+            server = _Server((host, port), self)
+        except OSError as error:
+            raise ConfigError(
+                f"cannot serve metrics on {host}:{port}: {error.strerror}. Give another address"
+            ) from None
+        with server:
+            Thread(target=server.serve_forever, name="distinv-metrics", daemon=True).start()
+            try:
+                yield server.socket.getsockname()
+            finally:
+                server.shutdown()
+
+
+def _gauges(tick: Tick) -> Iterator[Metric]:
+    voters = [server for server in tick.servers if server.votes]
+    reached = [server for server in voters if server.role != "unreachable"]
+    for name, description, value in (
+        ("has_leader", "1 if this server knows of a leader.", tick.has_leader),
+        ("term", "The term of the last known leader.", tick.term),
+        ("commit_index", "The last log entry that is committed here.", tick.progress.commit),
+        ("applied_index", "The last log entry that is applied here.", tick.progress.applied),
+        ("seq", "The last command that is applied here.", tick.progress.seq),
+        ("lag_entries", "Committed log entries that are not applied here.", tick.lag),
+        ("voters", "Servers that vote.", len(voters)),
+        ("voters_reachable", "Voters that are known to be reachable.", len(reached)),
+        ("clients", "Connected clients.", tick.clients),
+    ):
+        yield GaugeMetricFamily(f"distinv_{name}", description, value)
+    roles = GaugeMetricFamily("distinv_role", "1 for the role of this server.", labels=["role"])
+    for role in _ROLES:
+        roles.add_metric([role], role == tick.role)
+    yield roles
+    queues = GaugeMetricFamily("distinv_queue_length", "How much waits.", labels=["queue"])
+    for queue, length in tick.queues.items():
+        queues.add_metric([queue], length)
+    yield queues
+
+
+def _counters(counters: Mapping[str, int]) -> Iterator[Metric]:
+    for name, description in _COUNTERS.items():
+        yield CounterMetricFamily(f"distinv_{name}", description, counters[name])
+    for prefix, (name, description) in _COUNTERS_BY_REASON.items():
+        family = CounterMetricFamily(f"distinv_{name}", description, labels=["reason"])
+        for key, count in counters.items():
+            if key.startswith(prefix):
+                family.add_metric([key.removeprefix(prefix)], count)
+        yield family
+
+
+# --- the endpoint -------------------------------------------------------------------------------
+
+
+class _Server(ThreadingTCPServer):
+    """A thread for each connection; one that is over the limit is closed at once."""
+
+    allow_reuse_address = True
+    daemon_threads = True
+    request_queue_size = 4 * CONNECTIONS_MAX
+
+    def __init__(self, address: tuple[str, int], metrics: ServerMetrics) -> None:
+        super().__init__(address, _Handler)
+        self.metrics = metrics
+        self._free = Semaphore(CONNECTIONS_MAX)
+
+    def verify_request(self, request: Any, client_address: Any) -> bool:
+        return self._free.acquire(blocking=False)
+
+    def finish_request(self, request: Any, client_address: Any) -> None:
+        try:
+            super().finish_request(request, client_address)
+        except ConnectionError:
+            pass  # the other side has left
+        finally:
+            self._free.release()
+
+
+class _Handler(BaseHTTPRequestHandler):
+    server: _Server
+    timeout = 5
+
+    def do_GET(self) -> None:
+        metrics, path = self.server.metrics, self.path.partition("?")[0]
+        checks = {"/healthz": metrics.why_not_healthy, "/readyz": metrics.why_not_ready}
+        status, media = 200, "text/plain"
+        if path == "/metrics":
+            encode, media = choose_encoder(self.headers.get("Accept", ""))
+            body = encode(metrics.registry)
+        elif path in checks:
+            problem = checks[path]()
+            status, body = 503 if problem else 200, f"{problem or 'ok'}\n".encode()
+        else:
+            status, body = 404, b"not found: try /metrics, /healthz or /readyz\n"
+        self.send_response_only(status)
+        self.send_header("Content-Type", media)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, format: str, *args: Any) -> None:
+        """Requests do not belong in the server's log."""

@@ -1,0 +1,57 @@
+"""One trace from the application's span to the leader's disk."""
+
+from __future__ import annotations
+
+import pytest
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import SimpleSpanProcessor
+from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
+from opentelemetry.sdk.trace.sampling import ALWAYS_OFF
+
+from distinv import OutcomeUnknown, Unavailable, UnknownItem
+from distinv.telemetry.tracing import Tracing, continuing
+from distinv.testing.cluster import MemoryCluster
+
+pytestmark = pytest.mark.anyio
+
+
+def recording():
+    provider, spans = TracerProvider(shutdown_on_exit=False), InMemorySpanExporter()
+    provider.add_span_processor(SimpleSpanProcessor(spans))
+    return Tracing(provider), spans.get_finished_spans
+
+
+async def test_the_spans_of_client_and_server_are_one_tree():
+    tracing, finished = recording()
+    async with MemoryCluster(plugins=[tracing]) as shop, shop.client(tracer=tracing) as client:
+        with continuing({"traceparent": f"00-{7:032x}-{8:016x}-01"}):
+            await client.put_item("MUG")
+    names = {8: "caller"} | {span.context.span_id: span.name for span in finished()}
+    assert {span.name: names[span.parent.span_id] for span in finished()} == {
+        "put_item shop": "caller",
+        "put_item": "put_item shop",
+        "sync journal": "put_item",
+        "commit and apply": "put_item",
+    }
+    assert {span.context.trace_id for span in finished()} == {7}
+
+
+async def test_a_server_records_only_what_the_client_has_sampled():
+    tracing, finished = recording()
+    never = Tracing(TracerProvider(ALWAYS_OFF, shutdown_on_exit=False))
+    async with MemoryCluster(1, plugins=[tracing]) as shop, shop.client(tracer=never) as client:
+        await client.put_item("MUG")
+    assert finished() == ()
+
+
+async def test_an_outage_is_an_error_and_a_refusal_is_not():
+    tracing, finished = recording()
+    async with MemoryCluster(1) as shop, shop.client(tracer=tracing) as client:
+        with pytest.raises(UnknownItem):
+            await client.ship({"MUG": 1})
+        await shop.crash(shop.servers[0])
+        with pytest.raises((Unavailable, OutcomeUnknown)):
+            await client.ship({"MUG": 1}, timeout=0.05)
+    refused, failed = finished()
+    assert refused.attributes["db.response.status_code"] == "unknown_item"
+    assert (refused.status.is_ok, failed.status.is_ok) == (True, False)
