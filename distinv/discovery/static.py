@@ -1,4 +1,4 @@
-"""Discovery that discovers nothing: the servers are given.
+"""Discovery by given addresses and names: `static`, and `dns` with one name for all servers.
 
 The servers hear each other on their own ports, so there is nothing to listen to. Names are looked
 up again while servers are looked for: who has moved is found under its old name.
@@ -11,12 +11,15 @@ from collections.abc import Callable, Sequence
 
 import anyio
 import anyio.lowlevel
+from attrs import evolve
 
+from distinv.config import Network
 from distinv.discovery.api import DiscoveryContext
 from distinv.discovery.reach import Reach
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram
 from distinv.transport.resolve import NameNotFound, is_number, resolve_all
+from distinv.transport.udp import is_loopback
 
 LOGGER = logging.getLogger("distinv.discovery")
 
@@ -27,7 +30,7 @@ _FRESH_S = 1.0
 
 
 class StaticDiscovery:
-    """The servers that were given. Made by `open_static`."""
+    """The servers that were given. Made by `open_static` and `open_dns`."""
 
     def __init__(
         self, addresses: Sequence[Address], *, label: str = "", reach: Reach | None = None
@@ -95,8 +98,7 @@ async def open_static(context: DiscoveryContext) -> StaticDiscovery:
     for host, port in context.servers:
         if port == 0:
             raise ConfigError(f"the server {host} needs a port other than 0")
-    label = f"{context.name}: " if context.server and context.name else ""
-    discovery = StaticDiscovery(context.servers, label=label, reach=Reach(context))
+    discovery = _discovery_for(context)
     await discovery.look_up(_PATIENCE_S, need_one=not context.server)
     if not (discovery.targets() or context.server):
         names = ", ".join(dict.fromkeys(host for host, _ in context.servers))
@@ -104,3 +106,25 @@ async def open_static(context: DiscoveryContext) -> StaticDiscovery:
             f"cannot find an IPv4 address of any server ({names}): check the names, or give numbers"
         )
     return discovery
+
+
+async def open_dns(context: DiscoveryContext) -> StaticDiscovery:
+    """The discovery `dns:NAME[:PORT]`: every address of the name is a server.
+
+    The name may have no address yet, also for a client: a Kubernetes service has none until its
+    first pod runs. Raises ConfigError.
+    """
+    name, colon, port = context.argument.partition(":")
+    if not name or (colon and not (port.isdecimal() and len(port) <= 5 and int(port))):
+        raise ConfigError("the discovery dns needs a name: give dns:NAME or dns:NAME:PORT")
+    servers = ((name, int(port) if colon else Network().port), *context.servers)
+    discovery = _discovery_for(evolve(context, servers=servers))
+    await discovery.look_up(_PATIENCE_S)
+    if context.loopback_only and not all(is_loopback(host) for host, _ in discovery.targets()):
+        raise ConfigError(f"{name} leads to other machines: give a cluster key (or --insecure)")
+    return discovery
+
+
+def _discovery_for(context: DiscoveryContext) -> StaticDiscovery:
+    label = f"{context.name}: " if context.server and context.name else ""
+    return StaticDiscovery(context.servers, label=label, reach=Reach(context))

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 
 from distinv.discovery.api import DiscoveryFactory
 from distinv.discovery.beacon import open_beacon
-from distinv.discovery.static import open_static
+from distinv.discovery.static import open_dns, open_static
 from distinv.election.api import ElectionFactory
 from distinv.election.bully import Bully
 from distinv.election.ring import Ring
@@ -38,7 +38,7 @@ def distinv_multicasts() -> Mapping[str, MulticastFactory]:
 
 @hookimpl
 def distinv_discoveries() -> Mapping[str, DiscoveryFactory]:
-    return {"beacon": open_beacon, "static": open_static}
+    return {"beacon": open_beacon, "dns": open_dns, "static": open_static}
 
 
 @hookimpl

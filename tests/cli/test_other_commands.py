@@ -51,6 +51,7 @@ def test_plugins_are_listed_with_where_they_come_from(distinv: CommandLine) -> N
         ("multicast", "fanout"),
         ("multicast", "group"),
         ("discovery", "beacon"),
+        ("discovery", "dns"),
         ("discovery", "static"),
         ("transport", "udp"),
         ("transport", "faulty"),

@@ -10,7 +10,7 @@ import pytest
 
 from distinv.config import Network
 from distinv.discovery.api import DiscoveryContext
-from distinv.discovery.static import StaticDiscovery, open_static
+from distinv.discovery.static import StaticDiscovery, open_dns, open_static
 from distinv.errors import ConfigError
 from distinv.transport.api import Address
 
@@ -151,3 +151,23 @@ async def test_a_server_goes_on_without_any_name(names: Books) -> None:
     names["s1"] = ["10.0.0.1"]
     await discovery.look_up()
     assert discovery.targets() == (("10.0.0.1", 4747),)
+
+
+@pytest.mark.parametrize(("argument", "port"), [("shop.svc", 4747), ("shop.svc:5000", 5000)])
+async def test_dns_follows_the_records_of_one_name(names: Books, argument: str, port: int) -> None:
+    discovery = await open_dns(DiscoveryContext(Network(port=0), (), False, False, argument))
+    assert discovery.targets() == ()
+    for hosts in (["10.0.0.1", "10.0.0.2"], ["10.0.0.2", "10.0.0.3"]):
+        names["shop.svc"] = hosts
+        await discovery.refresh()
+        assert discovery.targets() == tuple((host, port) for host in hosts)
+
+
+@pytest.mark.parametrize(
+    ("argument", "says"),
+    [("", "give dns:NAME"), ("a:0", "give dns:NAME"), ("a:99999", "65535"), ("far", "cluster key")],
+)
+async def test_dns_refuses_what_cannot_work(names: Books, argument: str, says: str) -> None:
+    names["far"] = ["10.0.0.1"]
+    with pytest.raises(ConfigError, match=says):
+        await open_dns(DiscoveryContext(Network(), (), True, True, argument))

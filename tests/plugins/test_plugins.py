@@ -70,7 +70,7 @@ def test_the_built_ins_are_there() -> None:
     plugins = Plugins(installed=False)
     assert plugins.names("election") == ("bully", "ring")
     assert plugins.names("multicast") == ("fanout", "group")
-    assert plugins.names("discovery") == ("beacon", "static")
+    assert plugins.names("discovery") == ("beacon", "dns", "static")
     assert plugins.names("transport") == ("faulty", "udp")
     assert plugins.names("storage") == ("journal", "memory")
     assert plugins.names("observer") == ()
@@ -144,7 +144,7 @@ async def test_a_built_in_discovery_takes_no_argument(name: str) -> None:
     [
         ("election", "bully, ring"),
         ("multicast", "fanout, group"),
-        ("discovery", "beacon, static"),
+        ("discovery", "beacon, dns, static"),
         ("transport", "faulty, udp"),
         ("storage", "journal, memory"),
     ],
