@@ -96,9 +96,10 @@ class BackgroundWriter(io.TextIOBase):
     def _write_out(self, data: bytes) -> None:
         """Not by way of the stream: at exit Python wants its lock, which a blocked write holds."""
         while data:
-            select.select([], [self._descriptor], [])  # it may have been opened not to wait
-            with suppress(BlockingIOError):
+            try:
                 data = data[os.write(self._descriptor, data) :]
+            except BlockingIOError:  # it was opened not to wait
+                select.select([], [self._descriptor], [])
 
 
 @contextmanager

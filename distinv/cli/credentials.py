@@ -117,7 +117,7 @@ def _keep_to_oneself() -> None:
     """A file that the shell has just made for the output may be read by everybody."""
     try:
         number = sys.stdout.fileno()
-        if os.name == "posix" and stat.S_ISREG(os.fstat(number).st_mode):
+        if sys.platform != "win32" and stat.S_ISREG(os.fstat(number).st_mode):
             os.fchmod(number, 0o600)
     except (OSError, ValueError):  # no file, or somebody else's
         pass

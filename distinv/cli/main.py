@@ -55,6 +55,8 @@ _COMMANDS = (
 )
 
 
+_SIGPIPE = 13
+"""Windows has no such signal; the exit status is the same there."""
 _CHOICES_MAX = 10
 """More than that are not listed in an error."""
 
@@ -148,7 +150,7 @@ def _output_failed(error: OSError) -> int:
     # Python would complain about the output once more at exit.
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     if isinstance(error, BrokenPipeError):  # whoever read it has gone
-        return 128 + signal.SIGPIPE
+        return 128 + _SIGPIPE
     say(f"distinv: the result cannot be printed: {error.strerror}", to=sys.stderr)
     return UNAVAILABLE
 

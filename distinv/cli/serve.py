@@ -28,6 +28,7 @@ from distinv.cli.options import (
 )
 from distinv.cli.output import print_json
 from distinv.cli.problems import DONE, ServerStopped
+from distinv.platforms import require_posix
 
 if TYPE_CHECKING:
     from anyio.abc import TaskGroup
@@ -76,6 +77,7 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
+    require_posix()
     with output_in_background(), ExitStack() as stack:
         set_up_log(options)
         plugins: list[object] = []

@@ -100,7 +100,7 @@ async def _reader_gone() -> None:
         is_pipe = stat.S_ISFIFO(os.fstat(output).st_mode)
     except (OSError, ValueError):  # it is no file
         is_pipe = False
-    if is_pipe:
+    if is_pipe and sys.platform != "win32":  # which can wait for sockets only
         await anyio.wait_readable(output)  # which its writing end is only when it is broken
     else:
         await anyio.sleep_forever()

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
 from distinv.errors import StorageError
+from distinv.platforms import require_posix
+
+if sys.platform != "win32":
+    import fcntl
 
 LOCK_FILE = "lock"
 
@@ -19,6 +23,7 @@ def lock_directory(directory: Path) -> int:
     Raises StorageError, naming the process, when another one holds it, or when the disk has no
     locks; OSError.
     """
+    require_posix()
     path = directory / LOCK_FILE
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
@@ -61,6 +66,7 @@ def locked(directory: Path) -> Iterator[None]:
 @contextmanager
 def looked_at(directory: Path) -> Iterator[None]:
     """As `locked`, for who only reads: nothing is written, the disk may be read-only."""
+    require_posix()
     try:
         descriptor = os.open(directory / LOCK_FILE, os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:  # no server has ever run here

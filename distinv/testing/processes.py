@@ -40,6 +40,7 @@ from distinv.discovery.beacon import LOOPBACK_BROADCAST
 from distinv.entry import NodeId
 from distinv.errors import Unavailable
 from distinv.key_file import new_key
+from distinv.platforms import require_posix
 from distinv.runtime.settings import KEY_VARIABLE
 from distinv.testing.ports import ReservedPorts
 from distinv.testing.server_process import (
@@ -121,6 +122,7 @@ class ServerProcesses:
         instead of distinv; it is given the arguments of `distinv serve`. `starts_s` says when
         each server is started, in seconds from entering on; all at once if it is not given.
         """
+        require_posix()
         self.cluster = f"{cluster}-{secrets.token_hex(3)}"
         # A client that is given none takes the environment's.
         self.key = new_key() if key is None and KEY_VARIABLE in os.environ else key

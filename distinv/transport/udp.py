@@ -173,7 +173,7 @@ class UdpTransport:
                         await anyio.wait_readable(connected)
                         connected.recv(1)
                         return False
-        except ConnectionRefusedError:
+        except (ConnectionRefusedError, ConnectionResetError):  # the latter on Windows
             return True
         except _NOT_AN_ADDRESS:
             return False

@@ -104,7 +104,8 @@ def test_without_a_leader_it_says_so_to_a_health_check(
     assert "north" in ran.out, "it is told all the same"
 
 
-def test_a_check_succeeds_only_when_the_cluster_serves(shop: CommandLine) -> None:
+def test_a_check_succeeds_only_when_the_cluster_serves(shop, distinv, one_server) -> None:
     served = shop("status", "--check")
     assert (served.status, served.out[:4]) == (0, "ok: ")
-    assert shop("status", "--check", "--cluster", "another", "--timeout", "0.2").status == 3
+    nobody = (*one_server.client_arguments, "--cluster", "another", "--timeout", "0.2")
+    assert distinv("status", "--check", *nobody).status == 3

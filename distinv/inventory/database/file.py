@@ -7,7 +7,6 @@ and a write-ahead log is played back into whatever file of its name it finds.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import sqlite3
 import sys
@@ -19,6 +18,10 @@ from threading import Lock
 from distinv.entry import ORIGIN, Position
 from distinv.errors import StorageError
 from distinv.inventory.database.schema import open_reader, open_second
+from distinv.platforms import require_posix
+
+if sys.platform != "win32":
+    import fcntl
 
 _ROUNDS = 4
 """The log begins anew only if all of it is copied when a transaction begins. Under load commits
@@ -35,6 +38,7 @@ class FileLock:
 
     def __init__(self, path: str) -> None:
         """Raises StorageError when another store holds the file, or the disk has no locks."""
+        require_posix()
         lock = Path(f"{path}.lock")
         try:
             self._descriptor = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
