@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from distinv import calls
     from distinv.client.client import InventoryClient
+    from distinv.client.live import LiveStock
     from distinv.client.status import ClusterStatus, KnownServer, ServerStatus
     from distinv.config import Config, FaultSettings, Limits, Network, Timing
     from distinv.errors import (
@@ -145,6 +146,7 @@ _HOMES = {
     "VersionMismatch": "distinv.errors",
     "WatchCompacted": "distinv.errors",
     "WrongEventLoop": "distinv.errors",
+    "LiveStock": "distinv.client.live",
     "InventoryStore": "distinv.inventory.store",
     "MAIN": "distinv.model",
     "AttributeValue": "distinv.model",
@@ -221,6 +223,7 @@ __all__ = [
     "Line",
     "LineError",
     "Lines",
+    "LiveStock",
     "Location",
     "LowStock",
     "Network",

@@ -25,7 +25,7 @@ import anyio
 from anyio.from_thread import BlockingPortal
 from attrs import frozen
 
-from distinv.client import client
+from distinv.client import client, live
 from distinv.client.status import ClusterStatus, KnownServer
 from distinv.config import Config
 from distinv.credentials import Claims, RevokedName
@@ -35,6 +35,7 @@ from distinv.inventory.asks import Ask, ReadOptions
 from distinv.inventory.blocking import BlockingInventory
 from distinv.inventory.calls import Call
 from distinv.inventory.protocol.queries import History
+from distinv.inventory.stock_copy import StockCopy
 from distinv.inventory.values import Refusal
 from distinv.inventory.watching import Watch
 from distinv.model import Receipt, Reservation
@@ -165,14 +166,14 @@ class InventoryClient(BlockingInventory):
         """Run an event loop in a thread. Nothing waits for that when the program ends."""
         opened: Future[_Line] = Future()
 
-        async def live() -> None:
+        async def serve() -> None:
             async with BlockingPortal() as portal, self._make() as entered:
                 opened.set_result(_Line(portal, entered, thread))
                 await portal.sleep_until_stopped()
 
         def run() -> None:
             try:
-                anyio.run(live, backend=self._backend)
+                anyio.run(serve, backend=self._backend)
             except BaseException as error:
                 if opened.done():
                     raise
@@ -310,3 +311,38 @@ class InventoryClient(BlockingInventory):
         """Let another voter lead, by default the best follower. Returns when it does."""
         line = self._line()
         line.portal.call(lambda: line.client.transfer_leadership(server, timeout=timeout))
+
+
+class LiveStock(live.LiveReads):
+    """`distinv.LiveStock` for a blocking client. Any thread may read it.
+
+    It starts with its first use, in each process anew, and runs in the client's thread until the
+    client is closed.
+    """
+
+    def __init__(self, client: InventoryClient) -> None:
+        self._client = client
+        self._running: dict[int, live.LiveStock] = {}
+        """By process."""
+
+    def _live(self) -> live.LiveStock:
+        line, process = self._client._line(), os.getpid()
+        if process not in self._running:
+            made = live.LiveStock(line.client)
+            if self._running.setdefault(process, made) is made:
+                line.portal.start_task_soon(made._follow)
+        return self._running[process]
+
+    @property
+    def copy(self) -> StockCopy:
+        return self._live().copy
+
+    @property
+    def is_current(self) -> bool:
+        """A server that has a leader has confirmed the copy in the last three seconds."""
+        return self._live().is_current
+
+    def wait(self, seq: int = 0, *, timeout: float = 10.0) -> None:
+        """Wait until the copy is loaded, and holds the command at `seq`. Raises Unavailable."""
+        running = self._live()
+        self._client._line().portal.call(lambda: running.wait(seq, timeout=timeout))

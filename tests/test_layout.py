@@ -74,6 +74,7 @@ def test_anyio_is_at_the_edge_only() -> None:
         "discovery",
         "client.client",
         "client.driver",
+        "client.live",
         "sync",
         "cli",
         "web",

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 from attrs import evolve, frozen
+from msgspec.structs import replace
 
 from distinv.errors import InvalidRequest, StorageError, VersionMismatch, WatchCompacted
 from distinv.inventory import asks
@@ -43,6 +44,9 @@ from distinv.model import (
 EXECUTE = "execute"
 KINDS = (*(name for kind, name in KIND_NAMES.items() if kind != Kind.KEY), EXECUTE)
 """What a change may be."""
+
+Place = tuple[int, int]
+"""Seq and number of a row of the history."""
 
 _END = 1 << 62
 """Behind everything that expired after a command."""
@@ -124,8 +128,19 @@ class Watch:
         The first one must be of everything that was acknowledged before: a place behind it is
         nobody's. Raises InvalidRequest for that.
         """
+        told = False
+        for _, change, effects in self.read_all(answer):
+            passed = self.filtered(change, effects)
+            if passed is not None:
+                told = True
+                yield passed
+        if not told:
+            yield Progress(str(self.token), self.token.seq)
+
+    def read_all(self, answer: History) -> Iterator[tuple[Place, Change, tuple[Effect, ...]]]:
+        """As `read`, without the filter: each change with the place of its row and its effects."""
         first, self.answered = not self.answered, True
-        before, told = self._token, False
+        before = self._token
         if not self._cluster:
             self._cluster = answer.cluster
         if before is not None:
@@ -137,14 +152,21 @@ class Watch:
             for row in answer.rows:
                 same = (row.seq, row.number) == (before.seq, before.number)
                 known = before.parts or 0 if same else 0
-                for change in self._changes(row, known):
-                    told = True
-                    yield change
+                for change, effects in changes_of(self._cluster, row, known):
+                    yield (row.seq, row.number), change, effects
         end = WatchToken(answer.cluster, *answer.end)
         if before is None or end.place > before.place:
             self._token = end
-        if not told and self._token is not None:
-            yield Progress(str(self._token), self._token.seq)
+
+    def skip(self, answer: History) -> None:
+        """Check the answer as `read` does and go on behind it, without decoding its rows."""
+        list(self.read_all(replace(answer, rows=())))
+
+    @property
+    def token(self) -> WatchToken:
+        """How far it has read. Only after the first answer."""
+        assert self._token is not None
+        return self._token
 
     def _check(self, before: WatchToken, answer: History) -> None:
         oldest = str(WatchToken(answer.cluster, answer.oldest, 0))
@@ -163,27 +185,7 @@ class Watch:
                 seq=answer.seq,
             )
 
-    def _changes(self, row: HistoryRow, known: int) -> Iterator[Change]:
-        """The changes of one row that pass the filter, but for the first `known` of all."""
-        try:
-            effects = decode_effects(row.seq, row.body)
-        except StorageError:
-            raise VersionMismatch(
-                f"What happened at seq {row.seq} cannot be read: the servers run a later release; "
-                "upgrade this client.",
-                seq=row.seq,
-            ) from None
-        parts = _parts(effects, expired=row.number > 0)
-        for number, part in enumerate(parts, 1):
-            if number <= known:
-                continue
-            last = number == len(parts)
-            token = WatchToken(self._cluster, row.seq, row.number, None if last else number)
-            change = self._filtered(_change(str(token), row, part), part)
-            if change is not None:
-                yield change
-
-    def _filtered(self, change: Change, effects: tuple[Effect, ...]) -> Change | None:
+    def filtered(self, change: Change, effects: tuple[Effect, ...]) -> Change | None:
         """The change with those lines that were asked for; None if it has nothing of the kind."""
         if self._kinds is not None and not (
             change.kind in self._kinds or {KIND_NAMES[each.kind] for each in effects} & self._kinds
@@ -211,6 +213,28 @@ class Watch:
                     line.sku.startswith(self._prefix) and self._location in (None, line.location)
                     for line in lines
                 )
+
+
+def effects_of(row: HistoryRow) -> tuple[Effect, ...]:
+    """Raises VersionMismatch."""
+    try:
+        return decode_effects(row.seq, row.body)
+    except StorageError:
+        raise VersionMismatch(
+            f"What happened at seq {row.seq} cannot be read: the servers run a later release; "
+            "upgrade this client.",
+            seq=row.seq,
+        ) from None
+
+
+def changes_of(
+    cluster: int, row: HistoryRow, known: int = 0
+) -> Iterator[tuple[Change, tuple[Effect, ...]]]:
+    """The changes of one row with their effects, but for the first `known`."""
+    parts = _parts(effects_of(row), expired=row.number > 0)
+    for number, part in enumerate(parts[known:], known + 1):
+        token = WatchToken(cluster, row.seq, row.number, None if number == len(parts) else number)
+        yield _change(str(token), row, part), part
 
 
 def _parts(effects: tuple[Effect, ...], *, expired: bool) -> list[tuple[Effect, ...]]:

@@ -1,0 +1,207 @@
+"""`LiveStock`: a copy of all items and levels that keeps itself up to date.
+
+    async with InventoryClient("shop") as inventory, LiveStock(inventory) as stock:
+        await stock.wait()
+        print(stock.available("85123A"))  # asks no server
+
+A new copy is filled beside the one in use, and replaces it only when the history has been applied
+up to its newest page. So readers always see the stock of one moment.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections import deque
+from collections.abc import Iterator
+from contextlib import AsyncExitStack
+from datetime import UTC, datetime
+from typing import Self
+
+import anyio
+
+from distinv.client.client import InventoryClient
+from distinv.client.driver import LOGGER
+from distinv.errors import (
+    ConfigError,
+    DistinvError,
+    NoServer,
+    PermissionDenied,
+    PluginError,
+    TimedOut,
+    Unavailable,
+    UnknownItem,
+    UnknownLocation,
+    VersionMismatch,
+    WatchCompacted,
+)
+from distinv.inventory.files.exchange import PAGE_ROWS
+from distinv.inventory.stock_copy import RECENT_ROWS, StockCopy
+from distinv.inventory.watching import Watch, WatchToken
+from distinv.model import MAIN, Item, Level
+
+STALE_AFTER_S = 3.0
+"""A server answers a watch at least once a second."""
+_RETRY_S = 1.0
+_LEADER_CHANGES_KEPT = 3
+
+
+class LiveReads(ABC):
+    """Reads from memory. They raise Unavailable until the stock has been loaded once."""
+
+    @property
+    @abstractmethod
+    def copy(self) -> StockCopy:
+        """The data, for distinv's own views.
+
+        :meta private:
+        """
+
+    @property
+    def seq(self) -> int:
+        """The last command that the copy holds."""
+        return self.copy.seq
+
+    def get_item(self, sku: str) -> Item:
+        """The catalogue entry. Raises UnknownItem."""
+        item = self.copy.items.get(sku)
+        if item is None:
+            raise UnknownItem(f"There is no item {sku!r:.80}.")
+        return item
+
+    def level(self, sku: str, location: str = MAIN) -> Level:
+        """The stock of one sku at one location. Raises UnknownItem, UnknownLocation."""
+        self.get_item(sku)
+        if location not in self.copy.locations:
+            raise UnknownLocation(f"There is no location {location!r:.80}.")
+        return self.copy.level(sku, location)
+
+    def available(self, sku: str) -> int:
+        """What may be sold, over all sellable locations. Raises UnknownItem."""
+        self.get_item(sku)
+        return self.copy.available(sku)
+
+    def iter_levels(self) -> Iterator[Level]:
+        """All levels that have something on hand, by sku and location."""
+        copy = self.copy
+        return (level for sku in sorted(copy.items) for level in copy.levels(sku) if level.on_hand)
+
+
+class LiveStock(LiveReads):
+    """All items and levels of the cluster of `client`, in memory: an async context manager.
+
+    Enter it inside the client's context. It does not wait for the servers, and keeps the last known
+    stock when they are gone.
+    """
+
+    def __init__(self, client: InventoryClient) -> None:
+        self._client = client
+        self._copy: StockCopy | None = None
+        self._refusal: PermissionDenied | VersionMismatch | None = None
+        self._current = False
+        self._leader: int | None = None
+        self._changed: anyio.Event | None = None
+        self._stack = AsyncExitStack()
+        self.leader_changes: deque[tuple[datetime, str]] = deque(maxlen=_LEADER_CHANGES_KEPT)
+        """When another server became the leader, and its name: the last few, newest first."""
+
+    async def __aenter__(self) -> Self:
+        self._client._require_driver()
+        group = await self._stack.enter_async_context(anyio.create_task_group())
+        self._stack.callback(group.cancel_scope.cancel)
+        group.start_soon(self._follow)
+        return self
+
+    async def __aexit__(self, *exception: object) -> None:
+        await self._stack.aclose()
+
+    @property
+    def copy(self) -> StockCopy:
+        if self._refusal is not None:
+            raise type(self._refusal)(str(self._refusal))
+        if self._copy is None:
+            raise NoServer("The stock has not been loaded from the servers yet.")
+        return self._copy
+
+    @property
+    def is_current(self) -> bool:
+        """A server that has a leader has confirmed the copy in the last three seconds."""
+        return self._current
+
+    async def wait(self, seq: int = 0, *, timeout: float = 10.0) -> None:
+        """Wait until the copy is loaded, and holds the command at `seq`. Raises Unavailable."""
+        with anyio.move_on_after(timeout):
+            while self._refusal is None and (self._copy is None or self._copy.seq < seq):
+                self._changed = self._changed or anyio.Event()
+                await self._changed.wait()
+        if self.seq < seq:
+            raise TimedOut(f"The copy of the stock is at seq {self.seq}, and not yet at {seq}.")
+
+    def _wake(self) -> None:
+        if self._changed is not None:
+            self._changed.set()
+            self._changed = None
+
+    async def _follow(self) -> None:
+        """Runs until it is cancelled, or the client has ended."""
+        while True:
+            try:
+                copy, watch = await self._load()
+                self._copy, self._refusal = copy, None
+                await self._keep_up(copy, watch)
+            except (ConfigError, PluginError):
+                return
+            except (PermissionDenied, VersionMismatch) as error:
+                self._refusal = error
+            except (Unavailable, WatchCompacted):
+                pass  # the client logs outages
+            except DistinvError as error:
+                LOGGER.warning("cannot copy the stock, and tries again: %s", error)
+            finally:
+                self._current = False
+                self._wake()
+            await anyio.sleep(_RETRY_S)
+
+    async def _load(self) -> tuple[StockCopy, Watch]:
+        client, copy = self._client, StockCopy()
+        start = await client._next_history(Watch())
+        copy.add(await client.list_locations())
+        for listing in (client.list_items, client.list_levels, client.list_low_stock):
+            page = await listing(limit=PAGE_ROWS)
+            copy.add(page)
+            while page.next is not None:
+                page = await listing(after=page.next, limit=PAGE_ROWS)
+                copy.add(page)
+        # From a little earlier, so that there are recent changes to show at once.
+        earlier = min(RECENT_ROWS, (start.seq - start.oldest) // (2 if start.oldest else 1))
+        watch = Watch(after=str(WatchToken(start.cluster, start.seq - earlier, 0)))
+        end = (await client._next_history(Watch())).end
+        while not watch.answered or copy.position < end:
+            await self._advance(copy, watch)
+        return copy, watch
+
+    async def _keep_up(self, copy: StockCopy, watch: Watch) -> None:
+        self._current = self._has_leader()
+        while True:
+            with anyio.move_on_after(STALE_AFTER_S) as silence:
+                while True:
+                    self._wake()
+                    if await self._advance(copy, watch) and self._has_leader():
+                        self._current = True
+                        silence.deadline = anyio.current_time() + STALE_AFTER_S
+            self._current = False
+
+    async def _advance(self, copy: StockCopy, watch: Watch) -> bool:
+        """Apply the next part of the history. True if it was all that the server has."""
+        history = await self._client._next_history(watch)
+        watch.skip(history)
+        copy.apply(history)
+        return copy.seq == history.seq
+
+    def _has_leader(self) -> bool:
+        """Also notes when it is another one."""
+        leader = self._client._opened().session.standing.leader
+        if leader is not None and leader.node != self._leader:
+            if self._leader is not None:
+                self.leader_changes.appendleft((datetime.now(UTC), leader.name))
+            self._leader = leader.node
+        return leader is not None

@@ -1,0 +1,153 @@
+"""The copy in memory equals what the servers say, whatever happens while it loads and later."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from random import Random
+
+import anyio
+import pytest
+from attrs import evolve
+
+from distinv import (
+    InvalidRequest,
+    LiveStock,
+    NotFound,
+    PermissionDenied,
+    Rejected,
+    Unavailable,
+    UnknownItem,
+    UnknownLocation,
+    new_key,
+)
+from distinv.client import live
+from distinv.credentials import make_claims
+from distinv.inventory import calls
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.testing.cluster import quick
+from distinv.wire.keyring import make_credential
+
+pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture(params=["asyncio", "trio"])
+def anyio_backend(request):
+    return jumping_clock(request.param)
+
+
+async def until(condition):
+    with anyio.fail_after(120):
+        while not condition():
+            await anyio.sleep(0.05)
+
+
+def any_call(random):
+    sku, place = random.choice("ABCDEF"), random.choice(["main", "main", "back"])
+    lines = {sku: random.randint(1, 3)}
+    return random.choice(
+        [
+            calls.put_item(
+                sku, name=str(random.random()), attributes={"ean": random.randint(1, 3)}
+            ),
+            calls.delete_item(sku),
+            calls.put_location("back", sellable=random.random() < 0.7),
+            calls.delete_location("back"),
+            calls.receive(lines, location=place),
+            calls.ship(lines, location=place),
+            calls.set_on_hand(sku, random.choice([0, 0, 4]), location=place, force=True),
+            calls.transfer(lines, "main", "back"),
+            calls.reserve(lines, ttl=1, location=place),
+            random.choice([calls.commit, calls.release, calls.fulfill])(random.randint(1, 4)),
+            calls.set_thresholds(sku, reorder_point=random.choice([None, 2, 5])),
+        ]
+    )
+
+
+async def trade(client, random, commands):
+    for _ in range(commands):
+        with suppress(Rejected, NotFound, InvalidRequest):
+            await client.execute([any_call(random) for _ in range(random.choice([1, 1, 2]))])
+
+
+@pytest.mark.parametrize("seed", range(4))
+async def test_it_equals_the_servers(seed, monkeypatch):
+    monkeypatch.setattr(live, "PAGE_ROWS", 1)
+    random = Random(seed)
+    async with MemoryCluster(1) as shop, shop.client() as client:
+        await trade(client, random, 80)
+        async with LiveStock(client) as stock:
+            for _ in range(5):
+                await trade(client, random, 40)
+                await anyio.sleep(2)  # reservations expire
+                items = await client.list_items()
+                await stock.wait(items.as_of)
+                assert stock.copy.find("", "all", 0, 9)[1] == list(items)
+                assert list(stock.iter_levels()) == [
+                    e for e in await client.list_levels() if e.on_hand
+                ]
+                free = {item.sku: await client.available(item.sku) for item in items}
+                assert {sku: stock.available(sku) for sku in free} == free
+                low = [each.sku for each in await client.list_low_stock() if each.available]
+                for selection, skus in ("low", low), ("sold-out", [s for s in free if not free[s]]):
+                    assert [item.sku for item in stock.copy.find("", selection, 0, 9)[1]] == skus
+                assert stock.copy.scanned("2") == [i.sku for i in items if i.attributes["ean"] == 2]
+
+
+@pytest.mark.parametrize("lost", [2, 3])
+async def test_it_starts_before_the_servers_and_outlasts_them(lost):
+    async with MemoryCluster() as shop, shop.client() as client:
+        await client.execute([calls.put_item("MUG"), calls.receive({"MUG": 5})])
+        for server in shop.servers:
+            await shop.crash(server)
+        async with shop.client() as reader, LiveStock(reader) as stock:
+            with pytest.raises(Unavailable):
+                await stock.wait(timeout=15)
+            await shop.start(*shop.servers)
+            await until(lambda: stock.is_current)
+            for server in shop.servers[:lost]:
+                await shop.crash(server)
+            await until(lambda: not stock.is_current)
+            await anyio.sleep(20)
+            assert (stock.available("MUG"), stock.is_current) == (5, False)
+            await shop.start(*shop.servers[:lost])
+            await stock.wait((await client.ship({"MUG": 1})).seq)
+            assert stock.level("MUG").on_hand == 4
+            await until(lambda: stock.is_current)
+            with pytest.raises(UnknownItem):
+                stock.available("CUP")
+            with pytest.raises(UnknownLocation):
+                stock.level("MUG", "roof")
+
+
+async def test_it_loads_again_when_it_is_too_far_behind():
+    config = evolve(quick(), limits=evolve(quick().limits, watch_commands=4))
+    async with (
+        MemoryCluster(1, config=config) as shop,
+        shop.client() as client,
+        LiveStock(client) as stock,
+    ):
+        await stock.wait()
+        first = stock.copy
+        async with anyio.create_task_group() as group:
+            for number in range(50):
+                group.start_soon(client.put_item, f"sku-{number}")
+        await stock.wait(50)
+        assert stock.copy is not first
+        assert len(stock.copy.items) == 50
+
+
+async def test_a_revoked_reader_is_told():
+    key = new_key()
+    credential = make_credential(key, make_claims("page", "read"))
+    async with (
+        MemoryCluster(1, key=key) as shop,
+        shop.client() as boss,
+        shop.client("page", key=credential) as reader,
+        LiveStock(reader) as stock,
+    ):
+        await until(lambda: stock.is_current)
+        await boss.revoke_credentials("page")
+        with pytest.raises(PermissionDenied, match="revoked"):
+            await stock.wait(1)
+        await boss.allow_credentials("page")
+        await until(lambda: stock.is_current)
