@@ -50,7 +50,7 @@ def add_to(commands: Commands) -> None:
     writing.add_argument("file", metavar="FILE")
     writing.add_argument("--what", choices=("levels", "items"), default="levels", help="(levels)")
     writing.add_argument(
-        "--format", choices=("csv", "jsonl"), help="(by the file's name; else csv)"
+        "--format", choices=("csv", "jsonl", "xlsx"), help="(by the file's name; else csv)"
     )
     writing.add_argument(
         "--for",
@@ -240,8 +240,11 @@ def _bar(title: str) -> Iterator[Callable[[int, int], object] | None]:
 def _export(options: argparse.Namespace) -> int:
     if options.file == "-":
         raise InvalidRequest("an export is a file, whole or not there at all: give it a name")
-    is_json = str(options.file).lower().endswith((".jsonl", ".ndjson"))
-    format: Literal["csv", "jsonl"] = options.format or ("jsonl" if is_json else "csv")
+    name = str(options.file).lower()
+    is_json = name.endswith((".jsonl", ".ndjson"))
+    format: Literal["csv", "jsonl", "xlsx"] = options.format or (
+        "jsonl" if is_json else "xlsx" if name.endswith(".xlsx") else "csv"
+    )
     report = with_client(
         options,
         lambda client: client.export(

@@ -726,7 +726,7 @@ class BlockingInventory(ABC):
         path: str | os.PathLike[str],
         *,
         what: Literal["levels", "items"] = "levels",
-        format: Literal["csv", "jsonl"] = "csv",
+        format: Literal["csv", "jsonl", "xlsx"] = "csv",
         for_excel: bool = False,
         separator: str | None = None,
     ) -> ExportReport:

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import openpyxl
 import pytest
 from inventory_kit import CheckedStore
 
@@ -102,7 +103,7 @@ def test_what_cannot_be_written_leaves_what_was_there(shop: CheckedStore, tmp_pa
         shop.export(tmp_path / "nowhere" / "stock.csv")
     with pytest.raises(InvalidRequest, match="levels or items"):
         shop.export(tmp_path / "x", what="prices")  # type: ignore[arg-type]
-    with pytest.raises(InvalidRequest, match="csv or jsonl"):
+    with pytest.raises(InvalidRequest, match="csv, jsonl or xlsx"):
         shop.export(tmp_path / "x", format="xls")  # type: ignore[arg-type]
     assert list(tmp_path.iterdir()) == []
 
@@ -111,3 +112,23 @@ def test_what_cannot_be_written_leaves_what_was_there(shop: CheckedStore, tmp_pa
 def test_a_path_that_names_no_file(shop: CheckedStore, path: str) -> None:
     with pytest.raises(InvalidRequest, match="names no file"):
         shop.export(path)
+
+
+@pytest.mark.parametrize("grams", [1_125, 25_000])
+def test_a_workbook_keeps_text_as_text_and_is_read_back(tmp_path: Path, grams: int) -> None:
+    codes = ["00417", "1E5", "<r>&</r>", "=1+1", "MAR-12"]
+    with InventoryStore() as old, InventoryStore() as new:
+        for sku in codes:
+            old.put_item(sku, name=sku, attributes={"ean": "0012"})
+            old.receive({sku: 3})
+        old.put_item("flour", unit="kg", scale=3)
+        old.receive({"flour": grams})
+        old.export(tmp_path / "items.xlsx", what="items", format="xlsx")
+        report = old.export(tmp_path / "stock.xlsx", format="xlsx")
+        cells = openpyxl.load_workbook(tmp_path / "stock.xlsx").active["A"][1:-1]
+        assert [(cell.value, cell.data_type) for cell in cells] == [(sku, "s") for sku in codes]
+        assert new.import_file(tmp_path / "items.xlsx", kind="items").errors == ()
+        assert new.import_file(tmp_path / "stock.xlsx", kind="set").errors == ()
+        assert new.digest().value == report.digest
+        with pytest.raises(StorageError, match="Cannot write"):
+            old.export(tmp_path / "nowhere" / "stock.xlsx", format="xlsx")

@@ -11,14 +11,14 @@ from __future__ import annotations
 import json
 import os
 import sqlite3
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
-from typing import Any, Literal, TypeAlias
+from typing import Any, Literal, TypeAlias, cast
 
 from distinv.errors import InvalidRequest, StorageError
-from distinv.inventory.files.writing import WrittenFormat, as_text, write_rows
+from distinv.inventory.files.writing import EXACT_IN_A_CELL, WrittenFormat, as_text, write_rows
 from distinv.inventory.protocol.history import Kind, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import HistoryRow
@@ -49,8 +49,8 @@ class ConsistentExport:
         separator: str | None = None,
     ) -> None:
         """Raises InvalidRequest."""
-        if format not in ("csv", "jsonl"):
-            raise InvalidRequest(f"The format must be csv or jsonl, not {format!r:.60}.")
+        if format not in ("csv", "jsonl", "xlsx"):
+            raise InvalidRequest(f"The format must be csv, jsonl or xlsx, not {format!r:.60}.")
         if separator is not None and (len(separator) != 1 or separator in '"\r\n'):
             raise InvalidRequest(f"A separator is one character, not {separator!r:.60}.")
         if format == "jsonl" and (for_excel or separator is not None):
@@ -63,8 +63,10 @@ class ConsistentExport:
         self._path = Path(path)
         if not self._path.name:
             raise InvalidRequest(f"{os.fspath(path)!r} names no file to write.")
-        self._format: WrittenFormat = "csv" if format == "csv" else "jsonl"
-        self._for_excel = for_excel
+        self._format = cast(WrittenFormat, format)
+        self._for_excel = for_excel or format == "xlsx"
+        self._as_text: Callable[[str], str] = str if format == "xlsx" else as_text
+        """The cells of a workbook have types: there a text needs no protection."""
         self._separator = separator or ","
         self._rows = sqlite3.connect("", isolation_level=None, check_same_thread=False)
         try:
@@ -127,7 +129,8 @@ class ConsistentExport:
         rows = self._described() if self.needs_items else self._sorted()
         if self._for_excel and not self.needs_items:
             rows = (
-                [as_text(cell) if isinstance(cell, str) else cell for cell in row] for row in rows
+                [self._as_text(cell) if isinstance(cell, str) else cell for cell in row]
+                for row in rows
             )
         try:
             count = write_rows(
@@ -161,12 +164,14 @@ class ConsistentExport:
         )
         for sku, name, place, on_hand, unit, scale in rows:
             many = self._in_units(on_hand, scale or 0)
-            yield as_text(sku), as_text(name or ""), as_text(place), many, as_text(unit or "")
+            yield *map(self._as_text, (sku, name or "", place)), many, self._as_text(unit or "")
 
-    def _in_units(self, on_hand: int, scale: int) -> int | str:
+    def _in_units(self, on_hand: int, scale: int) -> int | float | str:
         """`1.25`, with the mark that goes with the separator: where ; is used, it is the comma."""
         if not scale:
             return on_hand
+        if self._format == "xlsx" and on_hand < EXACT_IN_A_CELL:
+            return float(on_hand / 10**scale)
         whole, part = divmod(on_hand, 10**scale)
         decimals = f"{part:0{scale}}".rstrip("0")
         if len(decimals) == 3:

@@ -7,13 +7,18 @@ import json
 import os
 import re
 from collections.abc import Iterable, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Any, Literal, TextIO, TypeAlias
 
+from distinv.errors import InvalidRequest
 from distinv.inventory.files.words import MONTHS, NO, YES
 
-WrittenFormat: TypeAlias = Literal["csv", "jsonl"]
+WrittenFormat: TypeAlias = Literal["csv", "jsonl", "xlsx"]
 
+EXACT_IN_A_CELL = 10**15
+"""Spreadsheets keep fifteen digits of a number."""
+_SHEET_ROWS_MAX = 1_048_575
 _SMALL = re.compile(r"0|[1-9]\d{0,8}")
 _MONTHS = frozenset(month[:3] for month in MONTHS)
 _WORD = re.compile(r"[^\W\d_]+")
@@ -51,10 +56,13 @@ def write_rows(
     """
     part = path.with_name(f".{path.name}.part")
     try:
-        with part.open("w", encoding="utf-8-sig" if mark else "utf-8", newline="") as file:
-            count = _write(file, format, columns, rows, separator)
-            file.flush()
-            os.fsync(file.fileno())
+        if format == "xlsx":
+            count = _write_workbook(part, columns, rows)
+        else:
+            with part.open("w", encoding="utf-8-sig" if mark else "utf-8", newline="") as file:
+                count = _write(file, format, columns, rows, separator)
+        with part.open("r+b") as written:
+            os.fsync(written.fileno())
         os.replace(part, path)
     finally:
         part.unlink(missing_ok=True)
@@ -80,6 +88,36 @@ def _write(
         else:
             named = {name: value for name, value in zip(columns, row) if value not in (None, "")}
             file.write(json.dumps(named, ensure_ascii=False) + "\n")
+    return count
+
+
+def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[Any]]) -> int:
+    """Raises InvalidRequest and OSError."""
+    try:
+        import xlsxwriter  # type: ignore[import-untyped,unused-ignore]
+    except ImportError:
+        raise InvalidRequest("To write xlsx: pip install 'distinv[excel]'. Or take csv.") from None
+    count = 0
+    try:
+        with path.open("wb") as file, xlsxwriter.Workbook(file, {"constant_memory": True}) as book:
+            book.set_properties({"created": datetime(2000, 1, 1)})  # equal rows, equal bytes
+            sheet, text = book.add_worksheet(), book.add_format({"num_format": "@"})
+            sheet.set_column(0, 1, 30)
+            sheet.freeze_panes(1, 0)
+            sheet.write_row(0, 0, columns, book.add_format({"bold": True}))
+            for count, row in enumerate(rows, 1):
+                if count > _SHEET_ROWS_MAX:
+                    raise InvalidRequest(f"A sheet holds {_SHEET_ROWS_MAX:,} rows: take csv.")
+                for column, value in enumerate(map(_cell, row)):
+                    if isinstance(value, int | float) and value < EXACT_IN_A_CELL:
+                        sheet.write_number(count, column, value)
+                    elif isinstance(value, str) and value.startswith("<r>"):
+                        # `write_string` would take it for the XML of a formatted text.
+                        sheet.write_rich_string(count, column, "<", "r", value[2:], text)
+                    elif value not in (None, ""):
+                        sheet.write_string(count, column, str(value), text)
+    except xlsxwriter.exceptions.FileCreateError as error:
+        raise error.args[0] from None
     return count
 
 
