@@ -1,53 +1,181 @@
-"""Everything that happens, as server-sent events: a browser that was cut off misses nothing."""
+"""Everything that happens, as server-sent events: a browser that was cut off misses nothing.
+
+All streams of one client share one watch, the `Feed`: the cluster is asked once, and each change is
+encoded once. A stream that is behind what the feed keeps asks by itself until it has caught up, so
+a slow reader holds up nobody and needs no queue.
+"""
 
 from __future__ import annotations
 
-import json
-from collections.abc import AsyncIterator
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Hashable
+from contextlib import aclosing
+from functools import partial
+from weakref import WeakValueDictionary
 
+import anyio
+import msgspec
 from starlette.responses import StreamingResponse
+from starlette.types import Send
 
+from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError
+from distinv.inventory.protocol.queries import History
+from distinv.inventory.watching import Place, Watch, WatchToken
 from distinv.json_values import plain, plain_error
 from distinv.model import Change, Progress
 from distinv.web.operations import Call, operation
 from distinv.web.requests import Watching
 
 EVENT_STREAM = "text/event-stream"
-STREAMS_MAX = 200
+STREAMS_MAX = 2_000
+BATCHES_KEPT = 8
+PAUSE_PER_STREAM_S = 0.0008
+"""Between two batches. Each costs one write per stream, so many streams get fewer, larger ones."""
+PAUSE_MAX_S = 0.8
 
 
 @operation("GET", "/watch", media=EVENT_STREAM)
 async def watch(call: Call, query: Watching) -> str:
     """Every change from now on, or behind a token; `progress` comes each second without one."""
     after = call.last_event or query.after
-    changes = call.client.watch(
-        prefix=query.prefix,
-        location=query.location,
-        after=int(after) if after is not None and after.isdecimal() else after,
-        kinds=query.kind or None,
-    )
+    watch_after = partial(Watch, query.prefix, query.location, kinds=query.kind or None)
+    own = watch_after(int(after) if after and after.isdecimal() and len(after) < 19 else after)
     # Where it cannot begin, an error is the answer: a browser then does not come back.
-    first = await anext(changes)
-    return StreamingResponse(  # type: ignore[return-value]
-        _events(first, changes),
+    first = await _read(call.client, own)
+    filter_key = query.prefix, query.location, *query.kind
+    return _EventResponse(  # type: ignore[return-value]
+        _events(call.client, own, first, watch_after, filter_key),
         media_type=EVENT_STREAM,
         headers={"Cache-Control": "no-store", "X-Accel-Buffering": "no"},
     )
 
 
+class _EventResponse(StreamingResponse):
+    async def stream_response(self, send: Send) -> None:
+        assert isinstance(self.body_iterator, AsyncGenerator)
+        async with aclosing(self.body_iterator):
+            await super().stream_response(send)
+
+
 async def _events(
-    first: Change | Progress, changes: AsyncIterator[Change | Progress]
-) -> AsyncIterator[str]:
-    yield _event(first)
+    client: InventoryClient,
+    own: Watch,
+    first: tuple[bytes, bool],
+    watch_after: Callable[[str], Watch],
+    filter_key: Hashable,
+) -> AsyncGenerator[bytes, None]:
+    events, caught_up = first
     try:
-        async for change in changes:
-            yield _event(change)
+        while True:
+            yield events
+            if caught_up:
+                token, feed = own.token, _feed_of(client, own.token)
+                feed.streams += 1
+                try:
+                    while (batch := await feed.after(token.place)) is not None:
+                        yield batch.events(token.place, own, filter_key)
+                        token = batch.end
+                finally:
+                    feed.streams -= 1
+                own = watch_after(str(token))
+                own.answered = True
+            events, caught_up = await _read(client, own)
     except DistinvError as error:
-        body = {**plain_error(error), "detail": str(error)}
-        yield f"event: problem\ndata: {json.dumps(body)}\n\n"
+        body = msgspec.json.encode({**plain_error(error), "detail": str(error)})
+        yield b"event: problem\ndata: %b\n\n" % body
 
 
-def _event(change: Change | Progress) -> str:
-    kind = "change" if isinstance(change, Change) else "progress"
-    return f"id: {change.token}\nevent: {kind}\ndata: {json.dumps(plain(change))}\n\n"
+async def _read(client: InventoryClient, own: Watch) -> tuple[bytes, bool]:
+    """The next events of a stream that asks by itself, and whether they were all that there is."""
+    history = await client._next_history(own)
+    return b"".join(map(_event, own.read(history))), _is_all(history)
+
+
+def _is_all(history: History) -> bool:
+    return history.end[0] >= history.seq
+
+
+def _event(change: Change | Progress) -> bytes:
+    kind = b"change" if isinstance(change, Change) else b"progress"
+    data = msgspec.json.encode(plain(change))
+    return b"id: %b\nevent: %b\ndata: %b\n\n" % (change.token.encode(), kind, data)
+
+
+class _Batch:
+    """The changes behind `start`, up to `end`; there may be none."""
+
+    def __init__(self, shared: Watch, history: History) -> None:
+        self.start = shared.token.place
+        self._changes = list(shared.read_all(history))
+        self.end = shared.token
+        self._encoded: dict[Hashable, bytes] = {}
+
+    def events(self, after: Place, own: Watch, filter_key: Hashable) -> bytes:
+        """What passes the filter of `own`; filters with equal keys are equal."""
+        key = after, filter_key
+        if key not in self._encoded:
+            passed = [
+                own.filtered(change, effects) for at, change, effects in self._changes if at > after
+            ]
+            events = b"".join([_event(change) for change in passed if change is not None])
+            self._encoded[key] = events or _event(Progress(str(self.end), self.end.seq))
+        return self._encoded[key]
+
+
+class Feed:
+    """It has no task: the first stream that needs the next batch fetches it for all."""
+
+    def __init__(self, client: InventoryClient, start: WatchToken) -> None:
+        self.streams = 0
+        self.failure: DistinvError | None = None
+        self._client = client
+        self._watch = Watch(after=str(start))
+        self._watch.answered = True
+        self._batches: deque[_Batch] = deque(maxlen=BATCHES_KEPT)
+        self._fetching: anyio.Event | None = None
+        self._fetch_at = float("-inf")
+
+    async def after(self, place: Place) -> _Batch | None:
+        """The batch that goes on from a place; None if that is no longer kept."""
+        batches = self._batches
+        while place >= self._watch.token.place:
+            last = batches[-1] if batches else None
+            await (self._fetch() if self._fetching is None else self._fetching.wait())
+            if self.failure is not None:
+                return None  # each stream finds out for itself
+            if batches and batches[-1] is not last and batches[-1].start == place:
+                return batches[-1]
+        return next((each for each in batches if each.start <= place < each.end.place), None)
+
+    async def _fetch(self) -> None:
+        done = self._fetching = anyio.Event()
+        try:
+            await anyio.sleep_until(self._fetch_at)
+            history = await self._client._next_history(self._watch)
+            self._batches.append(_Batch(self._watch, history))
+            if history.rows and _is_all(history):
+                pause_s = min(PAUSE_MAX_S, self.streams * PAUSE_PER_STREAM_S)
+                self._fetch_at = anyio.current_time() + pause_s
+        except DistinvError as error:
+            self.failure = error
+        finally:
+            self._fetching = None
+            done.set()
+
+    def serves(self, token: WatchToken) -> bool:
+        """False once it has failed, or has fallen behind because none of its streams is read."""
+        is_read = self._fetching is not None or token.seq - self._watch.token.seq < _BEHIND_MAX
+        return self.failure is None and is_read
+
+
+_BEHIND_MAX = 1_000
+_feeds: WeakValueDictionary[InventoryClient, Feed] = WeakValueDictionary()
+"""A feed lives as long as a stream uses it."""
+
+
+def _feed_of(client: InventoryClient, token: WatchToken) -> Feed:
+    feed = _feeds.get(client)
+    if feed is None or not feed.serves(token):
+        feed = _feeds[client] = Feed(client, token)
+    return feed

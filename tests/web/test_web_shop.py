@@ -119,10 +119,10 @@ async def test_a_watch_goes_on_where_it_was_cut_off(call: Caller) -> None:
         return found
 
     (first,) = await events(1)
-    assert '"kind": "receive"' in first["data"]
+    assert '"kind":"receive"' in first["data"]
     await call("POST", "/ship", {"lines": {"MUG": 1}})
     (second,) = await events(1, last_event_id=first["id"])
-    assert '"kind": "ship"' in second["data"]
+    assert '"kind":"ship"' in second["data"]
     wrong = await call("GET", "/watch?after=elsewhere")
     assert (wrong.status, wrong.code) == (400, "invalid_request")
 
