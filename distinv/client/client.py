@@ -297,7 +297,7 @@ class InventoryClient(AsyncInventory):
 
     def counters(self) -> dict[str, int]:
         """Counts since the start: `command_retries`, datagrams, repairs."""
-        return self._opened().session.counters()
+        return (self._driver or self._opened()).session.counters()
 
     async def status(
         self, *, digest: bool = True, timeout: float | None = None

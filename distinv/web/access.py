@@ -49,6 +49,12 @@ class Access:
         self._bearers: dict[str, _Bearer] = {}
         """By credential; who came last is last."""
         self._group: TaskGroup | None = None
+        self._open: list[InventoryClient] = [own]
+        self._retries_of_closed = 0
+
+    def retries(self) -> int:
+        """Commands that any of the clients has sent again."""
+        return self._retries_of_closed + sum(map(_retries_of, self._open))
 
     @property
     def takes_credentials(self) -> bool:
@@ -112,7 +118,12 @@ class Access:
         try:
             async with bearer.client:
                 bearer.opened.set()
-                await bearer.end.wait()
+                self._open.append(bearer.client)
+                try:
+                    await bearer.end.wait()
+                finally:
+                    self._open.remove(bearer.client)
+                    self._retries_of_closed += _retries_of(bearer.client)
         except Exception as error:  # it may be anything, and nobody else has to suffer for it
             LOGGER.warning("the client of somebody with a credential has failed: %r", error)
             unknown = Unavailable("No client could be opened.")
@@ -121,6 +132,10 @@ class Access:
             bearer.opened.set()
             if self._bearers.get(token) is bearer:
                 del self._bearers[token]
+
+
+def _retries_of(client: InventoryClient) -> int:
+    return client.counters()["command_retries"]
 
 
 def _read(authorization: str) -> tuple[str, Credential]:

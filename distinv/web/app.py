@@ -1,19 +1,16 @@
-"""The ASGI application: reads requests, judges who asks, and answers.
-
-A browser sends requests for any page that it shows, also to addresses that only this machine
-reaches. So a request without a credential of its own may change nothing unless it comes from a page
-of this application, or from no page at all; and its Host has to be one that was named.
-"""
+"""The ASGI application: reads requests, judges who asks, and answers."""
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable, Iterator, Mapping, Sequence
-from contextlib import aclosing, asynccontextmanager, contextmanager
+import json
+from collections import Counter
+from collections.abc import AsyncIterator, Iterable, Mapping
+from contextlib import asynccontextmanager
+from time import perf_counter
 from typing import Any
-from urllib.parse import urlsplit
 
-import anyio
 import msgspec
+from attrs import frozen
 from starlette.applications import Starlette
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
@@ -24,19 +21,20 @@ from starlette.types import Receive, Scope, Send
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError
 from distinv.model import Item, Level
-from distinv.web.access import WHO, Access, OpenClient
+from distinv.web.access import Access, OpenClient
+from distinv.web.cluster import cluster
 from distinv.web.files import export, import_file
+from distinv.web.guards import Headers, OwnRights, Room, check_same_origin, headers_of, read_body
+from distinv.web.metrics import WebMetrics
 from distinv.web.openapi import document
 from distinv.web.operations import OPERATIONS, Call, Operation, as_json
 from distinv.web.problems import Refused, busy, problem, refusal
 from distinv.web.watching import EVENT_STREAM, STREAMS_MAX, watch
 
-BODY_BYTES_MAX = 1 << 20
-BODY_TIMEOUT_S = 20
 REQUESTS_MAX = 1_000
 """At once, streams aside."""
 
-_ADDED = export, import_file, watch
+_ADDED = cluster, export, import_file, watch
 """Importing them has made them operations, as those of `distinv.web.operations` are."""
 
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
@@ -44,24 +42,6 @@ LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 _NUMBERS = ("id", "seq")
 _DIGITS_MAX = 18
 _JSON = "application/json"
-
-
-class Room:
-    """For so many at once; who comes then is refused, and does not wait."""
-
-    def __init__(self, most: int, what: str) -> None:
-        self._free = most
-        self._what = what
-
-    @contextmanager
-    def taken(self) -> Iterator[None]:
-        if not self._free:
-            raise busy(f"There are too many {self._what} already: try again.")
-        self._free -= 1
-        try:
-            yield
-        finally:
-            self._free += 1
 
 
 def make_app(
@@ -82,7 +62,9 @@ def make_app(
     """
     access = Access(client, open_client, needs_credential=needs_credential)
     named = None if hosts is None else tuple([host.lower() for host in hosts])
-    room = Room(REQUESTS_MAX, "requests"), Room(STREAMS_MAX, "open streams")
+    own_rights = OwnRights(named, direct)
+    requests, streams = Room(REQUESTS_MAX, "requests"), Room(STREAMS_MAX, "open streams")
+    metrics = WebMetrics(access, {"requests": requests, "streams": streams})
 
     @asynccontextmanager
     async def lifespan(_: Starlette) -> AsyncIterator[None]:
@@ -93,13 +75,20 @@ def make_app(
     for each in OPERATIONS:
         places.setdefault(each.path, {})[each.method] = each
     routes = [
-        Route(_pattern(path), _Place(there, access, named, *room, direct=direct), methods=[*there])
+        Route(
+            _pattern(path),
+            _Place(there, access, own_rights, requests, streams, metrics),
+            methods=[*there],
+        )
         for path, there in places.items()
     ]
+    # Routes are tried one after the other: commands without a name in their path come first.
+    routes.sort(key=lambda route: "{" in route.path or route.methods != {"POST"})
     routes += [
         Route("/openapi.json", _openapi),
         Route("/healthz", _healthz),
         Route("/readyz", _Ready(client)),
+        Route("/metrics", metrics.answer),
     ]
     app = Starlette(
         routes=routes,
@@ -118,71 +107,69 @@ def _pattern(path: str) -> str:
     )
 
 
+@frozen
 class _Place:
     """Answers the operations at one path."""
 
-    def __init__(
-        self,
-        operations: Mapping[str, Operation],
-        access: Access,
-        hosts: Sequence[str] | None,
-        requests: Room,
-        streams: Room,
-        *,
-        direct: bool,
-    ) -> None:
-        self._operations = operations
-        self._access = access
-        self._hosts = hosts
-        self._direct = direct
-        self._requests = requests
-        self._streams = streams
+    operations: Mapping[str, Operation]
+    access: Access
+    own_rights: OwnRights
+    requests: Room
+    streams: Room
+    metrics: WebMetrics
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        request = Request(scope, receive)
-        operation = self._operations["GET" if request.method == "HEAD" else request.method]
-        room = self._streams if operation.media == EVENT_STREAM else self._requests
+        start_s, request, headers = perf_counter(), Request(scope, receive), headers_of(scope)
+        operation = self.operations["GET" if request.method == "HEAD" else request.method]
         # Without clients for credentials it is the login of an application around this one.
-        takes = self._access.takes_credentials
-        authorization = request.headers.get("authorization") if takes else None
+        authorization = headers.get("authorization") if self.access.takes_credentials else None
+
+        async def respond(response: Response) -> None:
+            self.metrics.count(operation.name, response.status_code, start_s)
+            await response(scope, receive, send)
+
         try:
             if authorization is None:
-                _check_origin(request, self._hosts, direct=self._direct)
-            with room.taken():
-                async with self._access.client(authorization) as client:
-                    response = await _answer(operation, request, client)
-                    await response(scope, receive, send)
+                self.own_rights.check(headers)
+                check_same_origin(headers)
+            with self.streams if operation.media == EVENT_STREAM else self.requests:
+                async with self.access.client(authorization) as client:
+                    await respond(await _answer(operation, request, headers, client))
         except Refused as refused:
-            await refusal(refused)(scope, receive, send)
+            await respond(refusal(refused))
         except DistinvError as error:  # of a client with somebody's credential
-            await problem(error)(scope, receive, send)
+            await respond(problem(error))
         except ClientDisconnect:
             pass
 
 
-async def _answer(operation: Operation, request: Request, client: InventoryClient) -> Response:
-    compared = "if-match" in request.headers
+async def _answer(
+    operation: Operation, request: Request, given: Headers, client: InventoryClient
+) -> Response:
+    compared = "if-match" in given
     if request.method == "HEAD" and operation.media != _JSON:
         return Response(media_type=operation.media)  # nothing is made for it
     try:
-        call, parts = await _read(operation, request, client)
+        call, parts = await _read(operation, request, given, client)
         value = await operation.run(call, **parts)
     except DistinvError as error:
         return problem(error, root=request.scope.get("root_path", ""), compared=compared)
     if isinstance(value, Response):
         return value
+    if operation.status == 204:
+        return Response(status_code=204)
     headers = {"Cache-Control": "no-store"}
     if isinstance(value, Item | Level):
         headers["ETag"] = f'"{value.version}"'
-        if request.headers.get("if-none-match") == headers["ETag"] and request.method == "GET":
+        if given.get("if-none-match") == headers["ETag"] and request.method == "GET":
             return Response(status_code=304, headers=headers)
     if operation.status == 201:
         headers["Location"] = f"{request.url.path}/{value.id}"
-    return JSONResponse(as_json(value), operation.status, headers=headers)
+    return Response(msgspec.json.encode(as_json(value)), operation.status, headers, _JSON)
 
 
 async def _read(
-    operation: Operation, request: Request, client: InventoryClient
+    operation: Operation, request: Request, headers: Headers, client: InventoryClient
 ) -> tuple[Call, dict[str, Any]]:
     parts_of_path = {name: request.path_params[name] for name in operation.parts}
     number = next((text for name, text in parts_of_path.items() if name in _NUMBERS), "0")
@@ -193,17 +180,17 @@ async def _read(
         client,
         names[0] if names else "",
         int(number),
-        _key(request),
-        _version(request) if operation.compares else None,
-        request.headers.get("last-event-id"),
+        _key(headers),
+        _version(headers) if operation.compares else None,
+        headers.get("last-event-id"),
     )
     parts: dict[str, Any] = {}
     if operation.query is not None:
         parts["query"] = _read_query(request, operation.query)
     if operation.body is not None:
-        parts["body"] = await _read_body(request, operation.body)
+        parts["body"] = await _read_body(request, headers, operation.body)
     if operation.takes_file:
-        if _media_type(request).startswith("multipart/"):
+        if _media_type(headers).startswith("multipart/"):
             raise Refused(415, "unsupported", "Send the file itself as the body, not a form.")
         parts["file"] = request.stream()
     return call, parts
@@ -212,40 +199,9 @@ async def _read(
 # --- reading --------------------------------------------------------------------------------------
 
 
-def _check_origin(request: Request, hosts: Sequence[str] | None, *, direct: bool) -> None:
-    """Raises Refused for who would use the rights of this application, and is somebody else: a page
-    of another site, or with `direct` whoever comes through a proxy."""
-    headers = request.headers
-    host = headers.get("host", "")
-    if hosts is not None and _name_in(f"//{host}") not in hosts:
-        raise Refused(
-            421, "unknown_host", f"This is reached as {', '.join(hosts)}, and not as {host!r:.100}."
-        )
-    if direct and ("forwarded" in headers or "x-forwarded-for" in headers):
-        raise Refused(
-            401,
-            "credential_needed",
-            "What a proxy forwards needs a credential: `Authorization: Bearer …`.",
-            WHO,
-        )
-    origin = headers.get("origin")
-    site = headers.get("sec-fetch-site", "none")
-    if site not in ("none", "same-origin") or (
-        origin is not None and origin.partition("://")[2].lower() != host.lower()
-    ):
-        raise Refused(403, "cross_site", "A page of another site gets nothing here.")
-
-
-def _name_in(address: str) -> str | None:
-    try:
-        return urlsplit(address).hostname
-    except ValueError:
-        return None
-
-
-def _key(request: Request) -> str | None:
+def _key(headers: Headers) -> str | None:
     """Headers come as Latin-1, whatever was sent."""
-    key = request.headers.get("idempotency-key")
+    key = headers.get("idempotency-key")
     if key is None or key.isascii():
         return key
     try:
@@ -254,10 +210,10 @@ def _key(request: Request) -> str | None:
         raise Refused(400, "invalid_request", "An Idempotency-Key is ASCII or UTF-8.") from None
 
 
-def _version(request: Request) -> int | None:
-    tag = request.headers.get("if-match")
+def _version(headers: Headers) -> int | None:
+    tag = headers.get("if-match")
     if tag is None:
-        return 0 if request.headers.get("if-none-match") == "*" else None
+        return 0 if headers.get("if-none-match") == "*" else None
     number = tag.strip('"')
     if tag != f'"{number}"' or not number.isdecimal() or len(number) > _DIGITS_MAX:
         raise Refused(400, "invalid_request", "If-Match takes one ETag, as an answer had it.")
@@ -280,28 +236,32 @@ def _read_query(request: Request, kind: type[msgspec.Struct]) -> msgspec.Struct:
         raise Refused(400, "invalid_request", f"Behind the question mark: {error}.") from None
 
 
-def _media_type(request: Request) -> str:
-    return request.headers.get("content-type", "").partition(";")[0].strip().lower()
+def _media_type(headers: Headers) -> str:
+    return headers.get("content-type", "").partition(";")[0].strip().lower()
 
 
-async def _read_body(request: Request, kind: type[msgspec.Struct]) -> msgspec.Struct:
-    content = b""
-    try:
-        with anyio.fail_after(BODY_TIMEOUT_S):
-            async with aclosing(request.stream()) as parts:
-                async for part in parts:
-                    content += part
-                    if len(content) > BODY_BYTES_MAX:
-                        most = f"A body has at most {BODY_BYTES_MAX:,} bytes."
-                        raise Refused(413, "too_large", most)
-    except TimeoutError:
-        raise Refused(408, "too_slow", "The body did not come in time.") from None
-    if content and _media_type(request) != _JSON:
+async def _read_body(
+    request: Request, headers: Headers, kind: type[msgspec.Struct]
+) -> msgspec.Struct:
+    content = await read_body(request.receive)
+    if content and _media_type(headers) != _JSON:
         raise Refused(415, "unsupported", f"Send JSON, with `Content-Type: {_JSON}`.")
     try:
-        return msgspec.json.decode(content or b"{}", type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+        body = msgspec.json.decode(content or b"{}", type=kind)
+        _check_names(content.decode() or "{}")
+    except (msgspec.DecodeError, ValueError) as error:
         raise Refused(400, "invalid_request", f"{error}.") from None
+    return body
+
+
+def _refuse_repeated(pairs: list[tuple[str, Any]]) -> None:
+    """A JSON decoder keeps the last of two equal names: a line of an order would get lost."""
+    if len(dict(pairs)) < len(pairs):
+        ((name, _),) = Counter([name for name, _ in pairs]).most_common(1)
+        raise ValueError(f"{name!r:.80} is there twice: name it once, or send the lines as a list")
+
+
+_check_names = json.JSONDecoder(object_pairs_hook=_refuse_repeated).decode
 
 
 # --- what is no operation -------------------------------------------------------------------------

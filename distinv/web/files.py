@@ -21,6 +21,11 @@ from distinv.web.requests import ExportOptions, ImportOptions, export_kind, file
 FILE_BYTES_MAX = 64 << 20
 FILE_TIMEOUT_S = 600
 PART_BYTES = 64 << 10
+EXPORT_MEDIA = {
+    "csv": "text/csv",
+    "jsonl": "application/jsonl",
+    "xlsx": "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet",
+}
 
 
 @operation("POST", "/imports/{kind}")
@@ -54,7 +59,7 @@ async def import_file(
             "Idempotency-Key: what was applied is not applied again.",
         ) from None
     finally:
-        await anyio.to_thread.run_sync(rmtree, folder)
+        rmtree(folder)  # also when cancelled
 
 
 @operation("GET", "/exports/{what}", media="text/csv")
@@ -76,7 +81,7 @@ async def export(call: Call, query: ExportOptions) -> str:
         raise
     return StreamingResponse(  # type: ignore[return-value]
         _read(path),
-        media_type="text/csv" if query.format == "csv" else "application/jsonl",
+        media_type=EXPORT_MEDIA[query.format],
         headers={
             "Cache-Control": "no-store",
             "Content-Disposition": f'attachment; filename="{path.name}"',

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from distinv import __version__
+from distinv.web.files import EXPORT_MEDIA
 from distinv.web.operations import OPERATIONS, Operation
 from distinv.web.schemas import Schemas
 
@@ -66,7 +67,8 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
     parameters = [_part(name) for name in each.parts]
     if each.query is not None:
         parameters += _query(each.query, schemas)
-    if each.method != "GET":
+    # What is asked of the cluster itself may be repeated without a key.
+    if each.method != "GET" and not each.path.startswith(("/cluster/", "/revocations/")):
         parameters.append(_KEY)
         if each.compares:
             parameters.append(_IF_MATCH)
@@ -87,6 +89,11 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
             },
         },
     }
+    done = found["responses"][str(each.status)]
+    if each.status == 204:
+        del done["content"]
+    elif each.media in EXPORT_MEDIA.values():
+        done["content"] = {media: {} for media in EXPORT_MEDIA.values()}
     if each.takes_file:
         kind = {"type": "string", "contentMediaType": "application/octet-stream"}
         content = {"application/octet-stream": {"schema": kind}}

@@ -18,7 +18,6 @@ import msgspec
 from attrs import frozen
 
 from distinv.client.client import InventoryClient
-from distinv.client.status import ClusterStatus
 from distinv.errors import DistinvError, InvalidRequest
 from distinv.inventory.asks import ReadOptions
 from distinv.inventory.calls import CommandOptions
@@ -39,9 +38,11 @@ from distinv.model import (
 from distinv.web.problems import Refused
 from distinv.web.requests import (
     ApplyCount,
+    Availability,
     Body,
     Counted,
     CountPlace,
+    Execute,
     Extend,
     ItemChange,
     LedgerListing,
@@ -59,6 +60,7 @@ from distinv.web.requests import (
     Thresholds,
     Transfer,
     Where,
+    call_of,
     lines_of,
 )
 
@@ -85,11 +87,8 @@ class Operation:
     """What it answers in."""
     takes_file: bool
     """The body is the file itself."""
-
-    @property
-    def parts(self) -> list[str]:
-        """The names of what stands in the path."""
-        return re.findall(r"{(\w+)}", self.path)
+    parts: tuple[str, ...]
+    """The names of what stands in the path."""
 
 
 @frozen
@@ -141,6 +140,7 @@ def operation(
                 compares,
                 media,
                 "file" in hints,
+                tuple(re.findall(r"{(\w+)}", path)),
             )
         )
         return run
@@ -293,6 +293,21 @@ async def levels(call: Call, query: Several) -> tuple[Level, ...]:
     return await call.client.levels(keys, **reads(query))
 
 
+@frozen
+class Available:
+    """What may be sold of a sku."""
+
+    sku: str
+    available: int
+
+
+@operation("GET", "/available/{sku}")
+async def available(call: Call, query: Availability) -> Available:
+    """What may be sold, over all sellable locations or over those named."""
+    found = await call.client.available(call.name, locations=query.location or None, **reads(query))
+    return Available(call.name, found)
+
+
 @operation("POST", "/receive")
 async def receive(call: Call, body: Movement) -> Receipt:
     """Goods come in."""
@@ -326,6 +341,12 @@ async def transfer(call: Call, body: Transfer) -> Receipt:
     """Move goods from one location to another."""
     lines = lines_of(body.lines)
     return await call.client.transfer(lines, body.source, body.destination, **call.about(body))
+
+
+@operation("POST", "/execute")
+async def execute(call: Call, body: Execute) -> Receipt:
+    """Several operations as one command: all of them, or none."""
+    return await call.client.execute([call_of(each) for each in body.ops], **call.about(body))
 
 
 @operation("POST", "/reverse/{seq}")
@@ -485,12 +506,6 @@ async def outcome(call: Call) -> Outcome:
     if isinstance(found, DistinvError):
         return Outcome("refused", problem={**plain_error(found), "detail": str(found)})
     return Outcome("applied", found)
-
-
-@operation("GET", "/cluster")
-async def cluster(call: Call) -> ClusterStatus:
-    """Who leads, who follows, and how far each server has come."""
-    return await call.client.cluster()
 
 
 def as_json(value: Any) -> Any:

@@ -6,11 +6,14 @@ Only shapes and types are checked here; what a quantity or a sku may be is for t
 from __future__ import annotations
 
 from datetime import datetime
-from typing import Annotated, Any, Literal, TypeAlias, get_args
+from functools import reduce
+from operator import or_
+from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias, get_args
 
 import msgspec
 
 from distinv.errors import InvalidRequest
+from distinv.inventory import calls
 from distinv.model import MAIN, AttributeValue, Read, ReservationState
 from distinv.model import Line as InventoryLine
 from distinv.model import Lines as InventoryLines
@@ -102,6 +105,70 @@ class ApplyCount(Body):
     on_shortage: Literal["reject", "release_held"] = "reject"
 
 
+class HandOver(msgspec.Struct, forbid_unknown_fields=True):
+    server: str | None = None
+
+
+class Promotion(msgspec.Struct, forbid_unknown_fields=True):
+    server: str
+
+
+class Removal(Promotion):
+    confirmed: bool = False
+    """Also if one voter of three would be left."""
+
+
+# --- several operations in one command ------------------------------------------------------------
+
+_SKU, _NAME, _ID, _COUNT = ("sku", str), ("name", str), ("reservation", int), ("count", int)
+_VERSION = ("if_version", int | None, None)
+_OPS: dict[str, tuple[Any, ...]] = {
+    "put_item": (ItemChange, _SKU, _VERSION),
+    "delete_item": (Body, _SKU, _VERSION),
+    "set_thresholds": (Thresholds, _SKU),
+    "put_location": (LocationChange, _NAME),
+    "delete_location": (Body, _NAME),
+    **dict.fromkeys(("receive", "ship", "purchase", "adjust"), (Movement,)),
+    "set_on_hand": (OnHand, _SKU, _VERSION, ("location", str, MAIN)),
+    "transfer": (Transfer,),
+    "reverse": (Body, ("seq", int)),
+    "reserve": (Reserve,),
+    "extend": (Extend, _ID),
+    **dict.fromkeys(("commit", "release", "fulfill"), (Body, _ID)),
+    "open_count": (CountPlace,),
+    "record_count": (Counted, _COUNT),
+    "apply_count": (ApplyCount, _COUNT),
+    "discard_count": (Body, _COUNT),
+}
+"""By the name in `calls`: the body of its own request, and what its path and headers would hold."""
+
+
+def _op(name: str, body: type[Body], *fields: Any) -> type[msgspec.Struct]:
+    title = f"{name.title().replace('_', '')}Op"
+    return msgspec.defstruct(title, fields, bases=(body,), tag_field="op", tag=name, kw_only=True)
+
+
+if TYPE_CHECKING:
+    Op = Body
+else:
+    Op = reduce(or_, [_op(name, *parts) for name, parts in _OPS.items()])
+
+
+class Execute(Body):
+    ops: list[Op]
+
+
+def call_of(op: Op) -> calls.Call[Any]:
+    """Raises InvalidRequest."""
+    arguments = msgspec.structs.asdict(op)
+    if "lines" in arguments:
+        arguments["lines"] = lines_of(arguments["lines"])
+    if "on_hand" in arguments:
+        arguments["quantity"] = arguments.pop("on_hand")
+    call: calls.Call[Any] = getattr(calls, str(op.__struct_config__.tag))(**arguments)
+    return call
+
+
 # --- behind the question mark ---------------------------------------------------------------------
 
 
@@ -139,6 +206,10 @@ class LevelListing(Listing):
 class Several(Question):
     sku: list[str]
     location: str = MAIN
+
+
+class Availability(Question):
+    location: list[str] = msgspec.field(default_factory=list)
 
 
 class Numbered(Question):
@@ -211,6 +282,6 @@ class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
 
 
 class ExportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
-    format: Literal["csv", "jsonl"] = "csv"
+    format: Literal["csv", "jsonl", "xlsx"] = "csv"
     for_excel: bool = False
     separator: str | None = None

@@ -76,7 +76,9 @@ class Schemas:
     def _struct(self, kind: type[msgspec.Struct]) -> dict[str, Any]:
         """What a request holds: anything else is refused."""
         fields = msgspec.structs.fields(kind)
-        properties = {}
+        config = kind.__struct_config__
+        tags = [] if config.tag_field is None else [config.tag_field]
+        properties: dict[str, Any] = {tag: {"type": "string", "enum": [config.tag]} for tag in tags}
         for field in fields:
             properties[field.name] = self.of(field.type)
             if isinstance(field.default, str | int | float):
@@ -84,7 +86,7 @@ class Schemas:
         return {
             "type": "object",
             "properties": properties,
-            "required": [field.name for field in fields if field.required],
+            "required": tags + [field.name for field in fields if field.required],
             "additionalProperties": False,
         }
 

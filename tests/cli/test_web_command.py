@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING
 from urllib.request import urlopen
 
 import pytest
+from anyio.from_thread import start_blocking_portal
+
+from distinv.testing.processes import ServerProcesses
+from distinv.web.app import OPERATIONS
 
 if TYPE_CHECKING:
     from command_line import CommandLine
-
-    from distinv.testing.processes import ServerProcesses
 
 SETTINGS = """
 seed = 1
@@ -35,11 +37,16 @@ enabled = false
 
 
 @pytest.fixture
-def address(one_server: ServerProcesses) -> Iterator[str]:
+def address() -> Iterator[str]:
+    """With a cluster of its own: the tester also revokes names, and sends servers away."""
     command = [sys.executable, "-m", "distinv", "web", "--bind", "127.0.0.1:0", "--timeout", "1"]
-    with subprocess.Popen(
-        [*command, *one_server.client_arguments], stdout=subprocess.PIPE, text=True
-    ) as process:
+    with (
+        start_blocking_portal() as portal,
+        portal.wrap_async_context_manager(ServerProcesses(1)) as servers,
+        subprocess.Popen(
+            [*command, *servers.client_arguments], stdout=subprocess.PIPE, text=True
+        ) as process,
+    ):
         assert process.stdout is not None
         yield process.stdout.readline().partition(" ")[0]
         process.terminate()
@@ -59,7 +66,7 @@ def test_it_does_what_its_document_says(address: str, tmp_path: Path) -> None:
         check=False,
     )
     assert ran.returncode == 0, ran.stdout[-3_000:]
-    assert "Tested: 3" in ran.stdout
+    assert f"Tested: {len(OPERATIONS) - 1}" in ran.stdout
 
 
 @pytest.mark.parametrize(

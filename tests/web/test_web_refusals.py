@@ -17,7 +17,7 @@ from distinv.errors import (
 )
 from distinv.key_file import new_key
 from distinv.testing.cluster import MemoryCluster
-from distinv.web import access, app, files, make_app
+from distinv.web import access, app, files, guards, make_app
 from distinv.web.problems import problem
 from distinv.wire.keyring import make_credential
 
@@ -99,7 +99,7 @@ def test_what_to_do_next_follows_from_the_status(
 async def test_what_is_too_large_is_refused_at_once(
     call: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(app, "BODY_BYTES_MAX", 10)
+    monkeypatch.setattr(guards, "BODY_BYTES_MAX", 10)
     monkeypatch.setattr(files, "FILE_BYTES_MAX", 10)
     assert (await call("POST", "/ship", ONE)).status == 413
     assert (await call("POST", "/imports/receive", body=bytes(11))).status == 413

@@ -1,0 +1,93 @@
+"""HTTP offers what the client does: commands of several operations, the cluster, metrics."""
+
+from __future__ import annotations
+
+import inspect
+import shutil
+import subprocess
+
+import pytest
+
+from distinv import InventoryClient
+from distinv.web import app, requests
+
+pytestmark = pytest.mark.anyio
+
+
+def test_every_method_has_a_route():
+    methods = {name for name, _ in inspect.getmembers(InventoryClient, inspect.isfunction)}
+    missing = {name for name in methods if name[0] != "_"} - {each.name for each in app.OPERATIONS}
+    under_other_names = {"hold", "iter_levels", "resolve", "status", "counters"}
+    assert missing == under_other_names | {"add_key", "use_key", "drop_key"}
+
+
+async def test_every_kind_of_operation_in_one_command(call):
+    one = {"lines": {"CUP": 1}}
+    seq = (await call("POST", "/receive", {"lines": {"MUG": 1}})).json["seq"]
+    ops = [
+        ("put_item", {"sku": "CUP", "if_version": 0}),
+        ("put_item", {"sku": "X"}),
+        ("delete_item", {"sku": "X"}),
+        ("set_thresholds", {"sku": "CUP", "reorder_point": 1}),
+        ("put_location", {"name": "x"}),
+        ("delete_location", {"name": "x"}),
+        ("put_location", {"name": "back"}),
+        ("set_on_hand", {"sku": "CUP", "on_hand": 9, "force": True}),
+        *[(op, one) for op in ("receive", "ship", "purchase", "adjust", "reserve", "reserve")],
+        ("transfer", {**one, "source": "main", "destination": "back"}),
+        *[(op, {"reservation": 1}) for op in ("extend", "commit", "fulfill")],
+        ("release", {"reservation": 2}),
+        *[("open_count", {})] * 2,
+        ("record_count", {"count": 1, "lines": [{"sku": "PLATE", "quantity": 4}]}),
+        ("apply_count", {"count": 1}),
+        ("discard_count", {"count": 2}),
+        ("reverse", {"seq": seq}),
+    ]
+    assert {op for op, _ in ops} == set(requests._OPS)
+    sent = [{"op": op, **rest} for op, rest in ops]
+    refused = await call("POST", "/execute", {"ops": [*sent, {"op": "ship", "lines": {"MUG": 99}}]})
+    assert refused.code == "insufficient_stock", refused.json
+    assert (await call("GET", "/items/CUP")).status == 404
+    assert (await call("POST", "/execute", {"ops": sent})).status == 200
+    for path, available in ("CUP", 8), ("CUP?location=back", 1), ("PLATE", 4), ("MUG", 5):
+        assert (await call("GET", f"/available/{path}")).json["available"] == available
+
+
+async def test_a_sku_that_is_named_twice_is_refused(call):
+    body = b'{"lines": {"MUG": 1, "MUG": 2}}'
+    refused = await call("POST", "/ship", body=body, content_type="application/json")
+    assert (refused.status, refused.json["detail"][:20]) == (400, "'MUG' is there twice")
+
+
+async def test_the_cluster_is_operated(call, distinv_cluster):
+    assert (await call("GET", "/whoami")).json["name"] is None
+    assert (await call("PUT", "/revocations/till-7")).json == {"used_lately": False}
+    assert [each["name"] for each in (await call("GET", "/revocations")).json] == ["till-7"]
+    assert (await call("DELETE", "/revocations/till-7")).status == 204
+    assert (await call("GET", "/revocations")).json == []
+    other = (await distinv_cluster.followers())[0]
+    assert (await call("POST", "/cluster/hand-over", {"server": other.name})).status == 204
+    assert await distinv_cluster.leader() is other
+    for order in ("promote", "remove", "leave"):
+        assert (await call("POST", f"/cluster/{order}", {"server": "nobody"})).status == 404
+
+
+async def test_a_workbook_goes_out_and_in(call):
+    book = await call("GET", "/exports/levels?format=xlsx")
+    assert "spreadsheetml" in book.headers["content-type"]
+    await call("POST", "/ship", {"lines": {"MUG": 2}})
+    preview = await call("POST", "/imports/set?dry_run=true", body=book.body)
+    assert preview.json["largest_changes"] == [
+        {"sku": "MUG", "location": "main", "before": 3, "after": 5}
+    ]
+
+
+async def test_metrics(call):
+    await call("POST", "/ship", {"lines": {"MUG": 99}})
+    text = (await call("GET", "/metrics")).body
+    assert b'distinv_http_requests_total{code="409",operation="ship"} 1.0' in text
+    assert b"\ndistinv_client_retries_total " in text
+    if shutil.which("promtool") is None:
+        pytest.skip("promtool is not installed")
+    ran = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True)
+    assert (ran.returncode, ran.stdout + ran.stderr) == (0, b"")
