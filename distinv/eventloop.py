@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable, Generator
+from contextlib import AsyncExitStack
 from threading import get_ident
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -80,6 +81,18 @@ def future_maker() -> Callable[[], Future[Any]]:
     """What makes futures in the running event loop."""
     loop = _asyncio_loop()
     return _EventFuture if loop is None else loop.create_future
+
+
+async def close_stack(stack: AsyncExitStack, error: BaseException | None) -> None:
+    """Close a stack that cancels a task group; `error` is what the body of its owner has raised.
+
+    An exception is kept from the group, which would wrap it. A cancellation is passed on: else the
+    group raises its own instead, and a scope further out may swallow what was a Ctrl-C.
+    """
+    if isinstance(error, asyncio.CancelledError):
+        await stack.__aexit__(type(error), error, error.__traceback__)
+    else:
+        await stack.aclose()
 
 
 class SocketReader(Generic[T]):

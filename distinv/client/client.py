@@ -53,7 +53,7 @@ from distinv.errors import (
     Unavailable,
     WrongEventLoop,
 )
-from distinv.eventloop import task_check
+from distinv.eventloop import close_stack, task_check
 from distinv.inventory import asks
 from distinv.inventory.asks import Ask, ReadOptions
 from distinv.inventory.calls import Call
@@ -200,7 +200,7 @@ class InventoryClient(AsyncInventory):
         self._left = True
         if self._driver is not None:
             self._driver.stop()
-        await self._stack.aclose()
+        await close_stack(self._stack, error)
 
     async def _open(self, stack: AsyncExitStack) -> ClientDriver:
         config = self._config

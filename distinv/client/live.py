@@ -18,9 +18,11 @@ from datetime import UTC, datetime
 from typing import Self
 
 import anyio
+from attrs import evolve
 
 from distinv.client.client import InventoryClient
 from distinv.client.driver import LOGGER
+from distinv.client.status import UNREACHABLE, KnownServer
 from distinv.errors import (
     ConfigError,
     DistinvError,
@@ -34,6 +36,7 @@ from distinv.errors import (
     VersionMismatch,
     WatchCompacted,
 )
+from distinv.eventloop import close_stack
 from distinv.inventory.files.exchange import PAGE_ROWS
 from distinv.inventory.stock_copy import RECENT_ROWS, StockCopy
 from distinv.inventory.watching import Watch, WatchToken
@@ -111,8 +114,8 @@ class LiveStock(LiveReads):
         group.start_soon(self._follow)
         return self
 
-    async def __aexit__(self, *exception: object) -> None:
-        await self._stack.aclose()
+    async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        await close_stack(self._stack, error)
 
     @property
     def copy(self) -> StockCopy:
@@ -126,6 +129,20 @@ class LiveStock(LiveReads):
     def is_current(self) -> bool:
         """A server that has a leader has confirmed the copy in the last three seconds."""
         return self._current
+
+    @property
+    def servers(self) -> tuple[KnownServer, ...]:
+        """The client's list of servers; while none answers, all of them as unreachable."""
+        servers = self._client.servers
+        heard = self._current or self._client._opened().session.home is not None
+        return tuple(
+            [
+                each
+                if heard and each.reachable
+                else evolve(each, role=UNREACHABLE, reachable=False, lag=None)
+                for each in servers
+            ]
+        )
 
     async def wait(self, seq: int = 0, *, timeout: float = 10.0) -> None:
         """Wait until the copy is loaded, and holds the command at `seq`. Raises Unavailable."""

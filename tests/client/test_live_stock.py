@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from contextlib import suppress
 from random import Random
 
@@ -151,3 +152,18 @@ async def test_a_revoked_reader_is_told():
             await stock.wait(1)
         await boss.allow_credentials("page")
         await until(lambda: stock.is_current)
+
+
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_a_cancellation_by_asyncio_leaves_the_contexts_as_it_is():
+    async def cancelled_inside():
+        try:
+            async with shop.client() as client, LiveStock(client) as stock:
+                await stock.wait()
+                asyncio.current_task().cancel("Ctrl-C")
+                await anyio.sleep_forever()
+        except asyncio.CancelledError as error:
+            return error.args
+
+    async with MemoryCluster(1) as shop:
+        assert await asyncio.create_task(cancelled_inside()) == ("Ctrl-C",)
