@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import argparse
 import json
+import shlex
+import sys
 import time
 from collections.abc import Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from hashlib import sha256
 from itertools import pairwise
@@ -49,6 +51,7 @@ _GOODS = {
 _SCARCE = ("85123A", "22423")
 """Of these there is less than the orders ask for, so that the last ones are refused."""
 _CALLERS_PER_TILL = 4
+_AWAY_S = 15
 
 
 def add_to(commands: Commands) -> None:
@@ -67,6 +70,11 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--timeout", metavar="SECONDS", type=positive, default=30.0, help="of one order (30)"
     )
+    parser.add_argument(
+        "--stay",
+        action="store_true",
+        help="then go on trading slowly until Ctrl-C, to try `distinv web` and `top` beside it",
+    )
     add_json(parser)
     parser.set_defaults(run=run)
 
@@ -74,10 +82,6 @@ def add_to(commands: Commands) -> None:
 def run(options: argparse.Namespace) -> int:
     narrate: Callable[[str], None] = (lambda text: None) if options.json else say
     report = run_on(options.backend, partial(_play, options, narrate))
-    if options.json:
-        print_json(report)
-    else:
-        _print_report(report)
     return DONE if report["verdict"] == "ok" else REFUSED
 
 
@@ -105,12 +109,45 @@ async def _play(options: argparse.Namespace, say: Callable[[str], None]) -> dict
         statuses = await servers.wait_converged()
         problems = await shop.judge(statuses)
         kills = sum(server.kills for server in servers.servers)
-    return shop.report(statuses, problems) | {
-        "leader_kills": kills,
-        "election": options.election,
-        "backend": options.backend,
-        "loss": options.loss,
-    }
+        report = shop.report(statuses, problems) | {
+            "leader_kills": kills,
+            "election": options.election,
+            "backend": options.backend,
+            "loss": options.loss,
+        }
+        (print_json if options.json else _print_report)(report)
+        if options.stay:
+            await _stay(servers, Random(options.seed))
+    return report
+
+
+async def _stay(servers: ServerProcesses, random: Random) -> None:
+    """Sell twice a second, order what has run out, and start servers again that were killed."""
+    import anyio
+
+    where = shlex.join(servers.client_arguments)
+    processes = ", ".join([f"{server.name} is {server.pid}" for server in servers.servers])
+    async with servers.client("till", timeout=1) as till:
+        for sku in _GOODS:
+            await till.set_thresholds(sku, reorder_point=20, timeout=30)
+        say("", "the servers stay until Ctrl-C. In another terminal, try one of", to=sys.stderr)
+        say(f"  distinv web {where}", f"  distinv top {where}", to=sys.stderr)
+        say(f"and kill a process ({processes}): it comes back after {_AWAY_S} s", to=sys.stderr)
+        last_seen: dict[str, float] = {}
+        while True:
+            now, sku = anyio.current_time(), random.choice(list(_GOODS))
+            for server in servers.servers:
+                if server.running:
+                    last_seen[server.name] = now
+                elif now - last_seen.setdefault(server.name, now) > _AWAY_S:
+                    server.launch()
+                    say(f"{server.name} is back, as process {server.pid}", to=sys.stderr)
+            with suppress(DistinvError):  # an outage, or a visitor has changed the goods
+                if available := await till.available(sku):
+                    await till.purchase({sku: min(available, random.randint(1, 6))})
+                elif random.random() < 0.3:
+                    await till.receive({sku: 48})
+            await anyio.sleep(0.5)
 
 
 class Killer:

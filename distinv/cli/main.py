@@ -33,6 +33,7 @@ from distinv.cli import (
     status,
     stock,
     thresholds,
+    top,
     torture,
     verify,
     watch,
@@ -49,7 +50,7 @@ from distinv.errors import (
 )
 
 _COMMANDS = (
-    *(serve, web, status, doctor, members, rescue),
+    *(serve, web, status, top, doctor, members, rescue),
     *(stock, reservations, counts, thresholds, watch, files, verify),
     *(keys, credentials, plugins, completion, simulate, torture, demo),
 )

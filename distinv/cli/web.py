@@ -3,25 +3,41 @@
 from __future__ import annotations
 
 import argparse
+import signal
 import socket
+import sys
+from contextlib import ExitStack, nullcontext, suppress
 from typing import TYPE_CHECKING
 
-from distinv.cli.options import Commands, add_client, make_client, with_client
+from distinv.cli.background import output_in_background
+from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
+from distinv.cli.options import (
+    Commands,
+    add_client,
+    listen_address,
+    make_client,
+    require_extra,
+    with_client,
+)
 from distinv.cli.output import say
 from distinv.cli.problems import DONE
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
+    from starlette.types import ASGIApp, Receive, Scope, Send
+
     from distinv.client.client import InventoryClient
 
 _STREAMS_END_S = 2
 """After a signal: who watches is cut off then, and comes back."""
+_OPEN_FILES = 8_192
+"""Enough for all streams and requests; many systems begin with 1,024."""
 
 
 def add_to(commands: Commands) -> None:
     parser = commands.add_parser(
         "web",
-        help="serve the inventory over HTTP",
+        help="serve the inventory over HTTP, with a live page",
         description="Serve the inventory over HTTP, for programs in any language. On this machine "
         "whoever asks has the rights of --key; from others a request needs a credential.",
     )
@@ -36,55 +52,93 @@ def add_to(commands: Commands) -> None:
         action="store_true",
         help="also on this machine each request needs a credential, as behind a proxy",
     )
+    parser.add_argument(
+        "--no-page",
+        action="store_true",
+        help="only the API: no live page, and no copy of the stock",
+    )
+    add_monitoring(parser)
     add_client(parser)
     parser.set_defaults(run=run)
 
 
 def run(options: argparse.Namespace) -> int:
-    if options.backend != "asyncio":
-        raise ConfigError("the HTTP server runs on asyncio: leave --backend out")
-    try:
-        import starlette  # noqa: F401
-        import uvicorn  # noqa: F401
-    except ImportError:
-        raise ConfigError("this needs more packages: pip install 'distinv[web]'") from None
-    with_client(options, lambda client: _serve(client, options))
+    if options.backend == "trio":
+        raise ConfigError("the HTTP server runs on asyncio or uvloop: leave --backend out")
+    require_extra("web", "starlette", "uvicorn", "jinja2", "prometheus_client")
+    with _listen(options.bind) as listening, output_in_background(), ExitStack() as stack:
+        set_up_log(options)
+        _allow_many_connections()
+        if options.traces:
+            options.tracer = stack.enter_context(exported_traces("distinv-web"))
+        stack.callback(signal.signal, signal.SIGTERM, signal.getsignal(signal.SIGTERM))
+        with_client(options, lambda client: _serve(client, listening, options))
     return DONE
 
 
-async def _serve(client: InventoryClient, options: argparse.Namespace) -> None:
+def _listen(bind: str) -> socket.socket:
+    try:
+        listening = socket.create_server(listen_address(bind))
+    except (OSError, TypeError) as error:  # the latter for a name that cannot be encoded
+        raise ConfigError(f"cannot listen on {bind}: {error.args[-1]}") from None
+    # Connections inherit it. Without it a body waits 40 ms behind its headers.
+    listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    return listening
+
+
+def _allow_many_connections() -> None:
+    if sys.platform != "win32":
+        import resource
+
+        soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+        if 0 < soft < _OPEN_FILES:
+            with suppress(OSError, ValueError):
+                resource.setrlimit(resource.RLIMIT_NOFILE, (min(_OPEN_FILES, hard), hard))
+
+
+async def _serve(
+    client: InventoryClient, listening: socket.socket, options: argparse.Namespace
+) -> None:
     import uvicorn
 
-    from distinv.transport.resolve import resolve
+    from distinv.client.live import LiveStock
     from distinv.transport.udp import is_loopback
     from distinv.web.app import LOOPBACK_HOSTS, make_app
 
-    host, _, port = options.bind.rpartition(":")
-    if not port.isdecimal() or int(port) > 65_535:
-        raise ConfigError(f"{options.bind!r} is no place to listen: give HOST:PORT")
-    ((number, _), *_) = await resolve(host or "127.0.0.1", 0)
-    local = is_loopback(number)
-    app = make_app(
-        client,
-        open_client=lambda credential: make_client(options, credential),
-        needs_credential=options.credentials_only or not local,
-        hosts=(*LOOPBACK_HOSTS, host) if local and not options.credentials_only else None,
-        direct=True,
-    )
-    config = uvicorn.Config(
-        app,
-        log_level="warning",
-        server_header=False,
-        lifespan="on",
-        timeout_graceful_shutdown=_STREAMS_END_S,
-    )
-    open_to_all = local and not options.credentials_only
-    who = "for programs on this machine" if open_to_all else "for who sends a credential"
-    try:
-        listening = socket.create_server((number, int(port)), backlog=config.backlog)
-    except OSError as error:
-        raise ConfigError(f"cannot listen on {options.bind}: {error.strerror}") from None
-    with listening:
-        place = f"http://{number}:{listening.getsockname()[1]}"
-        say(f"{place} serves the cluster {options.cluster!r}, {who}")
-        await uvicorn.Server(config).serve(sockets=[listening])
+    host, port = listening.getsockname()
+    open_to_all = is_loopback(host) and not options.credentials_only
+    async with nullcontext() if options.no_page else LiveStock(client) as stock:
+        app = make_app(
+            client,
+            open_client=lambda credential: make_client(options, credential),
+            needs_credential=not open_to_all,
+            hosts=(*LOOPBACK_HOSTS, listen_address(options.bind)[0]) if open_to_all else None,
+            direct=True,
+            stock=stock,
+        )
+        config = uvicorn.Config(
+            _continuing_traces(app) if options.traces else app,
+            log_config=None,
+            access_log=False,
+            proxy_headers=False,
+            server_header=False,
+            lifespan="on",
+            timeout_graceful_shutdown=_STREAMS_END_S,
+        )
+        server = uvicorn.Server(config)
+        # uvicorn shuts down on SIGTERM and then raises it again, which would lose the last spans.
+        signal.signal(signal.SIGTERM, lambda *_: setattr(server, "should_exit", True))
+        who = "for programs on this machine" if open_to_all else "for who sends a credential"
+        say(f"http://{host}:{port} serves the cluster {options.cluster!r}, {who}")
+        await server.serve(sockets=[listening])
+
+
+def _continuing_traces(app: ASGIApp) -> ASGIApp:
+    from distinv.telemetry.tracing import continuing
+    from distinv.web.guards import headers_of
+
+    async def traced(scope: Scope, receive: Receive, send: Send) -> None:
+        with continuing(headers_of(scope) if scope["type"] == "http" else {}):
+            await app(scope, receive, send)
+
+    return traced

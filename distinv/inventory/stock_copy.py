@@ -12,7 +12,7 @@ from heapq import nsmallest
 from typing import Literal, TypeAlias
 
 from distinv.inventory.protocol.history import Effect, Kind
-from distinv.inventory.protocol.outcomes import ThresholdRow
+from distinv.inventory.protocol.outcomes import CountRow, ThresholdRow
 from distinv.inventory.protocol.queries import History, HistoryRow
 from distinv.inventory.values import item_of, location_of
 from distinv.inventory.watching import changes_of, effects_of
@@ -35,6 +35,8 @@ class StockCopy:
         self.cluster = 0
         self.position = (0, 0)
         """In the history: unlike `seq` it also moves when a reservation expires."""
+        self.counted_at = 0
+        """The last seq that has changed a stocktake."""
         self.items: dict[str, Item] = {}
         self.locations: dict[str, Location] = {}
         self.reorder_points: dict[str, int] = {}
@@ -71,7 +73,9 @@ class StockCopy:
                     quantities = line.on_hand, line.reserved, line.committed, row.seq
                     self._levels.setdefault(line.sku, {})[line.location] = quantities
                     self._changed[line.sku] = None
-                if not effect.lines:
+                if type(effect.subject) is CountRow:
+                    self.counted_at = row.seq
+                elif not effect.lines:
                     self._apply_to_catalogue(effect, row.seq)
         self._recent.extend(history.rows)
         self.cluster = history.cluster or self.cluster

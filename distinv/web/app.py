@@ -19,6 +19,7 @@ from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
 from distinv.client.client import InventoryClient
+from distinv.client.live import LiveStock
 from distinv.errors import DistinvError
 from distinv.model import Item, Level
 from distinv.web.access import Access, OpenClient
@@ -28,6 +29,7 @@ from distinv.web.guards import Headers, OwnRights, Room, check_same_origin, head
 from distinv.web.metrics import WebMetrics
 from distinv.web.openapi import document
 from distinv.web.operations import OPERATIONS, Call, Operation, as_json
+from distinv.web.page.site import Site
 from distinv.web.problems import Refused, busy, problem, refusal
 from distinv.web.watching import EVENT_STREAM, STREAMS_MAX, watch
 
@@ -51,6 +53,7 @@ def make_app(
     needs_credential: bool = False,
     hosts: Iterable[str] | None = None,
     direct: bool = False,
+    stock: LiveStock | None = None,
 ) -> Starlette:
     """An ASGI application by which others use the inventory that `client` is connected to.
 
@@ -58,7 +61,7 @@ def make_app(
     credential, and lets requests bear one; `needs_credential` refuses all others, which else have
     the rights of `client`. `hosts`: the names under which it is reached, by default any: name them
     where only your network reaches it, or a page of another site may. `direct`: what a proxy
-    forwards needs a credential.
+    forwards needs a credential. With `stock`, entered around it as well, `/` is the live page.
     """
     access = Access(client, open_client, needs_credential=needs_credential)
     named = None if hosts is None else tuple([host.lower() for host in hosts])
@@ -90,6 +93,8 @@ def make_app(
         Route("/readyz", _Ready(client)),
         Route("/metrics", metrics.answer),
     ]
+    if stock is not None:
+        routes += Site(stock, access, own_rights, requests).routes()
     app = Starlette(
         routes=routes,
         lifespan=lifespan,

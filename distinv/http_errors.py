@@ -1,0 +1,75 @@
+"""Errors as problem documents (RFC 9457) with their HTTP status, for any web framework.
+
+"Certainly not applied" is 503 with Retry-After: sending it again is safe. "May have been applied"
+is 504: send it again only with the same idempotency key.
+"""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from math import ceil
+from typing import Any, NamedTuple
+
+from distinv.errors import (
+    DistinvError,
+    IdempotencyKeyReused,
+    InvalidRequest,
+    NotFound,
+    OutcomeUnknown,
+    Overloaded,
+    PermissionDenied,
+    Rejected,
+    TooManyKeys,
+    Unavailable,
+    VersionMismatch,
+    WatchCompacted,
+)
+from distinv.json_values import plain_error
+
+RETRY_AFTER_S = 1
+
+_STATUSES: tuple[tuple[type[DistinvError], int], ...] = (
+    (IdempotencyKeyReused, 422),
+    (TooManyKeys, 503),
+    (Rejected, 409),
+    (InvalidRequest, 400),
+    (PermissionDenied, 403),
+    (WatchCompacted, 410),
+    (VersionMismatch, 502),
+    (Unavailable, 503),
+    (OutcomeUnknown, 504),
+)
+
+
+class Problem(NamedTuple):
+    """An HTTP answer; `body` is to be sent as JSON."""
+
+    body: dict[str, Any]
+    status: int
+    headers: dict[str, str]
+
+
+def problem_of(error: DistinvError, status: int | None = None) -> Problem:
+    """The answer to an error, by default with the status that fits it."""
+    status = status or status_of(error)
+    problem = make_problem(status, error.code, " ".join(str(error).split()))
+    problem.body.update(plain_error(error))
+    if status == 503:
+        after = error.retry_after if isinstance(error, Overloaded) else RETRY_AFTER_S
+        problem.headers["Retry-After"] = str(max(1, ceil(after)))
+    return problem
+
+
+def make_problem(status: int, code: str, detail: str) -> Problem:
+    body = {"type": "about:blank", "title": HTTPStatus(status).phrase, "status": status}
+    return Problem(
+        {**body, "code": code, "detail": detail, "retryable": status == 503},
+        status,
+        {"Cache-Control": "no-store", "Content-Type": "application/problem+json"},
+    )
+
+
+def status_of(error: DistinvError) -> int:
+    if isinstance(error, NotFound):
+        return 404
+    return next((status for kind, status in _STATUSES if isinstance(error, kind)), 500)

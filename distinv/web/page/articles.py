@@ -1,0 +1,132 @@
+"""The views of the stock: all articles, and one with its history and its forms."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from datetime import datetime
+from itertools import islice
+from typing import NamedTuple, get_args
+
+from starlette.responses import Response
+
+from distinv.errors import DistinvError, Unavailable
+from distinv.inventory.stock_copy import Selection
+from distinv.model import MAIN, LedgerEntry, Level
+from distinv.web.page.language import FormError
+from distinv.web.page.visit import READ_TIMEOUT_S, Visit
+
+ROWS = 50
+RECENT = 10
+HISTORY = 200
+_SEARCH_CHARS_MAX = 100
+_SELECTIONS: tuple[Selection, ...] = get_args(Selection)
+
+
+async def overview(visit: Visit) -> Response:
+    copy = visit.stock.copy
+    text = visit.query.get("q", "").strip()[:_SEARCH_CHARS_MAX]
+    if visit.is_unchanged(copy.position):
+        return Response(status_code=304)
+    totals = {each: copy.find(text, each, 0, 0)[0] for each in _SELECTIONS}
+    if totals["all"] == 1 and copy.scanned(text):
+        return visit.redirect("/ui/article", sku=copy.scanned(text)[0])
+    show = next((each for each in _SELECTIONS if each == visit.query.get("show")), _SELECTIONS[0])
+    pages = max(1, -(-totals[show] // ROWS))
+    page = min(max(1, visit.number("page")), pages)
+    return visit.render(
+        "overview",
+        copy=copy,
+        text=text,
+        show=show,
+        totals=totals,
+        page=page,
+        pages=pages,
+        items=copy.find(text, show, (page - 1) * ROWS, ROWS)[1],
+        recent=list(islice((each for each in copy.recent() if each.lines), RECENT)),
+    )
+
+
+async def article(visit: Visit) -> Response:
+    copy, item = visit.stock.copy, visit.stock.get_item(visit.query.get("sku", ""))
+    levels = copy.levels(item.sku)
+    available, shortage = copy.available(item.sku), copy.shortage(item.sku)
+    quantities = [(each.version, each.available) for each in levels]
+    if visit.is_unchanged(item.version, quantities, available, shortage):
+        return Response(status_code=304)
+    entries = await _history(visit, item.sku)
+    return visit.render(
+        "article",
+        item=item,
+        levels=levels,
+        available=available,
+        shortage=shortage,
+        entries=entries,
+        curve=curve_of(entries, levels) if entries else None,
+        booked=next((each for each in entries or () if each.seq == visit.number("booked")), None),
+    )
+
+
+async def _history(visit: Visit, sku: str) -> Sequence[LedgerEntry] | None:
+    """Newest first. None while the servers are away."""
+    if visit.stock.is_current:
+        with suppress(Unavailable):
+            page = await visit.client.ledger(
+                sku=sku, limit=HISTORY, newest_first=True, timeout=READ_TIMEOUT_S
+            )
+            return page.items
+        visit.version = ""  # the next request tries again
+    return None
+
+
+async def book(visit: Visit) -> Response:
+    """Goods have come in, or the stock is corrected."""
+    _, form, client = visit.language, visit.form, visit.client
+    item = visit.stock.get_item(visit.query.get("sku", ""))
+    adjusts = form.get("action") == "adjust"
+    try:
+        quantity = _.quantity(form.get("quantity", ""), item)
+        if not quantity:
+            raise FormError(_("Enter a quantity above 0."))
+        receipt = await (client.adjust if adjusts else client.receive)(
+            {item.sku: -quantity if adjusts and form.get("direction") != "add" else quantity},
+            location=form.get("location", MAIN),
+            reference=form.get("reference"),
+            note=form.get("note"),
+            idempotency_key=form.get("key"),
+        )
+    except (DistinvError, FormError) as error:
+        visit.fail(error)
+        return await article(visit)
+    with suppress(Unavailable):
+        await visit.stock.wait(receipt.seq, timeout=READ_TIMEOUT_S)
+    return visit.redirect("/ui/article", sku=item.sku, booked=receipt.seq)
+
+
+class Curve(NamedTuple):
+    """What was on hand over time, at all locations together."""
+
+    path: str
+    """For SVG, in a box of 100 by 100."""
+    lowest: int
+    highest: int
+    start: datetime
+    end: datetime
+
+
+def curve_of(entries: Sequence[LedgerEntry], levels: Sequence[Level]) -> Curve:
+    """`entries`: at least one, newest first. `levels` add the locations that they do not name."""
+    on_hand = {level.location: level.on_hand for level in levels}
+    on_hand |= {entry.location: entry.on_hand_after for entry in reversed(entries)}
+    total = sum(on_hand.values())
+    steps: dict[int, tuple[datetime, int]] = {}  # by seq: a transfer is one step, of no height
+    for entry in entries:
+        steps.setdefault(entry.seq, (entry.at, total))
+        total -= entry.delta
+    totals = [total, *[after for _, after in steps.values()]]
+    start, end, top = entries[-1].at, entries[0].at, max(totals) or 1
+    path = f"M0 {100 - 100 * total / top:.1f}"
+    for at, after in reversed(steps.values()):
+        x = 2 + 96 * (at - start) / (end - start) if end > start else 2
+        path += f"H{x:.2f}V{100 - 100 * after / top:.1f}"
+    return Curve(f"{path}H100", min(totals), max(totals), start, end)

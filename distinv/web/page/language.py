@@ -1,0 +1,75 @@
+"""The page's languages: texts, and numbers as people read and type them."""
+
+from __future__ import annotations
+
+import re
+import tomllib
+from collections.abc import Mapping
+from importlib.resources import files
+
+from attrs import frozen
+
+from distinv.model import Item
+
+_NUMBER = re.compile(r"([+-]?)([0-9]{0,7})(?:([.,])([0-9]{1,18}))?")
+"""The shortest barcode has eight digits: one that is scanned into a quantity is refused."""
+
+
+class FormError(Exception):
+    """What was entered cannot be used. The message is in the visitor's language."""
+
+
+@frozen
+class Language:
+    code: str
+    decimal: str
+    thousands: str
+    texts: Mapping[str, str]
+    """By the English text."""
+
+    def __call__(self, text: str, /, **values: object) -> str:
+        return self.texts.get(text, text).format(**values)
+
+    def number(self, quantity: int, item: Item | None = None, *, signed: bool = False) -> str:
+        """A quantity in the item's unit."""
+        amount = (item or Item("")).from_units(quantity).normalize()
+        text = format(amount, "+,f" if signed and quantity else ",f")
+        text = text.translate(str.maketrans(".,-", f"{self.decimal}{self.thousands}−"))
+        return text if item is None or item.unit in ("each", "") else f"{text}\xa0{item.unit}"
+
+    def quantity(self, text: str, item: Item) -> int:
+        """What somebody has typed, in the item's unit. Raises FormError.
+
+        Either decimal mark is taken, unless it may be meant to separate thousands.
+        """
+        found = _NUMBER.fullmatch(text.strip().replace("−", "-"))
+        sign, whole, mark, decimals = found.groups("") if found else ("", "", "", "")
+        if not (whole or decimals):
+            raise FormError(
+                self(
+                    "“{text}” is not a quantity. Enter a number of up to 7 digits.", text=text[:40]
+                )
+            )
+        if sign == "-":
+            raise FormError(self("Enter the quantity without a minus sign."))
+        if mark == self.thousands and len(decimals) == 3 and whole.strip("0"):
+            raise FormError(self("Enter the quantity without a thousands separator."))
+        if len(decimals) > item.scale:
+            raise FormError(
+                self("This article is counted with {places} decimal places.", places=item.scale)
+            )
+        return item.to_units(f"0{whole}.{decimals}0")
+
+
+LANGUAGES = {
+    "en": Language("en", ".", ",", {}),
+    "de": Language(
+        "de", ",", ".", tomllib.loads((files(__package__) / "de.toml").read_text("utf-8"))
+    ),
+}
+
+
+def choose_language(chosen: str, accept_language: str) -> Language:
+    """The visitor's own choice, else the first of the browser's list that there is."""
+    codes = [chosen, *[part.strip()[:2].lower() for part in accept_language.split(",")]]
+    return LANGUAGES[next((code for code in codes if code in LANGUAGES), "en")]

@@ -1,0 +1,165 @@
+"""The routes of the page: who the visitor is, and how a view becomes a response.
+
+The stock that it shows is the application's own copy. So a server has to confirm that a visitor's
+credential may read; commands go through the visitor's own client, and the servers judge them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from importlib.resources import files
+from urllib.parse import parse_qsl
+from weakref import WeakKeyDictionary
+
+import anyio
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response
+from starlette.routing import Route
+
+from distinv.client.client import InventoryClient
+from distinv.client.live import LiveStock
+from distinv.credentials import CREDENTIAL_PREFIX, Claims
+from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
+from distinv.http_errors import status_of
+from distinv.web.access import Access
+from distinv.web.guards import OwnRights, Room, check_same_origin, read_body
+from distinv.web.page import articles, stocktakes
+from distinv.web.page.language import LANGUAGES
+from distinv.web.page.visit import CREDENTIAL_COOKIE, LANGUAGE_COOKIE, Visit
+from distinv.web.problems import Refused
+
+View = Callable[[Visit], Awaitable[Response]]
+
+CONFIRM_EVERY_S = 1.0
+"""So long a revoked credential may still see the page."""
+_YEAR_S = 365 * 24 * 3600
+_FIELDS_MAX = 20
+_STATIC = {"page.css": "text/css", "page.js": "text/javascript", "icon.svg": "image/svg+xml"}
+
+
+class Site:
+    def __init__(self, stock: LiveStock, access: Access, own_rights: OwnRights, room: Room) -> None:
+        self._stock = stock
+        self._access = access
+        self._own_rights = own_rights
+        self._room = room
+        self._confirmed: WeakKeyDictionary[InventoryClient, tuple[Claims | None, float, int]]
+        """What a server has said of a visitor's client, at what time, and at which seq."""
+        self._confirmed = WeakKeyDictionary()
+
+    def routes(self) -> list[Route]:
+        views: list[tuple[str, str, View]] = [
+            ("GET", "/", articles.overview),
+            ("GET", "/ui/article", articles.article),
+            ("POST", "/ui/article", articles.book),
+            ("GET", "/ui/stocktakes", stocktakes.listing),
+            ("POST", "/ui/stocktakes", stocktakes.begin),
+            ("GET", "/ui/stocktake", stocktakes.stocktake),
+            ("POST", "/ui/stocktake", partial(stocktakes.change, anyio.Lock())),
+        ]
+        views = [(method, path, partial(self._admit, view)) for method, path, view in views]
+        views += [("POST", "/ui/sign-in", self._sign_in), ("POST", "/ui/sign-out", _sign_out)]
+        return [
+            *[Route(path, partial(self._serve, view), methods=[how]) for how, path, view in views],
+            *[Route(f"/ui/{name}", partial(_static, name)) for name in _STATIC],
+        ]
+
+    async def _serve(self, view: View, request: Request) -> Response:
+        visit = Visit(request, self._stock)
+        try:
+            with self._room:
+                # Another site may link to a page. It cannot read it, or show it in a frame.
+                if request.method == "POST" or request.headers.get("sec-fetch-mode") != "navigate":
+                    check_same_origin(request.headers)
+                if request.method == "POST":
+                    visit.form = await _read_form(request)
+                response = await view(visit)
+        except Refused as refused:
+            response = visit.render("problem", refused.status, problem=refused.detail)
+        except DistinvError as error:
+            response = visit.render("problem", status_of(error), problem=visit.explain(error))
+        except ClientDisconnect:
+            return Response(status_code=400)
+        if request.query_params.get("lang") in LANGUAGES:
+            visit.set_cookie(response, LANGUAGE_COOKIE, visit.language.code, _YEAR_S)
+        return response
+
+    async def _admit(self, view: View, visit: Visit) -> Response:
+        cookies = visit.request.cookies if self._access.takes_credentials else {}
+        return await self._admit_with(cookies.get(CREDENTIAL_COOKIE), view, visit)
+
+    async def _admit_with(self, token: str | None, view: View, visit: Visit) -> Response:
+        """Show the view, or the form to sign in."""
+        try:
+            if token is None:
+                self._own_rights.check(visit.request.headers)
+            async with self._access.client(None if token is None else f"Bearer {token}") as client:
+                claims = client._claims if token is None else await self._confirm(client)
+                visit.admit(client, claims, signed_in=token is not None)
+                return await view(visit)
+        except Refused as refused:
+            if refused.status != 401:
+                raise
+            _ = visit.language
+            problem = _(
+                "This credential is not accepted. Use the whole file, or ask for a new one."
+            )
+            return visit.render("sign_in", 403, problem="" if token is None else problem)
+
+    async def _confirm(self, client: InventoryClient) -> Claims | None:
+        """The claims as a server reads them: those in the file can be edited."""
+        known = self._confirmed.get(client)
+        if known is not None and anyio.current_time() - known[1] < CONFIRM_EVERY_S:
+            return known[0]
+        try:
+            claims = await client.whoami(timeout=None if known is None else CONFIRM_EVERY_S)
+            if claims is None or not claims.may("read"):
+                raise PermissionDenied("It may not read.")
+        except PermissionDenied as denied:
+            self._confirmed.pop(client, None)
+            raise Refused(401, denied.code, str(denied)) from None
+        except (Unavailable, OutcomeUnknown):
+            # In an outage a known visitor keeps the last stock. If only this visitor's client
+            # gets no answer while the stock changes, its key may have been dropped.
+            if known is not None and (not self._stock.is_current or known[2] == self._seq()):
+                return known[0]
+            raise Unavailable from None
+        self._confirmed[client] = claims, anyio.current_time(), self._seq()
+        return claims
+
+    def _seq(self) -> int:
+        with suppress(DistinvError):
+            return self._stock.seq
+        return 0
+
+    async def _sign_in(self, visit: Visit) -> Response:
+        text = visit.form.get("credential", "").replace("\0", "")  # the file may be in UTF-16
+        token = "".join(text.rpartition(CREDENTIAL_PREFIX)[2].split())
+
+        async def remember(visit: Visit) -> Response:
+            response = visit.redirect("/")
+            visit.set_cookie(response, CREDENTIAL_COOKIE, token, None)
+            return response
+
+        return await self._admit_with(token, remember, visit)
+
+
+async def _sign_out(visit: Visit) -> Response:
+    response = visit.redirect("/")
+    visit.set_cookie(response, CREDENTIAL_COOKIE, "", 0)
+    return response
+
+
+async def _read_form(request: Request) -> dict[str, str]:
+    try:
+        text = (await read_body(request.receive)).decode()
+        return dict(parse_qsl(text, errors="strict", max_num_fields=_FIELDS_MAX))
+    except ValueError:
+        raise Refused(400, "invalid_request", "Invalid form: load the page again.") from None
+
+
+async def _static(name: str, request: Request) -> Response:
+    content = (files(__package__) / "static" / name).read_bytes()
+    return Response(content, headers={"Cache-Control": "max-age=300"}, media_type=_STATIC[name])

@@ -1,0 +1,161 @@
+// Every view works without this script. It adds live updates, local times and a queue for scans.
+"use strict";
+
+// Polling, not an event stream: over HTTP/1.1 six open tabs with streams would block the browser.
+const POLL_MS = 400;
+const RETRY_MS = 1000;
+const TIMEOUT_MS = 30000;
+
+const byId = (id) => document.getElementById(id);
+const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+
+async function load(url, options, timeoutMs) {
+  const request = new AbortController();
+  const timer = setTimeout(() => request.abort(), timeoutMs);
+  try {
+    const response = await fetch(url, { ...options, signal: request.signal });
+    const page = new DOMParser().parseFromString(await response.text(), "text/html");
+    showLocalTimes(page);
+    return { status: response.status, page, view: page.body.dataset.view };
+  } catch (error) {
+    return { status: 503 };
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+function showLocalTimes(page) {
+  const language = document.documentElement.lang;
+  const locale = navigator.language.startsWith(language) ? navigator.language : language;
+  for (const time of page.querySelectorAll("time")) {
+    const at = new Date(time.dateTime);
+    const today = at.toDateString() === new Date().toDateString();
+    const style = today ? { timeStyle: "medium" } : { dateStyle: "short", timeStyle: "short" };
+    time.textContent = at.toLocaleString(locale.split("@")[0], style);
+  }
+}
+
+// Changes only the nodes that differ, so focus, selection and a screen reader's place stay.
+// An element with data-key stays with its article when rows come and go.
+function update(old, fresh) {
+  if (old.isEqualNode(fresh)) return;
+  if (old.nodeType !== Node.ELEMENT_NODE) {
+    old.nodeValue = fresh.nodeValue;
+    return;
+  }
+  for (const name of old.getAttributeNames()) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
+  for (const { name, value } of fresh.attributes) old.setAttribute(name, value);
+  const identity = (node) => `${node.nodeName} ${node.dataset ? node.dataset.key : ""}`;
+  const unused = [...old.childNodes];
+  const wanted = [...fresh.childNodes].map((node) => {
+    const at = unused.findIndex((each) => identity(each) === identity(node));
+    if (at < 0) return node;
+    update(unused[at], node);
+    return unused.splice(at, 1)[0];
+  });
+  for (const node of unused) node.remove();
+  wanted.forEach((node, at) => {
+    // Moving an element would take its focus away: move what stands before it instead.
+    while (node.contains(document.activeElement) && old.childNodes[at] !== node) old.childNodes[at].remove();
+    if (old.childNodes[at] !== node) old.insertBefore(node, old.childNodes[at] || null);
+  });
+}
+
+async function stayLive() {
+  const shown = document.body.dataset;
+  const toggle = byId("live");
+  if (toggle) toggle.parentElement.hidden = false;
+  for (;;) {
+    await pause(POLL_MS);
+    if (document.hidden || (toggle && !toggle.checked)) continue;
+    const headers = { "If-None-Match": shown.version };
+    const { status, page, view } = await load(shown.url, { headers }, 5000);
+    byId("offline").hidden = status === 304 || view === shown.view;
+    if (view === shown.view) {
+      shown.version = page.body.dataset.version;
+      for (const part of document.querySelectorAll("[data-live]")) update(part, page.getElementById(part.id));
+    } else if (view && status < 500 && !scans.length) {
+      return location.replace(shown.url);
+    }
+  }
+}
+
+// A scanner types faster than a page loads. Scans wait here, and are sent in order, each with its
+// own idempotency key, until there is an answer.
+const scans = [];
+
+function queueScans(form) {
+  const { code, total, key } = form.elements;
+  form.addEventListener("submit", (event) => {
+    event.preventDefault();
+    key.value = `scan-${crypto.getRandomValues(new Uint32Array(3)).join("-")}`;
+    scans.push(new URLSearchParams(new FormData(form)));
+    code.value = total.value = "";
+    code.focus();
+    showWaiting();
+    if (scans.length === 1) sendScans(form.getAttribute("action"));
+  });
+  // After a tap elsewhere a scan would get lost, and its Enter would press what has the focus.
+  document.addEventListener("keydown", (event) => {
+    const typed = /^\w$/.test(event.key) && !(event.ctrlKey || event.metaKey || event.altKey);
+    if (typed && event.target !== total) code.focus();
+  });
+  total.addEventListener("keydown", (event) => {
+    if (event.key !== "Enter" || code.value) return;
+    event.preventDefault();
+    code.focus();
+  });
+  addEventListener("beforeunload", (event) => {
+    if (scans.length) event.preventDefault();
+  });
+}
+
+async function sendScans(url) {
+  while (scans.length) {
+    const { status, page, view } = await load(url, { method: "POST", body: scans[0] }, TIMEOUT_MS);
+    if (status >= 500 || !view || view === "sign_in") {
+      await pause(RETRY_MS);
+      continue;
+    }
+    const code = scans.shift().get("code");
+    const problem = page.getElementById("problem");
+    if (problem) {
+      problem.removeAttribute("id");
+      if (!problem.textContent.includes(code)) problem.prepend(`${code}: `);
+      byId("refused").prepend(problem);
+      beep();
+    }
+    if (page.getElementById("last")) update(byId("last"), page.getElementById("last"));
+    showWaiting();
+  }
+}
+
+function showWaiting() {
+  byId("waiting").hidden = !scans.length;
+  byId("waiting").lastElementChild.textContent = scans.length;
+  for (const button of document.querySelectorAll("#finish button")) button.disabled = scans.length > 0;
+}
+
+// Who scans looks at the shelf, not at the screen.
+let audio;
+function beep() {
+  if (!window.AudioContext) return;
+  audio = audio || new AudioContext();
+  const tone = audio.createOscillator();
+  tone.connect(audio.destination);
+  tone.start();
+  tone.stop(audio.currentTime + 0.3);
+}
+
+function signInByFile(input) {
+  input.parentElement.hidden = false;
+  input.addEventListener("change", async () => {
+    input.form.elements.credential.value = await input.files[0].slice(0, 8192).text();
+    input.form.submit();
+  });
+}
+
+showLocalTimes(document);
+if (byId("scan")) queueScans(byId("scan"));
+if (byId("credential-file")) signInByFile(byId("credential-file"));
+else if (document.body.dataset.url) stayLive();

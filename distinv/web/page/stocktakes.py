@@ -1,0 +1,114 @@
+"""The views of stocktakes. Each scan is recorded in the cluster at once, so none lives only in a
+browser."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from zlib import crc32
+
+import anyio
+from starlette.responses import Response
+
+from distinv.errors import DistinvError, IdempotencyKeyReused
+from distinv.model import MAIN, Count, Item
+from distinv.web.page.language import FormError
+from distinv.web.page.visit import READ_TIMEOUT_S, Visit
+
+ROWS = 100
+_CLOSED_SHOWN = 10
+
+
+async def listing(visit: Visit) -> Response:
+    if visit.is_unchanged(visit.stock.copy.counted_at):
+        return Response(status_code=304)
+    counts: list[Count] = []
+    after = None
+    while True:
+        page = await visit.client.list_counts(after, 1_000, timeout=READ_TIMEOUT_S)
+        counts += page
+        if (after := page.next) is None:
+            break
+    counts.reverse()
+    closed = [each for each in counts if each.state != "open"][:_CLOSED_SHOWN]
+    return visit.render(
+        "stocktakes", counts=[each for each in counts if each.state == "open"] + closed
+    )
+
+
+async def begin(visit: Visit) -> Response:
+    location, key = visit.form.get("location", MAIN), visit.form.get("key")
+    count = await visit.client.open_count(location=location, idempotency_key=key)
+    return visit.redirect("/ui/stocktake", id=count.id)
+
+
+async def stocktake(visit: Visit) -> Response:
+    copy = visit.stock.copy
+    if visit.is_unchanged(copy.counted_at):
+        return Response(status_code=304)
+    count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
+    lines = sorted(count.lines, key=lambda line: not line.variance)
+    pages = max(1, -(-len(lines) // ROWS))
+    page = min(max(1, visit.number("page")), pages)
+    return visit.render(
+        "stocktake",
+        copy=copy,
+        count=count,
+        lines=lines[(page - 1) * ROWS : page * ROWS],
+        page=page,
+        pages=pages,
+        last=next((line for line in lines if line.sku == visit.query.get("last")), None),
+    )
+
+
+async def change(scanning: anyio.Lock, visit: Visit) -> Response:
+    """`scanning` is held while a scan reads the count so far and records the new one."""
+    number, action, key = visit.number("id"), visit.form.get("action"), visit.form.get("key")
+    last = ""
+    try:
+        if action == "apply":
+            await visit.client.apply_count(number, idempotency_key=key)
+        elif action == "discard":
+            await visit.client.discard_count(number, idempotency_key=key)
+        else:
+            item = _scanned(visit)
+            async with scanning:
+                await _record(visit, number, item)
+            last = item.sku
+    except (DistinvError, FormError) as error:
+        visit.fail(error)
+        return await stocktake(visit)
+    return visit.redirect("/ui/stocktake", id=number, last=last)
+
+
+def _scanned(visit: Visit) -> Item:
+    _, code = visit.language, visit.form.get("code", "").strip()
+    skus = visit.stock.copy.scanned(code)
+    if not skus:
+        raise FormError(_("No article has the code “{code}”.", code=code[:80]))
+    if len(skus) > 1:
+        raise FormError(
+            _(
+                "Several articles have this barcode. Enter one of: {skus}.",
+                skus=", ".join(skus[:10]),
+            )
+        )
+    return visit.stock.get_item(skus[0])
+
+
+async def _record(visit: Visit, number: int, item: Item) -> None:
+    """One more, or the total that was entered."""
+    _, client, total = visit.language, visit.client, visit.form.get("total", "").strip()
+    key = visit.form.get("key")
+    if total:
+        await client.record_count(number, {item.sku: _.quantity(total, item)}, idempotency_key=key)
+        return
+    if item.scale:
+        raise FormError(
+            _("{sku} is measured in {unit}: enter the total.", sku=item.sku, unit=item.unit)
+        )
+    lines = (await client.get_count(number)).lines
+    counted = next((line.counted for line in lines if line.sku == item.sku), 0)
+    # A scan that is sent again comes to another sum, and its key is refused: it was counted.
+    with suppress(IdempotencyKeyReused):
+        own_key = key and f"{key}-{crc32(item.sku.encode()):x}"
+        await client.record_count(number, {item.sku: counted + 1}, idempotency_key=own_key)

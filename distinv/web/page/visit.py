@@ -1,0 +1,154 @@
+"""One request for a page: the visitor's client, language and form, and what templates may use."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Mapping
+from hashlib import blake2b
+from typing import Any
+from urllib.parse import urlencode
+
+from jinja2 import Environment, PackageLoader, StrictUndefined
+from starlette.requests import Request
+from starlette.responses import HTMLResponse, RedirectResponse, Response
+
+from distinv import errors
+from distinv.client.client import InventoryClient
+from distinv.client.live import LiveStock
+from distinv.credentials import Claims
+from distinv.http_errors import status_of
+from distinv.model import MAIN
+from distinv.web.page.language import FormError, choose_language
+
+CREDENTIAL_COOKIE = "distinv-credential"
+LANGUAGE_COOKIE = "distinv-language"
+READ_TIMEOUT_S = 2.0
+
+_TEMPLATES = Environment(
+    loader=PackageLoader("distinv.web.page"),
+    autoescape=True,
+    undefined=StrictUndefined,
+    trim_blocks=True,
+    lstrip_blocks=True,
+    auto_reload=False,
+)
+_HEADERS = {
+    "Cache-Control": "no-store",
+    "Content-Security-Policy": "default-src 'self'; form-action 'self'; frame-ancestors 'none'; "
+    "base-uri 'none'",
+    "Referrer-Policy": "same-origin",
+    "X-Content-Type-Options": "nosniff",
+}
+
+
+class Visit:
+    client: InventoryClient
+    """Once it is admitted."""
+
+    def __init__(self, request: Request, stock: LiveStock) -> None:
+        self.request = request
+        self.query = request.query_params
+        self.form: Mapping[str, str] = {}
+        self.stock = stock
+        self.language = choose_language(
+            self.query.get("lang") or request.cookies.get(LANGUAGE_COOKIE, ""),
+            request.headers.get("accept-language", ""),
+        )
+        self.admitted = self.signed_in = False
+        self.claims: Claims | None = None
+        self.version = ""
+        """The ETag of what is shown."""
+        self._problem, self._status = "", 200
+
+    def admit(self, client: InventoryClient, claims: Claims | None, *, signed_in: bool) -> None:
+        self.admitted, self.client, self.claims, self.signed_in = True, client, claims, signed_in
+
+    def may(self, right: str) -> bool:
+        """Only decides which forms are shown."""
+        return self.claims is None or self.claims.may(right)
+
+    def locations(self) -> list[str]:
+        """Where the visitor may change stock."""
+        allowed = self.claims.locations if self.claims else ()
+        return sorted(allowed or self.stock.copy.locations, key=lambda name: (name != MAIN, name))
+
+    def number(self, name: str) -> int:
+        """From the address; 0 if it is missing or no number."""
+        text = self.query.get(name, "")
+        return int(text) if text.isdecimal() and len(text) < 18 else 0
+
+    def url(self, path: str, **query: object) -> str:
+        given = urlencode({name: value for name, value in query.items() if value})
+        return f"{self.request.scope.get('root_path', '')}{path}{'?' if given else ''}{given}"
+
+    def here(self, **changes: object) -> str:
+        """This page with other parameters."""
+        if self.request.url.path.endswith(("/sign-in", "/sign-out")):
+            return self.url("/", **changes)
+        return f"?{urlencode({**self.query, **changes})}"
+
+    def key(self, action: str) -> str:
+        """The idempotency key of a form. One that got no answer keeps its own."""
+        again = self._status >= 500 and self.form.get("action") == action
+        return (again and self.form.get("key")) or f"page-{secrets.token_hex(12)}"
+
+    def entered(self, action: str, field: str) -> str:
+        """What stood in a form that has failed."""
+        return self.form.get(field, "") if self.form.get("action") == action else ""
+
+    # --- answers ------------------------------------------------------------------------------
+
+    def is_unchanged(self, *shown: object) -> bool:
+        """Whether the browser already has this state, and that of the cluster."""
+        stock = self.stock
+        state = shown, stock.is_current, stock.leader_changes, self.language.code
+        servers = [(each.node, each.role, each.votes, each.lag) for each in stock.servers]
+        self.version = f'W/"{blake2b(repr((state, servers)).encode(), digest_size=8).hexdigest()}"'
+        return self.request.headers.get("if-none-match") == self.version
+
+    def fail(self, error: errors.DistinvError | FormError) -> None:
+        """The form is shown again, with what went wrong."""
+        if isinstance(error, FormError):
+            self._problem, self._status = str(error), 400
+        else:
+            self._problem, self._status = self.explain(error), status_of(error)
+
+    def render(self, template: str, status: int = 0, **values: Any) -> Response:
+        if template == "problem":
+            self.version = ""
+        common = {"visit": self, "_": self.language, "number": self.language.number}
+        values = {**common, "view": template, "problem": self._problem, **values}
+        html = _TEMPLATES.get_template(f"{template}.html").render(values)
+        tag = {"ETag": self.version} if self.version else {}
+        return HTMLResponse(html, status or self._status, _HEADERS | tag)
+
+    def redirect(self, path: str, **query: object) -> Response:
+        return RedirectResponse(self.url(path, **query), 303)
+
+    def set_cookie(self, response: Response, name: str, value: str, age_s: int | None) -> None:
+        """Without an age it lasts until the browser is closed."""
+        secure = "https" in (self.request.url.scheme, self.request.headers.get("x-forwarded-proto"))
+        response.set_cookie(name, value, age_s, path=self.url("/"), secure=secure, httponly=True)
+
+    def explain(self, error: errors.DistinvError) -> str:
+        """The usual errors in the visitor's language; the rare ones as they are."""
+        _ = self.language
+        match error:
+            case errors.InsufficientStock() | errors.CountBelowCommitted():
+                skus = ", ".join([each.sku for each in error.shortages[:10]])
+                return _("Not booked: too little of {skus} is available.", skus=skus)
+            case errors.OutcomeUnknown():
+                return _("No answer from the servers. Send it again: it is booked only once.")
+            case errors.Unavailable():
+                return _("The servers cannot be reached. Try again in a moment.")
+            case errors.IdempotencyKeyReused():
+                return _("This form was already booked with other values. Check the history.")
+            case errors.ItemDiscontinued():
+                return _("This article is discontinued.")
+            case errors.UnknownItem():
+                return _("There is no such article.")
+            case errors.UnknownCount():
+                return _("There is no such stocktake.")
+            case errors.AlreadyExists():
+                return _("This stocktake is closed.")
+        return str(error)

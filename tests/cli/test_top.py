@@ -1,0 +1,51 @@
+"""`distinv top`, printed once and live on a terminal."""
+
+from __future__ import annotations
+
+import json
+import os
+import pty
+import signal
+import subprocess
+import sys
+
+
+def test_it_prints_once_without_a_terminal(shop):
+    shop("items", "put", "top-a", "--name", "[bold]Kettle")
+    shop("items", "put", "top-b")
+    shop("receive", "top-a=7")
+    assert list(json.loads(shop("top", "top-", "--json").out)["available"].items()) == [
+        ("top-b", 0),
+        ("top-a", 7),
+    ]
+    out = shop("top", "top-").out
+    for text in ("2 articles, 0 low, 1 sold out", "[bold]Kettle", "leader", "+7"):
+        assert text in out
+
+
+def test_it_follows_the_demo_and_gives_the_terminal_back():
+    distinv = [sys.executable, "-m", "distinv"]
+    stay = [*distinv, "demo", "--servers", "1", "--orders", "20", "--stay"]
+    ours, theirs = pty.openpty()
+    settings = {"preexec_fn": lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)}
+
+    def read_until(text):
+        seen = b""
+        while text not in seen:
+            seen += os.read(ours, 65_536)  # raises when the program has ended
+
+    with subprocess.Popen(stay, stderr=subprocess.PIPE, text=True, **settings) as demo:
+        try:
+            where = next(line for line in demo.stderr if "distinv top" in line).split()[2:]
+            terminal = {"stdout": theirs, "env": os.environ | {"TERM": "xterm"}}
+            with subprocess.Popen([*distinv, "top", *where], **terminal, **settings) as top:
+                os.close(theirs)
+                read_until(b"6 articles")
+                subprocess.run([*distinv, "items", "put", "NEW", *where])
+                read_until(b"7 articles")
+                top.send_signal(signal.SIGINT)
+                read_until(b"\x1b[?1049l")  # back from the alternate screen
+        finally:
+            demo.send_signal(signal.SIGINT)
+            os.close(ours)
+    assert top.returncode == demo.returncode == 130

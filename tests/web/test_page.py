@@ -1,0 +1,239 @@
+"""The page without a browser, and so without its script: forms, rights, languages."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from urllib.parse import quote, urlencode
+
+import anyio
+import pytest
+from asgi_caller import Caller
+from msgspec.structs import replace
+from starlette.applications import Starlette
+from starlette.routing import Mount
+
+from distinv import InventoryStore, Item, LiveStock, new_key
+from distinv.credentials import make_claims, write_credential
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.web import make_app, page
+from distinv.web.page.articles import curve_of
+from distinv.web.page.language import LANGUAGES, FormError
+from distinv.wire.keyring import make_credential
+
+pytestmark = pytest.mark.anyio
+
+KEY = new_key()
+MUG = "/ui/article?sku=MUG"
+COUNT = "/ui/stocktake?id=1"
+
+
+@pytest.fixture(params=["asyncio", "trio"])
+def anyio_backend(request):
+    return jumping_clock(request.param)
+
+
+class Shop:
+    def __init__(self, cluster, client, stock, app):
+        self.cluster, self.client, self.stock, self.app = cluster, client, stock, app
+        self.headers = {}
+
+    async def get(self, path, **headers):
+        await anyio.sleep(0.1)  # the clock jumps: the copy has caught up
+        return await Caller(self.app)("GET", path, **self.headers, **headers)
+
+    async def text(self, path, **headers):
+        return (await self.get(path, **headers)).body.decode()
+
+    async def post(self, path, **form):
+        return await Caller(self.app)("POST", path, body=urlencode(form).encode(), **self.headers)
+
+    async def sign_in(self, credential):
+        self.headers = {"x_forwarded_for": "10.0.0.9", "x_forwarded_proto": "https"}
+        answer = await self.post("/ui/sign-in", credential=write_credential(credential))
+        self.headers["cookie"] = answer.headers.get("set-cookie", "").partition(";")[0]
+        return answer
+
+
+@pytest.fixture
+async def shop():
+    async with MemoryCluster(key=KEY) as cluster, cluster.client() as client:
+        await client.put_item("MUG", name="Blue mug", attributes={"ean": "0036000291452"})
+        await client.put_item("FLOUR", name="Flour", unit="kg", scale=3)
+        await client.receive({"MUG": 5})
+        async with LiveStock(client) as stock:
+            app = make_app(
+                client,
+                open_client=lambda credential: cluster.client(None, key=credential),
+                hosts=["localhost"],
+                direct=True,
+                stock=stock,
+            )
+            async with app.router.lifespan_context(app):
+                await stock.wait()
+                yield Shop(cluster, client, stock, app)
+
+
+async def test_search_filters_and_pages(shop):
+    async def listed(query):
+        return re.findall(r'<tr data-key="(.*?)"', await shop.text(f"/?{query}"))
+
+    await shop.client.set_thresholds("MUG", reorder_point=5)
+    assert await listed("") == await listed("show=x&page=-1") == ["FLOUR", "MUG"]
+    assert await listed("q=mug+BLUE") == await listed("show=low") == ["MUG"]
+    assert await listed("show=sold-out") == ["FLOUR"]
+    assert await listed("show=sold-out&q=blue") == []
+    assert (await shop.get("/?q=036000291452")).headers["location"] == MUG
+    for number in range(49):
+        await shop.client.put_item(f"A{number}")
+    assert await listed("page=2") == await listed("page=99") == ["MUG"]
+
+
+@pytest.mark.parametrize("path", ["/", MUG, COUNT, "/ui/stocktakes"])
+async def test_a_view_is_sent_again_only_when_it_has_changed(shop, path):
+    await shop.client.open_count()
+    await shop.client.record_count(1, {"MUG": 1})
+    version = (await shop.get(path)).headers["etag"]
+    assert (await shop.get(path, if_none_match=version)).status == 304
+    await shop.client.apply_count(1)
+    assert (await shop.get(path, if_none_match=version)).status == 200
+
+
+async def test_a_form_is_booked_once_and_keeps_what_was_refused(shop):
+    for _ in range(2):
+        done = await shop.post(MUG, action="receive", quantity="3", key="a")
+    assert "Booked: +3." in await shop.text(done.headers["location"])
+    refused = await shop.post(MUG, action="adjust", quantity="9", note="dropped", key="b")
+    assert b"too little of MUG" in refused.body
+    assert b'value="dropped"' in refused.body
+    await shop.post(MUG, action="adjust", quantity="2", direction="remove", key="c")
+    assert await shop.client.available("MUG") == 6
+
+
+async def test_a_form_without_an_answer_keeps_its_key(shop):
+    shop.cluster.cut(*await shop.cluster.followers())
+    lost = await shop.post(MUG, action="receive", quantity="3", key="a")
+    assert lost.status == 504
+    assert lost.body.count(b'name="key" value="a"') == 1
+    assert "last known stock" in await shop.text("/")
+    shop.cluster.heal()
+    await shop.post(MUG, action="receive", quantity="3", key="a")
+    assert await shop.client.available("MUG") == 8
+
+
+async def test_scans_add_up_also_when_they_come_together_or_twice(shop):
+    assert (await shop.post("/ui/stocktakes")).headers["location"] == COUNT
+    async with anyio.create_task_group() as group:
+        for key in "abcab":
+            group.start_soon(lambda key=key: shop.post(COUNT, code="036000291452", key=key))
+    assert b"enter the total" in (await shop.post(COUNT, code="FLOUR")).body
+    await shop.post(COUNT, code="FLOUR", total="1.5")
+    await shop.stock.wait((await shop.client.put_item("X", attributes={"upc": 36000291452})).as_of)
+    assert b"one of: MUG, X" in (await shop.post(COUNT, code="036000291452")).body
+    await shop.post(COUNT, action="apply")
+    assert [each.on_hand for each in await shop.client.levels(["MUG", "FLOUR"])] == [3, 1500]
+    assert b"is closed" in (await shop.post(COUNT, code="MUG")).body
+
+
+async def test_users_text_stays_text(shop):
+    text = '"><i>{0}'
+    async with shop.cluster.client(text) as client:
+        await client.put_item(text, name=text, unit=text)
+        await client.put_location(text)
+        await client.receive({text: 1}, location=text, reference=text, note=text)
+        await client.record_count(await client.open_count(location=text), {text: 2})
+    for path in ("/?x=", "/?q=x", "/ui/article?sku=", f"{COUNT}&last=", "/ui/stocktakes?x="):
+        html = await shop.text(path + quote(text))
+        assert "<i>" not in html
+        assert "&#34;&gt;&lt;i&gt;{0}" in html
+
+
+async def test_another_site_may_link_to_it_and_nothing_else(shop):
+    shop.headers = {"sec_fetch_site": "cross-site", "sec_fetch_mode": "navigate"}
+    assert (await shop.get("/")).status == 200
+    assert (await shop.post(MUG, quantity="1")).status == 403
+    assert (await shop.get("/", host="other.example")).status == 421
+    await shop.sign_in(make_credential(KEY, make_claims("store", "warehouse")))
+    assert (await shop.get("/levels")).status == 401, "the cookie is for the page only"
+    shop.headers["origin"] = "http://localhost:9999"
+    assert (await shop.post(MUG, quantity="1")).status == 403
+    assert await shop.client.available("MUG") == 5
+
+
+async def test_a_visitor_has_the_rights_and_the_name_of_the_credential(shop):
+    answer = await shop.sign_in(make_credential(KEY, make_claims("ramp", "read,receive")))
+    assert {"HttpOnly", "Secure"} <= set(answer.headers["set-cookie"].split("; "))
+    assert re.findall(r'<form id="(\w+)"', await shop.text(MUG)) == ["receive"]
+    assert (await shop.post(MUG, action="adjust", quantity="1")).status == 403
+    await shop.post(MUG, action="receive", quantity="1")
+    assert (await shop.client.ledger(newest_first=True)).items[0].actor == "ramp"
+    for server in shop.cluster.servers:
+        await shop.cluster.crash(server)
+    await anyio.sleep(5)
+    assert "Blue mug" in await shop.text("/")
+    await shop.cluster.start(*shop.cluster.servers)
+    await shop.client.revoke_credentials("ramp")
+    await anyio.sleep(5)
+    assert "not accepted" in await shop.text("/")
+
+
+async def test_who_may_not_read_sees_no_stock(shop):
+    seller, reader = make_credential(KEY, make_claims("a", "sell")), make_claims("a", "read")
+    for credential in seller, replace(seller, claims=reader), make_credential(new_key(), reader):
+        assert (await shop.sign_in(credential)).status == 403
+        shop.headers["cookie"] = "distinv-credential=" + write_credential(credential).split()[-1]
+        assert "Blue mug" not in await shop.text("/")
+
+
+async def test_it_can_be_mounted(shop):
+    shop.app = Starlette(routes=[Mount("/stock", shop.app)])
+    links = re.findall(r'(?:href|src|action)="(/.*?)"', await shop.text("/stock/"))
+    assert {(await shop.get(link)).status for link in links} == {200}
+
+
+async def test_the_language_is_the_browsers_until_one_is_chosen(shop):
+    assert "Ausverkauft" in await shop.text("/", accept_language="fr,de-AT;q=0.8,en;q=0.5")
+    cookie = (await shop.get("/?lang=en")).headers["set-cookie"].partition(";")[0]
+    assert "Sold out" in await shop.text("/", accept_language="de", cookie=cookie)
+
+
+def test_every_text_is_translated():
+    folder = Path(page.__file__).parent
+    source = "".join(p.read_text("utf-8") for p in [*folder.glob("*.py"), *folder.rglob("*.html")])
+    german = LANGUAGES["de"].texts
+    assert set(re.findall(r'\b(?:_|self)\(\s*"(.*?)"', source)) == set(german)
+    for english, text in german.items():
+        assert re.findall(r"{\w+}", english) == re.findall(r"{\w+}", text)
+
+
+@pytest.mark.parametrize(
+    ("code", "scale", "read", "refused"),
+    [
+        ("de", 3, {"1,5": 1500, "1.5": 1500, "1,250": 1250, "0.250": 250, ",5": 500}, ["1.250"]),
+        ("en", 3, {"1.250": 1250, " 2 ": 2000}, ["1,250", "0.0001"]),
+        ("en", 0, {"+12": 12, "0": 0}, ["1.000", "1,000", "", "-1", "1e3", "40123455", "²"]),
+    ],
+)
+def test_a_quantity_is_read_as_meant_or_refused(code, scale, read, refused):
+    item = Item("A", scale=scale)
+    assert {text: LANGUAGES[code].quantity(text, item) for text in read} == read
+    for text in refused:
+        with pytest.raises(FormError):
+            LANGUAGES[code].quantity(text, item)
+
+
+def test_numbers_are_written_as_in_the_language():
+    assert LANGUAGES["de"].number(-1_200_500, Item("A", unit="kg", scale=3)) == "−1.200,5\xa0kg"
+    assert LANGUAGES["en"].number(1_000, signed=True) == "+1,000"
+
+
+def test_the_curve_is_the_sum_of_all_locations():
+    with InventoryStore() as store:
+        store.put_item("A")
+        store.put_location("back")
+        store.receive({"A": 10})
+        store.transfer({"A": 4}, "main", "back")
+        store.ship({"A": 5})
+        for limit, heights in (9, ["0.0", "0.0", "50.0"]), (1, ["50.0"]):
+            entries = store.ledger(sku="A", newest_first=True, limit=limit).items
+            assert re.findall(r"V([\d.]+)", curve_of(entries, store.list_levels()).path) == heights

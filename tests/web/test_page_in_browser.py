@@ -1,0 +1,130 @@
+"""The page in Chromium, served by `distinv web` in front of three server processes."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+import sys
+from types import SimpleNamespace
+
+import pytest
+from anyio.from_thread import start_blocking_portal
+from axe_playwright_python.sync_playwright import Axe
+from playwright.sync_api import expect, sync_playwright
+
+from distinv import sync
+from distinv.testing.processes import ServerProcesses
+
+CHROMIUM = shutil.which("chromium") or shutil.which("google-chrome")
+pytestmark = pytest.mark.skipif(CHROMIUM is None, reason="Chromium is not installed")
+expect.set_options(timeout=30_000)
+
+
+@pytest.fixture(scope="module")
+def shop():
+    web = [sys.executable, "-m", "distinv", "web", "--bind", "127.0.0.1:0"]
+    with (
+        start_blocking_portal() as portal,
+        portal.wrap_async_context_manager(ServerProcesses()) as servers,
+        sync.InventoryClient(servers.cluster, config=servers.config, timeout=60) as client,
+        subprocess.Popen(
+            [*web, *servers.client_arguments], stdout=subprocess.PIPE, text=True
+        ) as process,
+    ):
+        try:
+            for sku in ("MUG", "CUP", "4006381333931"):
+                client.put_item(sku, name=f"{sku.title()} <i>blue</i>")
+                client.receive({sku: 50})
+            client.put_item("LONG", name="x" * 120)
+            url = process.stdout.readline().split()[0]
+            yield SimpleNamespace(url=url, client=client, servers=servers, call=portal.call)
+        finally:
+            process.terminate()
+
+
+@pytest.fixture
+def page(shop):
+    with sync_playwright() as playwright:
+        page = playwright.chromium.launch(executable_path=CHROMIUM).new_page(base_url=shop.url)
+        problems = []
+        page.on("pageerror", lambda error: problems.append(error))
+        page.on("console", lambda line: "Security Policy" in line.text and problems.append(line))
+        page.goto("/")
+        expect(page.locator("#articles")).to_contain_text("LONG")
+        yield page
+        assert problems == []
+
+
+def test_it_stays_live_while_the_leader_and_then_the_quorum_are_lost(shop, page):
+    row = page.locator("tr[data-key=MUG]")
+    row.get_by_role("link").focus()
+    leader = shop.call(shop.servers.leader)
+    shop.call(leader.kill)
+    shop.client.put_item("A-NEW-ROW")
+    shop.client.ship({"MUG": 2})
+    expect(row.locator("b")).to_have_text("48")
+    expect(row.get_by_role("link")).to_be_focused()
+    expect(page.locator("#cluster tr", has_text=leader.name)).to_contain_text("Down")
+    second = shop.call(shop.servers.leader)
+    expect(page.locator("#cluster")).to_contain_text(f"{second.name} became the leader")
+    shop.call(second.kill)
+    expect(page.locator("#health")).to_contain_text("last known stock")
+    expect(page.locator("#cluster")).not_to_contain_text("Leader")
+    for server in (leader, second):
+        shop.call(server.start)
+    expect(page.locator("#health")).to_be_empty()
+    page.context.set_offline(True)
+    expect(page.locator("#offline")).to_be_visible()
+
+
+def test_goods_are_received_by_keyboard_while_others_sell(shop, page):
+    expect(page.get_by_role("searchbox")).to_be_focused()
+    page.keyboard.type("CUP\n")
+    page.locator("#receive").get_by_label("Quantity").press("1")
+    shop.client.ship({"CUP": 1})
+    expect(page.locator("#summary")).to_contain_text("49 available")
+    page.keyboard.type("2\n")
+    expect(page.get_by_text("Booked: +12.")).to_be_visible()
+    assert shop.client.available("CUP") == 61
+
+
+def test_no_scan_is_lost_or_counted_twice_on_a_bad_network(shop, page):
+    page.get_by_role("link", name="Stocktakes").click()
+    page.get_by_role("button", name="Start a stocktake").click()
+    page.wait_for_url("**/stocktake?id=*")
+    posts = []
+
+    def lose_the_second_answer(route):
+        if route.request.method == "POST":
+            posts.append(route.request.post_data)
+            if len(posts) == 2:
+                route.fetch()
+                return route.abort()
+        return route.continue_()
+
+    page.route("**/ui/stocktake?*", lose_the_second_answer)
+    page.get_by_role("heading", level=1).click()  # the field loses the focus
+    page.keyboard.type("4006381333931\n" * 4 + "999\n" + "4006381333931\n" * 3)
+    expect(page.locator("#waiting")).to_be_hidden()
+    expect(page.locator("#last b")).to_have_text("7")
+    expect(page.locator("#refused")).to_have_text("No article has the code “999”.")
+    assert posts[1] == posts[2]
+    page.unroute_all(behavior="wait")
+    page.get_by_text("Apply", exact=True).click()
+    page.get_by_role("button", name="Book the differences").click()
+    expect(page.locator("#summary")).to_contain_text("Applied")
+    assert shop.client.available("4006381333931") == 7
+
+
+def test_every_view_fits_and_passes_axe(shop, page):
+    count = shop.client.open_count()
+    shop.client.record_count(count, {"MUG": 1, "LONG": 0})
+    paths = "/?", "/ui/article?sku=MUG", "/ui/stocktakes?", f"/ui/stocktake?id={count.id}&last=MUG"
+    for width, scheme, language in (360, "dark", "de"), (1920, "light", "en"):
+        page.set_viewport_size({"width": width, "height": 800})
+        page.emulate_media(color_scheme=scheme)
+        for path in paths:
+            assert page.goto(f"{path}&lang={language}").ok
+            assert page.evaluate("document.documentElement.scrollWidth") <= width, path
+            found = Axe().run(page)
+            assert not found.violations_count, found.generate_report()
