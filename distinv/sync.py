@@ -53,7 +53,8 @@ class _Line:
 
     portal: BlockingPortal
     client: client.InventoryClient
-    thread: Thread
+    thread: Thread | None
+    """None when the loop belongs to somebody else."""
 
 
 class InventoryClient(BlockingInventory):
@@ -117,6 +118,14 @@ class InventoryClient(BlockingInventory):
         """By process: one that was held when the process forked stays locked for ever."""
         self._lines: dict[int, _Line] = {}
 
+    @classmethod
+    def _around(cls, entered: client.InventoryClient, portal: BlockingPortal) -> Self:
+        """The blocking form of a client that is open in the loop of `portal`."""
+        made = cls(entered._cluster_name)
+        made._claims = entered._claims
+        made._lines[os.getpid()] = _Line(portal, entered, None)
+        return made
+
     def __enter__(self) -> Self:
         self._line()
         return self
@@ -137,7 +146,7 @@ class InventoryClient(BlockingInventory):
         with self._locks.setdefault(process, Lock()):
             self._closed = True
             line = self._lines.pop(process, None)
-            if line is not None:
+            if line is not None and line.thread is not None:
                 line.portal.call(line.portal.stop)
                 line.thread.join()
 

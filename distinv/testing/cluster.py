@@ -11,17 +11,19 @@ server has committed survives its crash, in a storage in memory that is kept for
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from contextlib import AsyncExitStack
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
 import anyio
 from anyio.abc import TaskGroup, TaskStatus
+from anyio.from_thread import start_blocking_portal
 from attrs import evolve
 
 from distinv import config as presets
+from distinv import sync
 from distinv.client.client import InventoryClient
 from distinv.config import Config, FaultSettings
 from distinv.entry import NodeId
@@ -254,6 +256,19 @@ class MemoryCluster:
             discovery=self.network.open_discovery,
             **given,
         )
+
+    @contextmanager
+    def blocking_client(
+        self, name: str = "till", **settings: Any
+    ) -> Iterator[sync.InventoryClient]:
+        """For tests without an event loop: run this cluster in a thread, and give a blocking
+        client of it. Use it instead of `async with`."""
+        with (
+            start_blocking_portal() as portal,
+            portal.wrap_async_context_manager(self),
+            portal.wrap_async_context_manager(self.client(name, **settings)) as client,
+        ):
+            yield sync.InventoryClient._around(client, portal)
 
     # --- what happens to servers --------------------------------------------------------------
 

@@ -1,0 +1,53 @@
+"""The examples for FastAPI and Django. The manual shows these tests."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from distinv.sync import LiveStock
+from distinv.testing import MemoryCluster
+
+
+@pytest.fixture(autouse=True)
+def examples_on_the_path(monkeypatch):
+    monkeypatch.syspath_prepend(Path(__file__).parents[2] / "examples")
+
+
+@pytest.mark.anyio
+async def test_fastapi_shop():
+    from fastapi_shop import create_app
+    from httpx import ASGITransport, AsyncClient
+
+    async with MemoryCluster() as cluster:
+        inventory = cluster.client()
+        app = create_app(inventory)
+        web = AsyncClient(transport=ASGITransport(app), base_url="http://localhost")
+        async with app.router.lifespan_context(app), web:
+            await inventory.put_item("MUG")
+            await inventory.receive({"MUG": 3})
+            sold = await web.put("/orders/1", json={"MUG": 2})
+            await cluster.crash(await cluster.leader())
+            assert (await web.put("/orders/1", json={"MUG": 2})).json() == sold.json()
+            refused = await web.put("/orders/2", json={"MUG": 2})
+            assert (refused.status_code, refused.json()["shortages"][0]["available"]) == (409, 1)
+            await app.state.stock.wait(sold.json()["seq"])
+            assert (await web.get("/products/MUG")).json()["available"] == 1
+
+
+def test_django_shop(monkeypatch):
+    import django_shop
+    from django.test import Client
+
+    with MemoryCluster().blocking_client() as inventory:
+        monkeypatch.setattr(django_shop, "inventory", inventory)
+        monkeypatch.setattr(django_shop, "stock", LiveStock(inventory))
+        web = Client(headers={"host": "localhost"})
+        inventory.put_item("MUG")
+        inventory.receive({"MUG": 3})
+        for order, status in (1, 200), (1, 200), (2, 409):
+            assert web.put(f"/orders/{order}", {"MUG": 2}, "application/json").status_code == status
+        assert web.put("/orders/3", "7").status_code == 400
+        assert web.get("/products/MUG").json()["available"] == 1
+        assert web.get("/products/CUP").status_code == 404
