@@ -189,6 +189,8 @@ class Alarm:
         self._timer: asyncio.TimerHandle | None = None
         """Never later than that. Most often the time is put off again and again: a timer that goes
         off too early is set anew then, which costs less than to exchange it each time."""
+        self._timer_at = 0.0
+        """When `_timer` is due: on uvloop one that is due at once has no `when`."""
         self._scope = anyio.CancelScope()
 
     def ring(self) -> None:
@@ -203,16 +205,15 @@ class Alarm:
             self._scope.deadline = anyio.current_time() + wait_s
             return
         self._at = at = self._loop.time() + wait_s
-        if self._timer is None or self._timer.when() > at:
+        if self._timer is None or self._timer_at > at:
             if self._timer is not None:
                 self._timer.cancel()
-            self._timer = self._loop.call_at(at, self._on_timer)
+            self._timer, self._timer_at = self._loop.call_at(at, self._on_timer), at
 
     def _on_timer(self) -> None:
         assert self._loop is not None
-        assert self._timer is not None
-        if self._timer.when() < self._at:
-            self._timer = self._loop.call_at(self._at, self._on_timer)
+        if self._timer_at < self._at:
+            self._timer, self._timer_at = self._loop.call_at(self._at, self._on_timer), self._at
         else:
             self._timer = None
             self.ring()

@@ -1,0 +1,33 @@
+"""Servers and clients on uvloop, whose timers differ from asyncio's."""
+
+from __future__ import annotations
+
+from contextlib import closing
+
+import anyio
+import pytest
+
+from distinv.eventloop import Alarm
+from distinv.testing.processes import ServerProcesses
+
+pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio", {"use_uvloop": True}
+
+
+async def test_an_alarm_that_is_due_at_once_can_be_set_again():
+    with closing(Alarm()) as alarm, anyio.move_on_after(30) as patience:
+        alarm.set(0)
+        alarm.set(0.002)
+        await alarm.wait()
+    assert not patience.cancelled_caught
+
+
+async def test_a_cluster_outlasts_its_leader():
+    async with ServerProcesses(backend="uvloop") as servers, servers.client(timeout=60) as client:
+        await client.put_item("MUG")
+        await (await servers.leader()).kill()
+        assert (await client.receive({"MUG": 1})).seq == 2
