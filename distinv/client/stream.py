@@ -290,7 +290,8 @@ class CommandStream:
 
     def _try_again(self, command: PendingCommand, message: NotTaken, now: int) -> None:
         self._quiet_since = now
-        self._silences = 0
+        if not command.open_copies:  # else a slow leader may still work on an earlier copy
+            self._silences = 0
         refusal = _REFUSALS.get(message.reason)
         if refusal is not None and command.body:
             self._refuse(command, refusal(message.detail))

@@ -119,3 +119,14 @@ def test_the_attempts_outlast_the_default_deadline() -> None:
     (end,) = world.answer(world.submit(b"a"))
     assert isinstance(end.error, OutcomeUnknown)
     assert world.now - began == world.timing.client_deadline_us
+
+
+def test_a_redirect_to_a_slow_leader_does_not_use_the_attempts_up() -> None:
+    """After each silence a follower is tried. Its refusal says nothing of the leader's pace."""
+    world = World(3)
+    world.answer(world.submit(b"0"))
+    (leader,) = [server for server in world.servers if server.node == world.client.leader]
+    leader.intercept = swallow
+    began = world.now
+    world.answer(world.submit(b"a", seconds=30), seconds=40)
+    assert world.now - began == 30_000_000
