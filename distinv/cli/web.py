@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import gc
 import signal
 import socket
 import sys
 from contextlib import ExitStack, nullcontext, suppress
+from importlib.util import find_spec
 from typing import TYPE_CHECKING
 
 from distinv.cli.background import output_in_background
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
 
 _STREAMS_END_S = 2
 """After a signal: who watches is cut off then, and comes back."""
+_YOUNG_OBJECTS = 50_000
+"""Until the garbage collector runs. At the default it goes through each open request many times."""
 _OPEN_FILES = 8_192
 """Enough for all streams and requests; many systems begin with 1,024."""
 
@@ -59,7 +63,7 @@ def add_to(commands: Commands) -> None:
     )
     add_monitoring(parser)
     add_client(parser)
-    parser.set_defaults(run=run)
+    parser.set_defaults(run=run, backend="uvloop" if find_spec("uvloop") else "asyncio")
 
 
 def run(options: argparse.Namespace) -> int:
@@ -130,6 +134,8 @@ async def _serve(
         signal.signal(signal.SIGTERM, lambda *_: setattr(server, "should_exit", True))
         who = "for programs on this machine" if open_to_all else "for who sends a credential"
         say(f"http://{host}:{port} serves the cluster {options.cluster!r}, {who}")
+        gc.freeze()
+        gc.set_threshold(_YOUNG_OBJECTS)
         await server.serve(sockets=[listening])
 
 

@@ -45,6 +45,8 @@ from distinv.model import MAIN, Item, Level
 STALE_AFTER_S = 3.0
 """A server answers a watch at least once a second."""
 _RETRY_S = 1.0
+_PAUSE_S = 0.1
+"""Between two questions once it has caught up: an answer costs more than the changes in it."""
 _LEADER_CHANGES_KEPT = 3
 
 
@@ -205,6 +207,8 @@ class LiveStock(LiveReads):
                     if await self._advance(copy, watch) and self._has_leader():
                         self._current = True
                         silence.deadline = anyio.current_time() + STALE_AFTER_S
+                        self._wake()
+                        await anyio.sleep(_PAUSE_S)
             self._current = False
 
     async def _advance(self, copy: StockCopy, watch: Watch) -> bool:

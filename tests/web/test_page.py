@@ -39,7 +39,7 @@ class Shop:
         self.headers = {}
 
     async def get(self, path, **headers):
-        await anyio.sleep(0.1)  # the clock jumps: the copy has caught up
+        await anyio.sleep(0.3)  # the clock jumps: the copy has caught up
         return await Caller(self.app)("GET", path, **self.headers, **headers)
 
     async def text(self, path, **headers):
