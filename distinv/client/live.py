@@ -106,6 +106,9 @@ class LiveStock(LiveReads):
         self._leader: int | None = None
         self._changed: anyio.Event | None = None
         self._stack = AsyncExitStack()
+        self._ended = False
+        self.heard_at = 0.0
+        """When a server last answered, by the clock of the event loop."""
         self.leader_changes: deque[tuple[datetime, str]] = deque(maxlen=_LEADER_CHANGES_KEPT)
         """When another server became the leader, and its name: the last few, newest first."""
 
@@ -150,6 +153,8 @@ class LiveStock(LiveReads):
         """Wait until the copy is loaded, and holds the command at `seq`. Raises Unavailable."""
         with anyio.move_on_after(timeout):
             while self._refusal is None and (self._copy is None or self._copy.seq < seq):
+                if self._ended:
+                    raise ConfigError("the client of this LiveStock is closed, or has failed")
                 self._changed = self._changed or anyio.Event()
                 await self._changed.wait()
         if self.seq < seq:
@@ -168,6 +173,7 @@ class LiveStock(LiveReads):
                 self._copy, self._refusal = copy, None
                 await self._keep_up(copy, watch)
             except (ConfigError, PluginError):
+                self._ended = True
                 return
             except (PermissionDenied, VersionMismatch) as error:
                 self._refusal = error
@@ -214,6 +220,7 @@ class LiveStock(LiveReads):
     async def _advance(self, copy: StockCopy, watch: Watch) -> bool:
         """Apply the next part of the history. True if it was all that the server has."""
         history = await self._client._next_history(watch)
+        self.heard_at = anyio.current_time()
         watch.skip(history)
         copy.apply(history)
         return copy.seq == history.seq

@@ -11,6 +11,7 @@ import pytest
 from attrs import evolve
 
 from distinv import (
+    ConfigError,
     InvalidRequest,
     LiveStock,
     NotFound,
@@ -167,3 +168,14 @@ async def test_a_cancellation_by_asyncio_leaves_the_contexts_as_it_is():
 
     async with MemoryCluster(1) as shop:
         assert await asyncio.create_task(cancelled_inside()) == ("Ctrl-C",)
+
+
+async def test_a_wait_ends_when_the_client_is_closed():
+    """As with the blocking client, whose copy runs until then."""
+    async with MemoryCluster(1) as shop, anyio.create_task_group() as group:
+        async with shop.client() as client:
+            stock = LiveStock(client)
+            group.start_soon(stock._follow)
+            await stock.wait()
+        with pytest.raises(ConfigError, match="closed"):
+            await stock.wait(1)

@@ -50,7 +50,9 @@ class Shop:
 
     async def sign_in(self, credential):
         self.headers = {"x_forwarded_for": "10.0.0.9", "x_forwarded_proto": "https"}
-        answer = await self.post("/ui/sign-in", credential=write_credential(credential))
+        answer = await self.post(
+            "/ui/sign-in", credential=write_credential(credential) + "# a note"
+        )
         self.headers["cookie"] = answer.headers.get("set-cookie", "").partition(";")[0]
         return answer
 
@@ -100,9 +102,9 @@ async def test_a_view_is_sent_again_only_when_it_has_changed(shop, path):
 
 
 async def test_a_form_is_booked_once_and_keeps_what_was_refused(shop):
-    for _ in range(2):
+    for notice in ("Booked: +3.", "not booked again"):
         done = await shop.post(MUG, action="receive", quantity="3", key="a")
-    assert "Booked: +3." in await shop.text(done.headers["location"])
+        assert notice in await shop.text(done.headers["location"])
     refused = await shop.post(MUG, action="adjust", quantity="9", note="dropped", key="b")
     assert b"too little of MUG" in refused.body
     assert b'value="dropped"' in refused.body
@@ -175,6 +177,16 @@ async def test_a_visitor_has_the_rights_and_the_name_of_the_credential(shop):
     await shop.client.revoke_credentials("ramp")
     await anyio.sleep(5)
     assert "not accepted" in await shop.text("/")
+
+
+async def test_an_outage_does_not_let_a_revoked_visitor_back_in(shop):
+    await shop.sign_in(make_credential(KEY, make_claims("ramp", "read")))
+    await shop.client.revoke_credentials("ramp")
+    await anyio.sleep(4)
+    for server in shop.cluster.servers:
+        await shop.cluster.crash(server)
+    await anyio.sleep(5)
+    assert (await shop.get("/")).status == 503
 
 
 async def test_who_may_not_read_sees_no_stock(shop):

@@ -45,7 +45,10 @@ def shop():
 @pytest.fixture
 def page(shop):
     with sync_playwright() as playwright:
-        page = playwright.chromium.launch(executable_path=CHROMIUM).new_page(base_url=shop.url)
+        browser = playwright.chromium.launch(
+            executable_path=CHROMIUM, ignore_default_args=["--disable-back-forward-cache"]
+        )
+        page = browser.new_page(base_url=shop.url)
         problems = []
         page.on("pageerror", lambda error: problems.append(error))
         page.on("console", lambda line: "Security Policy" in line.text and problems.append(line))
@@ -86,6 +89,12 @@ def test_goods_are_received_by_keyboard_while_others_sell(shop, page):
     page.keyboard.type("2\n")
     expect(page.get_by_text("Booked: +12.")).to_be_visible()
     assert shop.client.available("CUP") == 61
+    with page.expect_response(lambda answer: answer.request.is_navigation_request()):
+        page.evaluate("history.back()")
+    expect(page.locator("#booked")).to_be_hidden()
+    page.locator("#receive").get_by_label("Quantity").fill("12")
+    page.keyboard.press("Enter")
+    expect(page.locator("#summary")).to_contain_text("73 available")
 
 
 def test_no_scan_is_lost_or_counted_twice_on_a_bad_network(shop, page):
@@ -110,10 +119,19 @@ def test_no_scan_is_lost_or_counted_twice_on_a_bad_network(shop, page):
     expect(page.locator("#refused")).to_have_text("No article has the code “999”.")
     assert posts[1] == posts[2]
     page.unroute_all(behavior="wait")
+    page.get_by_label("Total (optional)").click()
+    page.keyboard.type("1222423\n4006381333931\n")  # the first scan lands behind a total of 12
+    expect(page.locator("#refused")).to_contain_text("Not counted")
+    expect(page.locator("#last b")).to_have_text("8")
+    page.get_by_label("Total (optional)").click()
+    page.keyboard.type("20")
+    page.keyboard.press("Tab")
+    page.keyboard.type("4006381333931\n")
+    expect(page.locator("#last b")).to_have_text("20")
     page.get_by_text("Apply", exact=True).click()
     page.get_by_role("button", name="Book the differences").click()
     expect(page.locator("#summary")).to_contain_text("Applied")
-    assert shop.client.available("4006381333931") == 7
+    assert shop.client.available("4006381333931") == 20
 
 
 def test_every_view_fits_and_passes_axe(shop, page):

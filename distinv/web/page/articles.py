@@ -100,7 +100,9 @@ async def book(visit: Visit) -> Response:
         return await article(visit)
     with suppress(Unavailable):
         await visit.stock.wait(receipt.seq, timeout=READ_TIMEOUT_S)
-    return visit.redirect("/ui/article", sku=item.sku, booked=receipt.seq)
+    return visit.redirect(
+        "/ui/article", sku=item.sku, booked=receipt.seq, again=int(receipt.replayed)
+    )
 
 
 class Curve(NamedTuple):

@@ -7,7 +7,6 @@ credential may read; commands go through the visitor's own client, and the serve
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from importlib.resources import files
 from urllib.parse import parse_qsl
@@ -34,6 +33,8 @@ View = Callable[[Visit], Awaitable[Response]]
 
 CONFIRM_EVERY_S = 1.0
 """So long a revoked credential may still see the page."""
+_OPEN_PAGE_S = 2.0
+"""The credential of an open page has been confirmed within this time."""
 _YEAR_S = 365 * 24 * 3600
 _FIELDS_MAX = 20
 _STATIC = {"page.css": "text/css", "page.js": "text/javascript", "icon.svg": "image/svg+xml"}
@@ -45,8 +46,8 @@ class Site:
         self._access = access
         self._own_rights = own_rights
         self._room = room
-        self._confirmed: WeakKeyDictionary[InventoryClient, tuple[Claims | None, float, int]]
-        """What a server has said of a visitor's client, at what time, and at which seq."""
+        self._confirmed: WeakKeyDictionary[InventoryClient, tuple[Claims, float]]
+        """What a server has said of a visitor's client, and when."""
         self._confirmed = WeakKeyDictionary()
 
     def routes(self) -> list[Route]:
@@ -121,22 +122,17 @@ class Site:
             self._confirmed.pop(client, None)
             raise Refused(401, denied.code, str(denied)) from None
         except (Unavailable, OutcomeUnknown):
-            # In an outage a known visitor keeps the last stock. If only this visitor's client
-            # gets no answer while the stock changes, its key may have been dropped.
-            if known is not None and (not self._stock.is_current or known[2] == self._seq()):
+            # Who had the page open when an outage began keeps the last stock. Anybody else may
+            # have lost the right before the copy got its last changes.
+            if known is not None and self._stock.heard_at - known[1] < _OPEN_PAGE_S:
                 return known[0]
             raise Unavailable from None
-        self._confirmed[client] = claims, anyio.current_time(), self._seq()
+        self._confirmed[client] = claims, anyio.current_time()
         return claims
-
-    def _seq(self) -> int:
-        with suppress(DistinvError):
-            return self._stock.seq
-        return 0
 
     async def _sign_in(self, visit: Visit) -> Response:
         text = visit.form.get("credential", "").replace("\0", "")  # the file may be in UTF-16
-        token = "".join(text.rpartition(CREDENTIAL_PREFIX)[2].split())
+        token = "".join(text.rpartition(CREDENTIAL_PREFIX)[2].partition("#")[0].split())
 
         async def remember(visit: Visit) -> Response:
             response = visit.redirect("/")

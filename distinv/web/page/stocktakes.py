@@ -81,8 +81,8 @@ async def change(scanning: anyio.Lock, visit: Visit) -> Response:
 
 
 def _scanned(visit: Visit) -> Item:
-    _, code = visit.language, visit.form.get("code", "").strip()
-    skus = visit.stock.copy.scanned(code)
+    _, code = visit.language, visit.form.get("code", "")
+    skus = visit.stock.copy.scanned(code) or visit.stock.copy.scanned(code.strip())
     if not skus:
         raise FormError(_("No article has the code “{code}”.", code=code[:80]))
     if len(skus) > 1:

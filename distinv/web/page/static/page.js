@@ -97,12 +97,16 @@ function queueScans(form) {
   });
   // After a tap elsewhere a scan would get lost, and its Enter would press what has the focus.
   document.addEventListener("keydown", (event) => {
-    const typed = /^\w$/.test(event.key) && !(event.ctrlKey || event.metaKey || event.altKey);
+    const typed = /^\S$/u.test(event.key) && !(event.ctrlKey || event.metaKey || event.altKey);
     if (typed && event.target !== total) code.focus();
   });
+  // A scan into the total cannot be told from a number, so its Enter is never accepted there.
   total.addEventListener("keydown", (event) => {
     if (event.key !== "Enter" || code.value) return;
     event.preventDefault();
+    byId("refused").prepend(byId("misplaced").content.cloneNode(true));
+    beep();
+    total.value = "";
     code.focus();
   });
   addEventListener("beforeunload", (event) => {
@@ -150,8 +154,19 @@ function beep() {
 function signInByFile(input) {
   input.parentElement.hidden = false;
   input.addEventListener("change", async () => {
-    input.form.elements.credential.value = await input.files[0].slice(0, 8192).text();
+    const text = await input.files[0].slice(0, 8192).text();
+    input.form.elements.credential.value = text;
     input.form.submit();
+  });
+}
+
+// The Back button restores a form with its idempotency key. That is right after a lost answer. After
+// a booking the next one needs a new key.
+function renewUsedForms() {
+  if (byId("booked")) sessionStorage.bookedAt = Date.now();
+  const known = sessionStorage.bookedAt;
+  addEventListener("pageshow", (event) => {
+    if (event.persisted && (byId("counts") || sessionStorage.bookedAt !== known)) location.reload();
   });
 }
 
@@ -159,3 +174,4 @@ showLocalTimes(document);
 if (byId("scan")) queueScans(byId("scan"));
 if (byId("credential-file")) signInByFile(byId("credential-file"));
 else if (document.body.dataset.url) stayLive();
+renewUsedForms();
