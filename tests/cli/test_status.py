@@ -7,8 +7,8 @@ import pytest
 from command_line import CommandLine
 
 from distinv.cli import status
-from distinv.cli.output import print_table
-from distinv.client.status import ClusterStatus, ServerStatus, cluster_status
+from distinv.cli.output import print_json, print_table
+from distinv.client.status import ClusterStatus, KeyStatus, ServerStatus, cluster_status
 from distinv.entry import Ballot
 from distinv.json_values import plain
 from distinv.wire.messages import ServerInfo, StatusReply
@@ -109,3 +109,8 @@ def test_a_check_succeeds_only_when_the_cluster_serves(shop, distinv, one_server
     assert (served.status, served.out[:4]) == (0, "ok: ")
     nobody = (*one_server.client_arguments, "--cluster", "another", "--timeout", "0.2")
     assert distinv("status", "--check", *nobody).status == 3
+
+
+def test_the_keys_of_a_cluster_can_be_printed_as_json(capsys) -> None:
+    print_json({"keys": [KeyStatus("ab", ("north",), (), (), frozenset({2, 1}))]})
+    assert '"having": [1, 2]' in capsys.readouterr().out
