@@ -69,7 +69,7 @@ def add_to(commands: Commands) -> None:
 def run(options: argparse.Namespace) -> int:
     if options.backend == "trio":
         raise ConfigError("the HTTP server runs on asyncio or uvloop: leave --backend out")
-    require_extra("web", "starlette", "uvicorn", "jinja2", "prometheus_client")
+    require_extra("web", "starlette", "uvicorn", "httptools", "jinja2", "prometheus_client")
     with _listen(options.bind) as listening, output_in_background(), ExitStack() as stack:
         set_up_log(options)
         _allow_many_connections()
@@ -108,6 +108,7 @@ async def _serve(
     from distinv.client.live import LiveStock
     from distinv.transport.udp import is_loopback
     from distinv.web.app import LOOPBACK_HOSTS, make_app
+    from distinv.web.protocol import HttpProtocol
 
     host, port = listening.getsockname()
     open_to_all = is_loopback(host) and not options.credentials_only
@@ -122,6 +123,8 @@ async def _serve(
         )
         config = uvicorn.Config(
             _continuing_traces(app) if options.traces else app,
+            http=HttpProtocol,
+            ws="none",
             log_config=None,
             access_log=False,
             proxy_headers=False,

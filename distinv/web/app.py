@@ -170,7 +170,7 @@ async def _answer(
             return Response(status_code=304, headers=headers)
     if operation.status == 201:
         headers["Location"] = f"{request.url.path}/{value.id}"
-    return Response(msgspec.json.encode(as_json(value)), operation.status, headers, _JSON)
+    return Response(as_json(value), operation.status, headers, _JSON)
 
 
 async def _read(

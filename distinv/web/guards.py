@@ -8,6 +8,7 @@ application, or from no page at all; and its Host has to be one that was named.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from urllib.parse import urlsplit
 
 import anyio
@@ -79,6 +80,7 @@ def check_same_origin(headers: Headers) -> None:
         raise Refused(403, "cross_site", "A page of another site gets nothing here.")
 
 
+@lru_cache
 def _name_in(address: str) -> str | None:
     try:
         return urlsplit(address).hostname

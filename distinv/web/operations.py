@@ -21,7 +21,7 @@ from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError, InvalidRequest
 from distinv.inventory.asks import ReadOptions
 from distinv.inventory.calls import CommandOptions
-from distinv.json_values import plain, plain_error
+from distinv.json_values import plain_error
 from distinv.model import (
     Count,
     CountLine,
@@ -508,12 +508,15 @@ async def outcome(call: Call) -> Outcome:
     return Outcome("applied", found)
 
 
-def as_json(value: Any) -> Any:
+_encode = msgspec.json.Encoder(enc_hook=dict).encode
+"""It knows attrs classes; the hook is for mappings that are no dicts."""
+
+
+def as_json(value: Any) -> bytes:
     """What is answered: a page with its cursor as text, everything else as it is."""
     if isinstance(value, Page):
-        return {
-            "items": plain(value.items),
-            "next": shown_cursor(value.next),
-            "as_of": value.as_of,
-        }
-    return plain(value)
+        value = {"items": value.items, "next": shown_cursor(value.next), "as_of": value.as_of}
+    receipt = value.receipt if isinstance(value, Outcome) else value
+    if isinstance(receipt, Receipt):
+        _ = receipt.levels  # they are made on first use, and the encoder skips what is not there
+    return _encode(value)

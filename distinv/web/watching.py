@@ -22,9 +22,9 @@ from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.queries import History
 from distinv.inventory.watching import Place, Watch, WatchToken
-from distinv.json_values import plain, plain_error
+from distinv.json_values import plain_error
 from distinv.model import Change, Progress
-from distinv.web.operations import Call, operation
+from distinv.web.operations import Call, as_json, operation
 from distinv.web.requests import Watching
 
 EVENT_STREAM = "text/event-stream"
@@ -98,7 +98,7 @@ def _is_all(history: History) -> bool:
 
 def _event(change: Change | Progress) -> bytes:
     kind = b"change" if isinstance(change, Change) else b"progress"
-    data = msgspec.json.encode(plain(change))
+    data = as_json(change)
     return b"id: %b\nevent: %b\ndata: %b\n\n" % (change.token.encode(), kind, data)
 
 

@@ -6,6 +6,8 @@ import json
 import subprocess
 import sys
 from collections.abc import Iterator
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.request import urlopen
@@ -55,6 +57,11 @@ def address() -> Iterator[str]:
 def test_it_does_what_its_document_says(address: str, tmp_path: Path) -> None:
     with urlopen(f"{address}/readyz") as answer:
         assert json.load(answer)["status"] == "ok"
+    for keep in ("keep-alive", "close"):  # headers without a body leave, too
+        with closing(HTTPConnection(address.removeprefix("http://"), timeout=30)) as connection:
+            connection.request("HEAD", "/levels", headers={"Connection": keep})
+            with connection.getresponse() as answer:
+                assert answer.status == 200
     settings = tmp_path / "schemathesis.toml"
     settings.write_text(SETTINGS)
     tester = str(Path(sys.executable).with_name("st"))

@@ -91,3 +91,8 @@ async def test_metrics(call):
         pytest.skip("promtool is not installed")
     ran = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True)
     assert (ran.returncode, ran.stdout + ran.stderr) == (0, b"")
+
+
+async def test_a_receipt_has_its_levels_also_inside_an_outcome(call):
+    sold = await call("POST", "/ship", {"lines": {"MUG": 1}}, idempotency_key="a")
+    assert (await call("GET", "/outcomes/a")).json["receipt"]["levels"] == sold.json["levels"] != []

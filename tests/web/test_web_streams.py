@@ -11,10 +11,9 @@ import pytest
 
 from distinv import Change, new_key
 from distinv.credentials import make_claims
-from distinv.json_values import plain
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import watching
-from distinv.web.operations import Call
+from distinv.web.operations import Call, as_json
 from distinv.web.requests import Watching
 from distinv.wire.keyring import make_credential
 
@@ -72,7 +71,9 @@ async def test_slow_and_interrupted_readers_miss_nothing(seed):
         for prefix, changes in got:
             alone = client.watch(prefix=prefix, after=0)
             expected = [await anext(alone) for _ in changes]
-            assert changes == [plain(each) for each in expected if isinstance(each, Change)]
+            assert changes == [
+                json.loads(as_json(each)) for each in expected if isinstance(each, Change)
+            ]
 
 
 async def test_many_streams_are_one_watcher_and_all_end_with_a_revocation():
