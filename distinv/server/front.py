@@ -284,14 +284,16 @@ class Front:
         """Take a command at most once, and only right after the number before it."""
         session, number = message.session, message.number
         key = (session, number)
-        permissions, claims = self._permissions, None
-        if permissions.holders or message.claims:
+        permissions = self._permissions
+        claims = permissions.holders.get(client) if permissions.holders else None
+        if message.claims:
             claims = permissions.claims_of(client, message.claims)
+        if claims is not None and self._machine.session_name(session) != claims.name:
             denied = permissions.why_not_session(session, claims)
             if denied:
                 self._not_taken(client, key, message.copy, "permission_denied", denied)
                 return
-            if claims is not None and permissions.is_ahead(session):
+            if permissions.is_ahead(session):
                 # Whose it is going to be is not known yet.
                 self._not_taken(client, key, message.copy, self._refusal() or "overloaded")
                 return

@@ -89,13 +89,13 @@ class Permissions:
     def why_not_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
         """The same for a new command, with the reason to answer; None when it is taken.
 
-        For a leader that serves: who follows may be behind.
+        For a leader that serves: who follows may be behind. With `claims` the caller has checked
+        the session already.
         """
         session, command = message.session, message.command
-        owner = self.machine.session_name(session)
-        if self.is_ahead(session):
+        if claims is None and self.is_ahead(session):
             return "overloaded", ""
-        name = claims.name if claims is not None else owner
+        name = self.machine.session_name(session) if claims is None else claims.name
         if not command:
             # That only fills a gap; and to revoke a name closes its sessions.
             return ("session_expired", "") if name in self.machine.revoked else None

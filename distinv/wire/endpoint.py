@@ -163,7 +163,8 @@ class Endpoint:
                     raise BadDatagram("other key")
                 seal, starts = found.seal, HEADER_BYTES + found.starts
                 self._speaker = found.answers, found.claims
-                header = header._replace(sender=found.sender)
+                if found.sender != header.sender:
+                    header = Header(*header[:3], found.sender, *header[4:])
             body = seal.open_untrusted(
                 header.sender_boot, header.counter, data[:starts], data[starts:]
             )
