@@ -113,6 +113,8 @@ class Front:
         self._closing: dict[int, NodeId] = {}
         self.in_log: dict[int, int] = {}
         """While serving: the last number of each session that this leader has submitted."""
+        self._last_owner = 0, ""
+        """The last session that was checked, and for whom. A session never changes its owner."""
         self._relay = Relay(limits)
         self._reads: dict[int, _Read] = {}
         self._next_ticket = 1
@@ -288,7 +290,7 @@ class Front:
         claims = permissions.holders.get(client) if permissions.holders else None
         if message.claims:
             claims = permissions.claims_of(client, message.claims)
-        if claims is not None and self._machine.session_name(session) != claims.name:
+        if claims is not None and self._last_owner != (session, claims.name):
             denied = permissions.why_not_session(session, claims)
             if denied:
                 self._not_taken(client, key, message.copy, "permission_denied", denied)
@@ -297,6 +299,7 @@ class Front:
                 # Whose it is going to be is not known yet.
                 self._not_taken(client, key, message.copy, self._refusal() or "overloaded")
                 return
+            self._last_owner = session, claims.name
         applied = self._machine.last_number(session)
         if applied is not None and number <= applied:
             result = self._machine.result(session, number)
@@ -304,7 +307,8 @@ class Front:
                 self.outbox.append((client, Reply(session, number, result)))
             return  # dropped only after the client said that it needs it no more
         serving = self.situation.serving
-        if serving and (claims is not None or permissions.revoking or self._machine.revoked):
+        expires = claims is not None and claims.expires_s
+        if serving and (expires or permissions.revoking or self._machine.revoked):
             refused = permissions.why_not_request(message, claims)
             if refused is not None:
                 self._not_taken(client, key, message.copy, *refused)
@@ -326,20 +330,24 @@ class Front:
             self._not_taken(client, key, message.copy, refusal)
         elif number != before + 1:
             self._not_taken(client, key, message.copy, "gap", f"expected {before + 1}")
-        elif self._acceptable(client, message):
+        elif self._acceptable(client, message, claims):
             self.in_log[session] = number
             self._waiting[key] = _Waiter(client, message.copy, message, now)
             self.submitted.append(SessionCommand(session, number, message.lowest, message.command))
 
-    def _acceptable(self, client: NodeId, message: Request) -> bool:
+    def _acceptable(self, client: NodeId, message: Request, claims: Claims | None) -> bool:
         if not message.command:
             return True  # a void
         key = (message.session, message.number)
         try:
-            needed = self._check_command(message.command).protocol
+            command = self._check_command(message.command)
         except InvalidRequest as problem:
             self._not_taken(client, key, message.copy, "invalid_request", str(problem))
             return False
+        if claims is not None and (denied := self._machine.why_not(command, claims)):
+            self._not_taken(client, key, message.copy, "permission_denied", denied)
+            return False
+        needed = command.protocol
         if needed > self.situation.protocol:
             detail = (
                 f"the command needs protocol {needed}, and not every server of the cluster is "

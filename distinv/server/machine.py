@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol
+from typing import Any, Protocol
 
 from distinv.credentials import Claims
 from distinv.entry import Entry, Position
@@ -75,8 +75,8 @@ class Machine(Protocol):
         """Somebody has opened one under this name lately."""
         ...
 
-    def why_not(self, command: bytes, claims: Claims) -> str:
-        """Why the holder of a credential may not give a command; empty when they may."""
+    def why_not(self, command: Any, claims: Claims) -> str:
+        """Why the holder of a credential may not give a decoded command; empty when they may."""
         ...
 
     def why_not_ask(self, query: bytes, claims: Claims) -> str:

@@ -87,7 +87,7 @@ class Permissions:
         return not known and session >> OFFSET_BITS > self.machine.position.index
 
     def why_not_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
-        """The same for a new command, with the reason to answer; None when it is taken.
+        """Whether the sender of a command is revoked or has expired: the reason, or None.
 
         For a leader that serves: who follows may be behind. With `claims` the caller has checked
         the session already.
@@ -100,6 +100,4 @@ class Permissions:
             # That only fills a gap; and to revoke a name closes its sessions.
             return ("session_expired", "") if name in self.machine.revoked else None
         denied = "" if name is None else self.why_not(name, claims)
-        if not denied and claims is not None:
-            denied = self.machine.why_not(command, claims)
         return ("permission_denied", denied) if denied else None

@@ -14,7 +14,11 @@ from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.calls import Call
 from distinv.inventory.permissions import RIGHT_FOR
-from distinv.inventory.protocol.commands import OPERATION_SINCE, session_key
+from distinv.inventory.protocol.commands import (
+    OPERATION_SINCE,
+    decode_command_untrusted,
+    session_key,
+)
 from distinv.model import Line
 from distinv.wire.batch import Agreement, OpenCommand, Revocation, Revoked, SessionCommand
 
@@ -73,12 +77,18 @@ def test_every_operation_needs_a_right() -> None:
 @pytest.mark.parametrize(("right", "call"), NEEDS)
 def test_a_command_needs_its_right(right: str, call: Call[Any]) -> None:
     shop, command = machine(), call.encode()
-    assert shop.why_not(command, make_claims("till-7", right)) == ""
+    assert shop.why_not(decode_command_untrusted(command), make_claims("till-7", right)) == ""
     others = [each for each in RIGHTS if each != right]
-    refusal = shop.why_not(command, make_claims("till-7", others))
+    refusal = shop.why_not(decode_command_untrusted(command), make_claims("till-7", others))
     assert f"till-7 may not do this: it needs the right {right!r}" in refusal
     if right != "catalogue":
-        assert shop.why_not(command, make_claims("till-7", right, locations=["shop-1"])) == ""
+        assert (
+            shop.why_not(
+                decode_command_untrusted(command),
+                make_claims("till-7", right, locations=["shop-1"]),
+            )
+            == ""
+        )
 
 
 @pytest.mark.parametrize("call", ELSEWHERE)
@@ -86,8 +96,10 @@ def test_a_location_is_where_stock_changes(call: Call[Any]) -> None:
     """Also by way of a number, and of one that somebody else may be given next."""
     shop = machine()
     rights = ["sell", "receive", "count"]
-    assert shop.why_not(call.encode(), make_claims("boss", rights)) == ""
-    refusal = shop.why_not(call.encode(), make_claims("till-7", rights, locations=["shop-1"]))
+    assert shop.why_not(decode_command_untrusted(call.encode()), make_claims("boss", rights)) == ""
+    refusal = shop.why_not(
+        decode_command_untrusted(call.encode()), make_claims("till-7", rights, locations=["shop-1"])
+    )
     assert refusal.startswith("till-7 may change stock at shop-1 only, and ")
 
 
@@ -105,7 +117,7 @@ def test_a_question_needs_the_right_to_read_but_for_ones_own_commands() -> None:
 
 def test_what_cannot_be_read_is_refused_for_that() -> None:
     shop, seller = machine(), make_claims("a", "sell")
-    assert shop.why_not(b"nonsense", seller) == shop.why_not_ask(b"nonsense", seller) == ""
+    assert shop.why_not_ask(b"nonsense", seller) == ""
 
 
 def test_what_was_refused_changed_nothing_anywhere() -> None:
@@ -116,7 +128,12 @@ def test_what_was_refused_changed_nothing_anywhere() -> None:
     session = log.open(9, "till-7")
     log.send(session, 1, calls.ship({"MUG": 999}, location="shop-1"))
     counter = make_claims("till-7", "count", locations=["shop-1"])
-    assert log.machine.why_not(calls.reverse(log.machine.seq).encode(), counter) == ""
+    assert (
+        log.machine.why_not(
+            decode_command_untrusted(calls.reverse(log.machine.seq).encode()), counter
+        )
+        == ""
+    )
 
 
 # --- revoked names ----------------------------------------------------------------------------

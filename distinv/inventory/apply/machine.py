@@ -59,7 +59,11 @@ from distinv.inventory.database.snapshot import (
     write_snapshot,
 )
 from distinv.inventory.permissions import why_not, why_not_read, why_not_there
-from distinv.inventory.protocol.commands import decode_command_untrusted, is_of_later_release
+from distinv.inventory.protocol.commands import (
+    Command,
+    decode_command_untrusted,
+    is_of_later_release,
+)
 from distinv.inventory.protocol.outcomes import (
     Accepted,
     Executed,
@@ -416,17 +420,13 @@ class StateMachine:
         """Somebody has opened one under this name lately."""
         return self._sessions.has_name(name)
 
-    def why_not(self, command: bytes, claims: Claims) -> str:
+    def why_not(self, command: Command, claims: Claims) -> str:
         """Why the holder of a credential may not give a command; empty when they may."""
-        try:
-            decoded = decode_command_untrusted(command, self.limits)
-        except InvalidRequest:
-            return ""  # it is refused for that
-        denied = why_not(decoded, claims)
+        denied = why_not(command, claims)
         if denied or not claims.locations:
             return denied
         with self._guard():
-            return why_not_there(decoded, claims, self._tables, self.seq)
+            return why_not_there(command, claims, self._tables, self.seq)
 
     def why_not_ask(self, query: bytes, claims: Claims) -> str:
         """The same for a question."""

@@ -1,0 +1,34 @@
+"""Commands that a credential does not allow, among others that are under way."""
+
+from __future__ import annotations
+
+import anyio
+import pytest
+
+from distinv import PermissionDenied, new_key
+from distinv.credentials import make_claims
+from distinv.testing import MemoryCluster
+from distinv.wire.keyring import make_credential
+
+
+@pytest.mark.anyio
+async def test_each_is_refused_and_the_others_take_effect():
+    key = new_key()
+    credential = make_credential(key, make_claims("till", "till"))
+
+    async def receive():
+        with pytest.raises(PermissionDenied, match="'receive'"):
+            await till.receive({"MUG": 1})
+
+    async with (
+        MemoryCluster(1, key=key) as shop,
+        shop.client() as boss,
+        shop.client(key=credential) as till,
+    ):
+        await boss.put_item("MUG")
+        await boss.receive({"MUG": 70})
+        async with anyio.create_task_group() as group:
+            for _ in range(64):
+                group.start_soon(receive)
+                group.start_soon(till.ship, {"MUG": 1})
+        assert await boss.available("MUG") == 6
