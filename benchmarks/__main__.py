@@ -16,6 +16,7 @@ run when they are named:
     python -m benchmarks rolling --callers 64
     python -m benchmarks import --lines 500000
     python -m benchmarks watch
+    python -m benchmarks web overhead sizing
 
 Every figure is the median over rounds, with the lowest and the highest beside it. The callers,
 the clients and all servers share the cores of this machine, so a figure is worth something only
@@ -139,7 +140,7 @@ def read_options(arguments: list[str] | None = None) -> argparse.Namespace:
         if unknown:
             parser.error(f"there is no {kind} {unknown[0]!r}; choose from: {', '.join(known)}")
     options.parts = options.parts or list(REPORT)
-    if options.backend != "asyncio" and {"orders", "compare", "gap"} & set(options.parts):
+    if options.backend != "asyncio" and {"orders", "compare", "gap", "web"} & set(options.parts):
         parser.error("the peers' clients run on asyncio only: name other parts with --backend trio")
     options.curve_rounds = options.rounds or (1 if options.quick else 3)
     options.rounds = options.rounds or (2 if options.quick else 5)

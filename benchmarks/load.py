@@ -68,10 +68,11 @@ async def run_round(
     work: Work,
     callers: int,
     seconds: float,
+    warm_up_s: float = WARM_UP_S,
 ) -> Round:
     """`callers` tasks, evenly over the clients, for so many seconds after warming up."""
     took_ns: list[int] = []
-    begin = time.perf_counter_ns() + int(WARM_UP_S * 1e9)
+    begin = time.perf_counter_ns() + int(warm_up_s * 1e9)
     end = begin + int(seconds * 1e9)
 
     async def call(number: int) -> None:
@@ -90,7 +91,7 @@ async def run_round(
     async with anyio.create_task_group() as group:
         for number in range(callers):
             group.start_soon(call, number)
-        await anyio.sleep(WARM_UP_S)
+        await anyio.sleep(warm_up_s)
         before = [cpu_us(pid) for pid in pids]
         await anyio.sleep(seconds)
         spent = [cpu_us(pid) - earlier for pid, earlier in zip(pids, before, strict=True)]

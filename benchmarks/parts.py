@@ -17,9 +17,12 @@ from benchmarks import (
     million,
     multicast,
     orders,
+    overhead,
     rates,
     rolling,
+    sizing,
     watching,
+    web,
 )
 from benchmarks.curves import CURVES
 
@@ -55,6 +58,9 @@ BY_NAME: dict[str, Part] = {
     "import": imports,
     "watch": watching,
     "multicast": multicast,
+    "web": web,
+    "overhead": overhead,
+    "sizing": sizing,
 }
 
 PARTS = REPORT | BY_NAME

@@ -78,3 +78,9 @@ def test_a_rolling_restart_fails_nobody() -> None:
     assert (found["failed_count"], found["rounds"], found["transfers"]) == (0, 1, 1)
     assert found["answered"] > 0
     assert len(found["digests"]) == 1
+
+
+def test_a_thousand_event_streams_get_every_sale() -> None:
+    """The benchmark fails if one of them does not."""
+    found = run("web", "--quick", "--seconds", "0.2", "--servers", "1")
+    assert "% of a core, 1,000 streams: distinv web" in found["web"]
