@@ -1,0 +1,53 @@
+# Three servers and the page on one machine. See docs/deployment.md.
+name: distinv
+
+x-common: &common
+  build:
+    context: ../..
+    dockerfile: examples/deploy/Containerfile
+  environment:
+    DISTINV_CLUSTER: shop
+    DISTINV_KEY: /run/secrets/key
+  restart: unless-stopped
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+  security_opt: ["no-new-privileges:true"]
+
+x-server: &server
+  <<: *common
+  secrets: [{source: cluster-key, target: key}]
+  networks:
+    default:
+      aliases: [servers]
+  healthcheck:
+    test: [CMD, python, -c, "import urllib.request as r; r.urlopen('http://127.0.0.1:9747/readyz')"]
+    interval: 10s
+
+services:
+  server-1:
+    <<: *server
+    command: serve --data /data/server-1 --expect 3 --discovery dns:servers --metrics 0.0.0.0:9747
+    volumes: ["data-1:/data"]
+  server-2:
+    <<: *server
+    command: serve --data /data/server-2 --expect 3 --discovery dns:servers --metrics 0.0.0.0:9747
+    volumes: ["data-2:/data"]
+  server-3:
+    <<: *server
+    command: serve --data /data/server-3 --expect 3 --discovery dns:servers --metrics 0.0.0.0:9747
+    volumes: ["data-3:/data"]
+  web:
+    <<: *common
+    command: web --bind 0.0.0.0:8080 --discovery dns:servers
+    secrets: [{source: web-key, target: key}]
+    ports: ["127.0.0.1:8080:8080"]
+
+volumes:
+  data-1:
+  data-2:
+  data-3:
+
+secrets:
+  cluster-key: {file: shop.key}
+  web-key: {file: web.key}

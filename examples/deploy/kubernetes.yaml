@@ -1,0 +1,162 @@
+# Three servers and the HTTP API. See docs/deployment.md.
+apiVersion: v1
+kind: Service
+metadata:
+  name: distinv
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true  # no server is ready before they have found each other
+  ipFamilies: [IPv4]
+  selector: {app: distinv}
+  ports:
+    - {name: cluster, port: 4747, protocol: UDP}
+    - {name: metrics, port: 9747}
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: distinv
+spec:
+  serviceName: distinv
+  replicas: 3
+  podManagementPolicy: Parallel  # the first pod cannot become ready alone
+  minReadySeconds: 5
+  selector:
+    matchLabels: {app: distinv}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests: {storage: 10Gi}
+  template:
+    metadata:
+      labels: {app: distinv}
+    spec:
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app: distinv}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        - name: key
+          secret:
+            secretName: distinv
+            items: [{key: shop.key, path: key}]
+            defaultMode: 288  # 0440
+      containers:
+        - name: distinv
+          image: distinv:0.1.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          args:
+            - serve
+            - --cluster=shop
+            - --name=$(POD_NAME)
+            - --data=/data/node
+            - --key=/etc/distinv/key
+            - --expect=3
+            - --discovery=dns:distinv
+            - --metrics=0.0.0.0:9747
+            - --log-format=json
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {fieldPath: metadata.name}
+          ports:
+            - {name: cluster, containerPort: 4747, protocol: UDP}
+            - {name: metrics, containerPort: 9747}
+          livenessProbe:
+            httpGet: {path: /healthz, port: metrics}
+            timeoutSeconds: 5
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 2
+          resources:  # no CPU limit: a throttled leader misses its heartbeats
+            requests: {cpu: 500m, memory: 512Mi}
+            limits: {memory: 1Gi}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: tmp, mountPath: /tmp}
+            - {name: key, mountPath: /etc/distinv, readOnly: true}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: distinv
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app: distinv}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: distinv-web
+spec:
+  selector: {app: distinv-web}
+  ports:
+    - {name: http, port: 8080}
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: distinv-web
+spec:
+  replicas: 1
+  selector:
+    matchLabels: {app: distinv-web}
+  template:
+    metadata:
+      labels: {app: distinv-web}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 10001
+        fsGroupChangePolicy: OnRootMismatch
+        seccompProfile: {type: RuntimeDefault}
+      volumes:
+        - {name: tmp, emptyDir: {}}
+        - name: key
+          secret:
+            secretName: distinv
+            items: [{key: web.key, path: key}]
+            defaultMode: 288  # 0440
+      containers:
+        - name: distinv
+          image: distinv:0.1.0
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          args:
+            - web
+            - --cluster=shop
+            - --key=/etc/distinv/key
+            - --bind=0.0.0.0:8080
+            - --discovery=dns:distinv
+            - --log-format=json
+          ports:
+            - {name: http, containerPort: 8080}
+          readinessProbe:  # not /readyz: the page is to be seen during an outage, too
+            httpGet: {path: /healthz, port: http}
+            timeoutSeconds: 5
+          resources:
+            requests: {cpu: 250m, memory: 256Mi}
+            limits: {memory: 1Gi}
+          volumeMounts:
+            - {name: tmp, mountPath: /tmp}
+            - {name: key, mountPath: /etc/distinv, readOnly: true}

@@ -1,0 +1,81 @@
+"""The files of examples/deploy fit the product, and their own tools accept them."""
+
+from __future__ import annotations
+
+import json
+import re
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+from prometheus_client import generate_latest
+from starlette.requests import Request
+
+from distinv.cli.main import make_parser
+from distinv.telemetry.metrics import ServerMetrics
+from distinv.testing import MemoryCluster
+from distinv.web import make_app
+
+ROOT = Path(__file__).parents[2]
+DEPLOY = ROOT / "examples" / "deploy"
+
+
+def check(*command):
+    if shutil.which(command[0]) is None:
+        pytest.skip(f"{command[0]} is not installed")
+    ran = subprocess.run(command, capture_output=True, text=True)
+    assert ran.returncode == 0, ran.stdout + ran.stderr
+    return ran.stderr
+
+
+def test_every_command_line_is_valid(monkeypatch):
+    monkeypatch.setenv("DISTINV_CLUSTER", "shop")
+    services = yaml.safe_load((DEPLOY / "compose.yaml").read_text())["services"]
+    commands = [service["command"].split() for service in services.values()]
+    for each in yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text()):
+        if "template" in each["spec"]:
+            commands.append(each["spec"]["template"]["spec"]["containers"][0]["args"])
+    for unit in DEPLOY.glob("*.service"):
+        commands.append(
+            re.search(r"ExecStart=\S+(.*)", unit.read_text().replace("\\\n", ""))[1].split()
+        )
+    assert [make_parser().parse_args(command).cluster for command in commands] == ["shop"] * 8
+
+
+@pytest.mark.parametrize("name", ["distinv.service", "distinv-web.service"])
+def test_systemd_accepts_the_unit(name, tmp_path):
+    (tmp_path / name).write_text(
+        (DEPLOY / name).read_text().replace("/opt/distinv/bin/distinv", sys.executable)
+    )
+    assert name not in check("systemd-analyze", "verify", tmp_path / name)
+
+
+def test_prometheus_accepts_the_alerts_and_the_dashboards_queries(tmp_path):
+    dashboard = (DEPLOY / "dashboard.json").read_text().replace("$__rate_interval", "1m")
+    queries = [
+        each["expr"] for panel in json.loads(dashboard)["panels"] for each in panel["targets"]
+    ]
+    rules = [{"record": f"query_{at}", "expr": query} for at, query in enumerate(queries)]
+    (tmp_path / "rules.yaml").write_text(json.dumps({"groups": [{"name": "a", "rules": rules}]}))
+    assert (
+        check("promtool", "check", "rules", DEPLOY / "alerts.yaml", tmp_path / "rules.yaml") == ""
+    )
+
+
+@pytest.mark.anyio
+async def test_every_metric_is_documented_and_only_those_are_used():
+    metrics = ServerMetrics()
+    async with MemoryCluster(1, plugins=[metrics]) as shop, shop.client() as client:
+        (route,) = [route for route in make_app(client).routes if route.path == "/metrics"]
+        web = await route.endpoint(Request({"type": "http", "headers": []}))
+        text = (generate_latest(metrics.registry) + web.body).decode()
+    exported = set(re.findall(r"# TYPE (distinv_\w+)(?<!_created) ", text))
+
+    def named_in(path):
+        return set(re.findall(r"(distinv_\w+?)(?:_bucket)?\b", path.read_text("utf-8")))
+
+    assert named_in(ROOT / "docs" / "monitoring.md") == exported
+    assert named_in(DEPLOY / "alerts.yaml") | named_in(DEPLOY / "dashboard.json") <= exported
