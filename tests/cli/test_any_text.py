@@ -98,7 +98,7 @@ OF_TESTS = {"simulate", "torture", "demo"}
 
 def test_every_command_is_thought_of(distinv: CommandLine) -> None:
     commands = re.findall(r"^    ([\w-]+)", distinv("--help").out, re.MULTILINE)
-    known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS}
+    known = {*TABLES, *BY_NUMBER, *NO_NAMES, *OF_SERVERS, *OF_TESTS, "top"}
     assert known == {*commands} - {"COMMAND"}
 
 
@@ -110,6 +110,8 @@ def test_names_are_shown_and_do_nothing(name: str, shop: CommandLine, output: st
     assert shop("reorder-point", f"{name}=100").status == 0
     for arguments in TABLES.values():
         check(shop(*(part.format(name) for part in arguments)), name)
+    if output == "file":  # on a terminal it draws the same until Ctrl-C
+        check(shop("top", name), name)
     opened = shop("count", "open", "--location", name, "--json").json["id"]
     for step in (("record", str(opened), f"{name}=7"), ("show", str(opened)), ("list",)):
         check(shop("count", *step), name)
