@@ -285,6 +285,7 @@ class SimClient(Process):
             self._final.remove(completion.call)
             if isinstance(completion.error, OutcomeUnknown) and self._has_expired(command):
                 self._final.append(self._submit(closing()))
+                self.wake(self.world.now + 5)
             elif completion.error is not None:
                 self.problems.append(f"{self.who}: the last call failed: {completion.error!r}")
             self.final_done = not self._final
