@@ -13,7 +13,7 @@ from tempfile import TemporaryDirectory
 import anyio.to_thread
 from attrs import evolve
 
-from distinv.errors import ConfigError
+from distinv.errors import ConfigError, LogUnavailable
 from distinv.inventory.database.snapshot import Snapshot, write_snapshot
 from distinv.plugins.manager import Plugins
 from distinv.runtime.founding import Rescued, copy_for_cluster, described, name_for, telling
@@ -75,7 +75,8 @@ async def _begin(log: SharedLog, header: records.Header, snapshot: Snapshot) -> 
     head = snapshot.head
     for offset in range(0, head.size_bytes, VALUE_BYTES_MAX):
         await log.put(snapshots.piece_name(head, offset), snapshot.read(offset, VALUE_BYTES_MAX))
-    await snapshots.publish(log, head)
+    if not await snapshots.publish(log, head, VALUE_BYTES_MAX):
+        raise LogUnavailable("the log service has lost a piece of the snapshot: try again")
     if not await log.last_index():
         await log.put(records.HEADER, records.encode(header))
     return await log.get(records.HEADER) == records.encode(header)

@@ -54,6 +54,12 @@ class RecordsRead(LogEvent, frozen=True):
     records: Sequence[LogRecord]
 
 
+class TailRead(LogEvent, frozen=True):
+    """The last records, which this server cannot apply: it lacks earlier ones."""
+
+    records: Sequence[LogRecord]
+
+
 class Appended(LogEvent, frozen=True):
     number: int
     """The record's index."""

@@ -25,7 +25,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Any
+from typing import Any, NoReturn
 
 import msgspec
 from attrs import define, frozen
@@ -451,6 +451,12 @@ class Relay(LocalLog):
             elif not records.is_source(record, self.log.last):
                 self._on_lost(f"record {record.number} is not the one that was read before")
 
+    def _on_tail(self, event: log_events.TailRead) -> None:
+        for record in event.records:
+            envelope = records.decode_envelope_untrusted(record.payload)
+            if envelope is not None and envelope.lost and envelope.cluster_id == self.cluster_id:
+                self._on_alarm(envelope)
+
     def _take(self, record: LogRecord) -> None:
         log, term = self.log, self.term
         envelope = records.decode_envelope_untrusted(record.payload)
@@ -461,8 +467,7 @@ class Relay(LocalLog):
             return
         sender, own = envelope.sender, log.position(envelope.read_index)
         if envelope.lost:
-            self._lost = f"{sender.name} has found that {envelope.lost}"
-            raise self._lost_error()
+            self._on_alarm(envelope)
         if envelope.read_index > log.last_index or (own and own.hash != envelope.read_hash):
             self._on_lost(f"{sender.name} has read an entry {envelope.read_index} that is gone")
             return
@@ -512,6 +517,10 @@ class Relay(LocalLog):
         self._working_since = None
         self._stop_serving()
         self._pending = self._next_record()
+
+    def _on_alarm(self, envelope: Envelope) -> NoReturn:
+        self._lost = self._lost or f"{envelope.sender.name} has found that {envelope.lost}"
+        raise self._lost_error()
 
     def _lost_error(self) -> LogLost:
         return LogLost(
@@ -601,6 +610,7 @@ _EVENTS: dict[type, Callable[[Relay, Any], None]] = {
     log_events.SettingsChecked: Relay._on_warnings,
     log_events.Disconnected: Relay._on_disconnected,
     log_events.RecordsRead: Relay._on_records,
+    log_events.TailRead: Relay._on_tail,
     log_events.Appended: Relay._on_appended,
     log_events.AppendFailed: Relay._on_append_failed,
     log_events.SnapshotSaved: Relay._on_saved,

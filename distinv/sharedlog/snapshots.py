@@ -23,9 +23,26 @@ def piece_name(head: SnapshotHead, offset: int | str) -> str:
     return f"snapshot-{cluster:016x}-{index:020}-{head.digest.hex()}-{offset}"
 
 
-async def publish(log: SharedLog, head: SnapshotHead) -> None:
-    """All of its pieces are there."""
-    await log.put(piece_name(head, "head"), msgspec.msgpack.encode(head))
+async def publish(log: SharedLog, head: SnapshotHead, piece_bytes: int) -> bool:
+    """Call it after the last piece. False: the service has lost one, and the rest is removed."""
+    name = piece_name(head, "head")
+    pieces = [piece_name(head, offset) for offset in range(0, head.size_bytes, piece_bytes)]
+    if await _has_all(log, pieces):
+        await log.put(name, msgspec.msgpack.encode(head))
+        if await _has_all(log, [name, *pieces]):
+            return True
+    for blob in (name, *pieces):
+        await log.delete(blob)
+    return False
+
+
+async def _has_all(log: SharedLog, names: list[str]) -> bool:
+    """The list of names may be a moment old. Only `get` is certain that a blob is gone."""
+    listed = set(await log.names())
+    for name in names:
+        if name not in listed and await log.get(name) is None:
+            return False
+    return True
 
 
 async def latest(log: SharedLog, cluster_id: int) -> SnapshotHead | None:

@@ -22,6 +22,9 @@ from distinv.sharedlog.relay import Relay
 
 T = TypeVar("T")
 
+_TAIL_RECORDS = 256
+"""Where a server without a snapshot looks for an alarm. Few records follow one: readers stop."""
+
 
 class Host(Protocol):
     """What drives the server."""
@@ -98,14 +101,14 @@ class LogWorker:
             try:
                 connected = await self._connect()
                 self._host.on_log_event(connected)
-                if self._relay.needs_snapshot:
-                    await self._fetch(connected.snapshot)
-                else:
+                if not self._relay.needs_snapshot:
                     await self._log.follow(max(1, self._relay.last_record), self._deliver)
+                elif problem := await self._fetch(connected.snapshot):
+                    await self._wait_for_snapshot(problem, connected.snapshot)
             except _StopReading:
                 pass
-            except LogUnavailable as problem:
-                self._host.on_log_event(events.Disconnected(str(problem)))
+            except LogUnavailable as error:
+                self._host.on_log_event(events.Disconnected(str(error)))
                 await self._host.sleep(self._timing.retry_us)
 
     async def _connect(self) -> events.Connected:
@@ -129,14 +132,14 @@ class LogWorker:
 
     # --- snapshots --------------------------------------------------------------------------------
 
-    async def _fetch(self, head: SnapshotHead | None) -> None:
+    async def _fetch(self, head: SnapshotHead | None) -> str:
+        """Install it, or say why this snapshot is of no use."""
+        advice = "If that lasts, make a new log with `distinv recover --log`"
         if head is None or head.position.index <= self._relay.commit:
-            raise LogUnavailable(
-                f"record {self._relay.last_record + 1} is gone, and no snapshot holds it. If that "
-                "lasts, make a new log with `distinv recover --log`"
-            )
+            wanted = self._relay.last_record + 1
+            return f"record {wanted} is gone, and no snapshot holds it. {advice}"
         if head.size_bytes > self._limits.snapshot_bytes_max:
-            raise LogUnavailable("its snapshot is larger than Limits.snapshot_bytes_max")
+            return "its snapshot is larger than Limits.snapshot_bytes_max"
         while not self._relay.may_fetch_snapshot:
             await self._host.sleep(self._timing.tick_us)
         begun, offset = self._pieces.resume() or (None, 0)
@@ -146,15 +149,24 @@ class LogWorker:
         while offset < head.size_bytes:
             piece = await self._log.get(snapshots.piece_name(head, offset))
             if not piece:
-                raise LogUnavailable("its snapshot is being replaced, or a piece is missing")
+                return f"a piece of its snapshot is missing. {advice}"
             self._pieces.write(offset, piece)
             offset += len(piece)
         while self._relay.applied < self._relay.commit:  # it is compared with the store
             await self._host.sleep(self._timing.tick_us)
         await self._host.install(head)
-        if self._relay.needs_snapshot:
-            self._host.on_log_event(events.Disconnected("its snapshot cannot be used"))
-            await self._host.sleep(self._timing.snapshot_rest_us)
+        return "its snapshot cannot be used" if self._relay.needs_snapshot else ""
+
+    async def _wait_for_snapshot(self, problem: str, useless: SnapshotHead | None) -> None:
+        """None will come if the other servers have stopped, so look for their alarm."""
+        log = self._log
+        if await snapshots.latest(log, self._relay.cluster_id) != useless:
+            return  # it was replaced meanwhile
+        self._host.on_log_event(events.Disconnected(problem))
+        if last := await log.last_index():
+            tail = await read_range(log, max(1, last - _TAIL_RECORDS), last)
+            self._host.on_log_event(events.TailRead(tail))
+        await self._host.sleep(self._timing.snapshot_rest_us)
 
     async def _save_snapshot(self, after: SnapshotHead | None) -> LogEvent:
         latest = await self._retry(partial(snapshots.latest, self._log, self._relay.cluster_id))
@@ -170,13 +182,15 @@ class LogWorker:
                     await self._host.sleep(self._timing.snapshot_pace_us)
         except StorageError as problem:
             return events.SnapshotSaved(None, str(problem))
-        return await self._retry(partial(self._publish, head))
+        return await self._retry(partial(self._publish, head, size))
 
-    async def _publish(self, head: SnapshotHead) -> LogEvent:
+    async def _publish(self, head: SnapshotHead, piece_bytes: int) -> LogEvent:
+        """The service may have lost records or pieces since the upload began."""
         log, number = self._log, head.position.index - head.voters_index
         if not records.is_source((await read_range(log, number, number))[0], head.position):
             return events.SnapshotSaved(None, "the log no longer holds its last record")
-        await snapshots.publish(log, head)
+        if not await snapshots.publish(log, head, piece_bytes):
+            return events.SnapshotSaved(None, "some of its pieces are gone")
         limits = self._limits
         oldest = self._relay.log.dispensable(limits.log_keep_entries, limits.log_keep_bytes)
         await log.trim(max(1, min(number, oldest - head.voters_index)))

@@ -250,6 +250,57 @@ async def test_the_log_is_trimmed_and_a_server_that_was_away_takes_the_snapshot(
         assert away.cluster.status().seq == 32
 
 
+def lose_first_pieces(log):
+    for name in [name for name in log.blobs if name.endswith("-0")]:
+        del log.blobs[name]
+
+
+@pytest.mark.parametrize("before", ["-20000", "-head"])
+async def test_nothing_is_trimmed_behind_a_snapshot_that_has_lost_a_piece(before, monkeypatch):
+    losses = []
+
+    async def put(self, name, data):
+        if name.endswith(before):
+            lose_first_pieces(log)
+            losses.append(name)
+        await MemoryLog.put(self, name, data)
+
+    async with shop(1, config=short_log()) as (service, _, _):
+        log = service.logs["shop"]
+        with monkeypatch.context() as patch:
+            patch.setattr(LaggingLog, "put", put)
+            await until(lambda: len(losses) >= 2)
+            assert not log.trimmed
+            assert not [name for name in log.blobs if name.startswith(losses[0][: -len(before)])]
+        await until(lambda: log.trimmed)
+
+
+async def test_an_old_list_of_blobs_costs_no_snapshot(monkeypatch):
+    async def names(self):
+        return [name for name in await MemoryLog.names(self) if not name.endswith("-0")]
+
+    monkeypatch.setattr(LaggingLog, "names", names)
+    async with shop(1, config=short_log()) as (service, _, _):
+        await until(lambda: service.logs["shop"].trimmed)
+        assert any(name.endswith("-head") for name in service.logs["shop"].blobs)
+
+
+@pytest.mark.parametrize("missing", ["-0", "-head"])
+async def test_a_server_that_waits_for_a_snapshot_is_told_of_a_loss(missing):
+    async with shop(2, config=short_log()) as (service, cluster, client):
+        log, (witness, away) = service.logs["shop"], cluster.servers
+        await cluster.crash(away)
+        last = log.last_index
+        await until(lambda: log.trimmed > last)
+        earlier = log.copy()
+        earlier.blobs = {n: blob for n, blob in log.blobs.items() if not n.endswith(missing)}
+        await client.ship({"MUG": 1})
+        service.become({"shop": earlier})
+        await until(lambda: witness.failure)
+        with pytest.raises(LogLost, match="server-0 has found"):
+            await cluster.start(away)
+
+
 async def test_a_server_that_cannot_notice_a_loss_is_told_by_one_that_can():
     async with shop(2) as (service, cluster, client):
         witness, unaware = cluster.servers

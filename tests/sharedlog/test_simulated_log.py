@@ -40,3 +40,7 @@ def test_a_planted_bug_is_found(bug):
 def test_no_second_snapshot_is_begun_before_the_journal_knows_of_the_first():
     """After a crash in between, the server took its store for one without a journal."""
     assert run(179817935007177).failure == ""
+
+
+def test_all_stop_when_the_service_is_rolled_back_during_the_upload_of_a_snapshot():
+    assert run(179818240009272).failure == ""
