@@ -106,9 +106,9 @@ async def decide(requests: Requests, attempt: Attempt) -> int | None:
     try:
         primary = await requests.ask(number, ask)
     except UnknownReservation:
-        raise _lost(attempt, number) from None
+        raise lost(attempt, number) from None
     if primary.reference != attempt.order:
-        raise _lost(attempt, number)
+        raise lost(attempt, number)
     if primary.state in OPEN:
         try:
             await requests.send(number, Release(primary.id))
@@ -137,7 +137,7 @@ async def carry_out(requests: Requests, attempt: Attempt, sold_at: int | None) -
         # A later one is of a caller that woke up after its step's key had been forgotten.
         found = await find(requests, number, reference=attempt.reference)
         if not found:
-            raise _lost(attempt, number)
+            raise lost(attempt, number)
         for surplus in found[1:]:
             await requests.send(number, Release(surplus.id))
         if found[0].state == "fulfilled":
@@ -158,7 +158,7 @@ async def fulfill(
         return await requests.send(number, Fulfill(secondary, about))
     ended = await requests.ask(number, asks.get_reservation(secondary))
     if ended.state != "fulfilled":
-        raise _lost(attempt, number)
+        raise lost(attempt, number)
     return accepted_again(await _record(requests, number, ended.version))
 
 
@@ -221,7 +221,7 @@ async def _record(requests: Requests, number: int, seq: int) -> Record:
     return Record(row.seq, row.time_us, row.actor, effects_of(row))
 
 
-def _lost(attempt: Attempt, number: int) -> StorageError:
+def lost(attempt: Attempt, number: int) -> StorageError:
     return StorageError(
         f"Partition {number} no longer has its reservation for {attempt.reference}: it was "
         "restored from a backup, or somebody released it. Compare the ledgers, and fulfill or "

@@ -38,7 +38,7 @@ from distinv.model import Reservation
 from distinv.partitions import finishing
 from distinv.partitions.finishing import Attempt
 from distinv.partitions.precheck import precheck
-from distinv.partitions.requests import Requests, gather, try_each
+from distinv.partitions.requests import Requests, gather, raise_first, try_each
 from distinv.partitions.results import key_reused, one_error
 from distinv.partitions.routing import split
 
@@ -48,6 +48,7 @@ CLEAN_UP_S = 2.0
 """For ending an attempt after an error or a cancellation. It outlasts an election."""
 ATTEMPTS = 3
 """Of one call. One is aborted when it meets `finish_orders`, or when it expires."""
+ABORTED = ("released", "expired")
 
 
 class Order:
@@ -77,8 +78,10 @@ class Order:
         try:
             for _ in range(ATTEMPTS):
                 if (attempt := await self._sold_before()) is not None:
-                    with self._after_sale(attempt):
+                    try:
                         sold = await finishing.finish(self._requests, attempt)
+                    except DistinvError:
+                        sold = await self._complete_late(attempt, replayed=True)
                 else:
                     with _before_decision():
                         attempt = await self._open()
@@ -86,10 +89,8 @@ class Order:
                 if sold is not None:
                     return sold, self._key or attempt.reference
         except anyio.get_cancelled_exc_class():
-            with anyio.CancelScope(shield=True), suppress(DistinvError):
-                requests = self._requests.within(CLEAN_UP_S)
-                for last in (await self._primaries(requests))[-1:]:
-                    await finishing.finish(requests, self._attempt(last))
+            with anyio.CancelScope(shield=True):
+                await self._clean_up()
             raise
         raise Unavailable(f"The order was aborted {ATTEMPTS} times. Nothing was sold.")
 
@@ -97,11 +98,13 @@ class Order:
         """Raises IdempotencyKeyReused if one of its partitions knows the key for something else."""
         if self._key is None:
             return None
-        for number, use in (await self._requests.uses_of(self._key, self._numbers)).items():
+        uses, errors = await self._requests.try_uses_of(self._key, self._numbers)
+        for number, use in uses.items():
             attempt = finishing.attempt_sold_by(use, len(self._requests.numbers))
             if attempt is None or attempt.order != self._reference:
                 raise key_reused(self._key, number, use.seq)
             return attempt
+        raise_first(errors)
         return None
 
     async def _open(self) -> Attempt:
@@ -111,12 +114,15 @@ class Order:
             primary = await self._reserve(first, self._reference, "after-0")
             if primary.replayed:
                 primary = (await self._primaries(requests))[-1]
-            if primary.state in ("released", "expired"):
+            if primary.state in ABORTED:
                 await finishing.finish(requests, self._attempt(primary))  # it may block the stock
                 primary = await self._reserve(first, self._reference, f"after-{primary.id}")
         except InsufficientStock as short:
             _, more = await try_each(others, lambda n: precheck(requests, n, self._parts[n]))
             raise one_error([short, *more.values()]) from None
+        except OutcomeUnknown:
+            await self._clean_up()
+            raise
         return self._attempt(primary)
 
     async def _run(self, attempt: Attempt) -> Accepted | None:
@@ -138,10 +144,27 @@ class Order:
                 requests, attempt, number, ids[number], self._about, self._key
             )
 
-        with self._after_sale(attempt):
+        try:
             if decision.replayed:
                 return await finishing.carry_out(requests, attempt, decision.seq)
             return finishing.sale(decision, await gather(others, fulfill))
+        except DistinvError:
+            return await self._complete_late(attempt, replayed=decision.replayed)
+
+    async def _complete_late(self, attempt: Attempt, *, replayed: bool) -> Accepted:
+        """Try once more to complete a sale: the call may only have run out of time."""
+        with self._after_sale(attempt):
+            sold = await finishing.finish(self._requests.within(CLEAN_UP_S), attempt)
+            if sold is None:
+                raise finishing.lost(attempt, attempt.numbers[0])
+        return replace(sold, replayed=replayed)
+
+    async def _clean_up(self) -> None:
+        """End the latest attempt, whose id may never have arrived, as far as that is possible."""
+        requests = self._requests.within(CLEAN_UP_S)
+        with suppress(DistinvError):
+            for last in (await self._primaries(requests))[-1:]:
+                await finishing.finish(requests, self._attempt(last))
 
     async def _prepare(self, attempt: Attempt, number: int) -> int:
         """Reserve and commit a secondary; returns its id."""
@@ -168,6 +191,10 @@ class Order:
                 return replace(sold, replayed=not in_doubt)
             with suppress(DistinvError):  # what is left is for `finish_orders`
                 await finishing.carry_out(requests, attempt, None)
+            if self._key is not None and isinstance(error, InsufficientStock):
+                # The units may have gone to this very order, in another call's later attempt.
+                latest = (await self._primaries(requests))[-1]
+                was_overtaken = latest.id != attempt.primary and latest.state not in ABORTED
         if was_overtaken:
             return None
         with _before_decision():
@@ -199,10 +226,11 @@ class Order:
             raise self._unknown(attempt, text) from error
 
     def _unknown(self, attempt: Attempt, text: str) -> OutcomeUnknown:
-        return OutcomeUnknown(
-            f"{text} Ask `resolve(error.idempotency_key)`, which also finishes it.",
-            idempotency_key=self._key or attempt.reference,
-        )
+        if self._key is None:
+            advice = "Ask `resolve(error.idempotency_key)`, which also finishes it."
+        else:  # by such a key `resolve` finds only an attempt that is sold
+            advice = "Send it again with its idempotency key, which finishes it."
+        return OutcomeUnknown(f"{text} {advice}", idempotency_key=self._key or attempt.reference)
 
 
 @contextmanager

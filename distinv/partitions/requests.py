@@ -62,12 +62,21 @@ class Requests:
 
     async def uses_of(self, key: str, numbers: Iterable[int]) -> dict[int, Accepted]:
         """What was accepted under an explicit key, in those of these partitions that know it."""
-        found = await gather(numbers, lambda number: self.ask(number, asks.resolve(key)))
-        return {
+        uses, errors = await self.try_uses_of(key, numbers)
+        raise_first(errors)
+        return uses
+
+    async def try_uses_of(
+        self, key: str, numbers: Iterable[int]
+    ) -> tuple[dict[int, Accepted], dict[int, DistinvError]]:
+        """The same from the partitions that answer, and the errors of the others."""
+        found, errors = await try_each(numbers, lambda number: self.ask(number, asks.resolve(key)))
+        uses = {
             number: accepted_or_raise(each.outcome)
             for number, each in found.items()
             if each.conclude() is not None and each.outcome is not None
         }
+        return uses, errors
 
 
 async def try_each(

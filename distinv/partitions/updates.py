@@ -17,7 +17,7 @@ from distinv.errors import DistinvError, IdempotencyKeyReused, InvalidRequest, O
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.partitions.precheck import precheck
-from distinv.partitions.requests import Requests, try_each
+from distinv.partitions.requests import Requests, raise_first, try_each
 from distinv.partitions.results import key_reused, merged, one_error
 from distinv.partitions.routing import RESERVED, Parts
 
@@ -89,13 +89,25 @@ async def update(requests: Requests, parts: Parts, given: str | None) -> tuple[A
 
 async def _applied_before(requests: Requests, numbers: list[int], key: str) -> list[int]:
     """Where an earlier call has got to. Raises IdempotencyKeyReused if it had other partitions."""
-    whole = await requests.uses_of(key, numbers)
-    shares = await requests.uses_of(share_key(key), numbers)
     *others, last = numbers
-    if last in shares or (whole and (list(shares), list(whole)) != (others, [last])):
+    whole: dict[int, Accepted] = {}
+    shares: dict[int, Accepted] = {}
+
+    async def look(number: int) -> None:
+        whole.update(await requests.uses_of(key, [number]))
+        shares.update(await requests.uses_of(share_key(key), [number]))
+
+    _, errors = await try_each(numbers, look)
+    if whole and not errors:  # a call with the same key may have run between the answers
+        _, errors = await try_each([each for each in others if each not in shares], look)
+    if errors and (whole or shares):  # Unavailable would say that nothing is applied
+        error = one_error(errors.values())
+        raise incomplete(key, whole | shares, f" The cause: {error}") from error
+    raise_first(errors)
+    if last in shares or (whole and (sorted(shares), list(whole)) != (others, [last])):
         number, use = next(iter((whole or shares).items()))
         raise key_reused(key, number, use.seq)
-    return [*shares, *whole]
+    return sorted(shares | whole)
 
 
 def incomplete(key: str, applied: Iterable[int], cause: str = "") -> OutcomeUnknown:
