@@ -6,6 +6,7 @@
 visible when its backend is terminated, or the primary restarts. So a follower delivers only
 *confirmed* records. The writer confirms a record with NOTIFY, after its commit has succeeded. If
 that does not come, the follower commits a write of its own, which confirms all that is before it.
+A reader of blobs always does so. That also fails on a former primary, which lacks the newer blobs.
 
 *Missing standbys.* A backend that waits for a standby stays, even when its client has left. Every
 write therefore takes one of two locks per log: two backends wait, the others time out.
@@ -66,6 +67,7 @@ RETURNING index, time_us, (SELECT channel FROM next)
 _NOTIFY = b"SELECT pg_notify($1, $2), set_config('synchronous_commit', 'off', true)"
 _FIND = b"SELECT id, channel, last_index FROM distinv.logs WHERE name = $1"
 _CONFIRM = b"UPDATE distinv.logs SET last_index = last_index WHERE id = $1 RETURNING last_index"
+_CONFIRM_BY_NAME = b"UPDATE distinv.logs SET last_index = last_index WHERE name = $1"
 _READ = b"""
 SELECT index, time_us, payload FROM (
     SELECT *, sum(octet_length(payload)) OVER (ORDER BY index ROWS UNBOUNDED PRECEDING) AS bytes
@@ -146,11 +148,11 @@ class PostgresqlLog:
         await self._query(_PUT, name.encode(), data)
 
     async def get(self, name: str) -> bytes | None:
-        rows = await self._query(_GET, name.encode())
+        rows = await self._read_confirmed(_GET, name.encode())
         return rows[0][0] if rows else None
 
     async def names(self) -> Sequence[str]:
-        return [name.decode() for (name,) in await self._query(_NAMES)]
+        return [name.decode() for (name,) in await self._read_confirmed(_NAMES)]
 
     async def delete(self, name: str) -> None:
         await self._query(_DELETE, name.encode())
@@ -182,6 +184,13 @@ class PostgresqlLog:
     async def _query(self, statement: bytes, *values: bytes | int) -> list[Row]:
         async with self._connection() as connection:
             return await connection.query(statement, self._name, *values)
+
+    async def _read_confirmed(self, statement: bytes, *values: bytes) -> list[Row]:
+        # Two statements, so that appends do not wait while a large blob is sent.
+        async with self._connection() as connection:
+            rows = await connection.query(statement, self._name, *values)
+            await connection.query(_CONFIRM_BY_NAME, self._name)
+        return rows
 
     @asynccontextmanager
     async def _connection(self) -> AsyncIterator[Connection]:

@@ -30,7 +30,7 @@ _NOTIFICATIONS_MAX = 256
 
 _BAD_URL = (
     "invalid PostgreSQL URL: write postgresql://USER@HOST:PORT,HOST:PORT/DATABASE?OPTION=VALUE, "
-    "and percent-encode special characters such as @ and /"
+    "use only libpq's options, and percent-encode special characters such as @ and /"
 )
 _ADVICE = {  # libpq gives no error code for a failed login
     r"authentication failed|no password supplied": "check the user, and PGPASSWORD or ~/.pgpass",
@@ -39,7 +39,10 @@ _ADVICE = {  # libpq gives no error code for a failed login
     r"pg_hba\.conf": "allow this host and user in pg_hba.conf",
     r"permission denied for database": "grant the role CONNECT on the database",
     r"certificate|does not support SSL": "check sslmode and the certificates",
-    r"invalid \S+ value": "correct this option",
+    r"private key file": "check sslkey and sslpassword",
+    r"channel binding (is )?required": "check sslmode and channel_binding",
+    r"authentication method requirement": "check require_auth",
+    r"invalid (\S+ )?value|unrecognized configuration parameter": "correct this option",
 }
 _INSUFFICIENT_PRIVILEGE = b"42501"
 _LOCK_NOT_AVAILABLE = b"55P03"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import secrets
 import socket
-from contextlib import aclosing, asynccontextmanager
+from contextlib import aclosing, asynccontextmanager, suppress
 
 import anyio
 import pytest
@@ -19,6 +19,7 @@ from distinv.testing.log_services import is_installed, log_service
 
 pytestmark = pytest.mark.anyio
 
+RELOAD = "SELECT pg_reload_conf()"
 WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
 
 
@@ -89,6 +90,8 @@ async def test_a_first_failure_says_what_to_do(empty, role):
     url = empty.url.replace("distinv@", f"{role}:hunter2@")
     await refused(url.replace("hunter2", "hunter3"), "PGPASSWORD")
     await refused(url + "-missing", "create the database")
+    await refused(url + "?channel_binding=require", "check sslmode")
+    await refused(url + "?options=-cunknown%3D1", "correct this option")
     await refused(url, "CREATE SCHEMA distinv")
     async with opened(empty.url) as owner:
         await owner.put("header", b"h")
@@ -146,6 +149,31 @@ async def test_unsafe_settings_are_warned_of(empty):
         while "fsync is off" not in (await log.warnings())[-1]:
             pass
         await empty.sql("ALTER SYSTEM RESET fsync", "SELECT pg_reload_conf()")
+
+
+@pytest.mark.parametrize("call", [("get", "header"), ("get", "missing"), ("names",)])
+async def test_blobs_are_not_read_from_a_primary_without_its_standbys(empty, call, monkeypatch):
+    async def cancel_waiting_commits():
+        while True:
+            await empty.sql(f"SELECT pg_cancel_backend(pid) {WAITING}")
+
+    monkeypatch.setattr(postgresql_connection, "ANSWER_S", 60)
+    async with opened(empty.url) as log:
+        await log.put("first", b"")
+        try:
+            await empty.sql("ALTER SYSTEM SET synchronous_standby_names = gone", RELOAD)
+            async with anyio.create_task_group() as tasks:
+                tasks.start_soon(cancel_waiting_commits)
+                with suppress(LogUnavailable):
+                    while True:  # until the setting takes effect
+                        await log.put("first", b"")
+                with pytest.raises(LogUnavailable, match="was cancelled"):
+                    await log.put("header", b"on the primary alone")
+                with pytest.raises(LogUnavailable, match="was cancelled"):
+                    await getattr(log, call[0])(*call[1:])
+                tasks.cancel_scope.cancel()
+        finally:
+            await empty.sql("ALTER SYSTEM RESET synchronous_standby_names", RELOAD)
 
 
 @pytest.mark.skipif(not is_installed("postgresql"), reason="postgresql is not installed")
