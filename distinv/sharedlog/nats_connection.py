@@ -9,13 +9,16 @@ from contextlib import suppress
 from itertools import count
 from typing import Any
 
+import anyio
 import msgspec
-from nats.aio.client import Client
+from nats.aio.client import Client, RawCredentials
 from nats.aio.msg import Msg
 from nats.errors import Error as DriverError
+from nats.errors import NoServersError
 
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.api import VALUE_BYTES_MAX
+from distinv.sharedlog.nats_settings import read_credentials
 
 ANSWER_S = 2.0
 """A request that reaches no leader is never answered, so this adds to the time of a failover."""
@@ -34,6 +37,17 @@ class Refused(LogUnavailable):
         self.number = number
 
 
+class _Client(Client):
+    async def _close(self, status: int, do_cbs: bool = True) -> None:
+        # The driver has no public way to close without sending what is buffered. That takes for
+        # ever if the server is paused, and leaves the driver's tasks running if it fails. It also
+        # comes here by itself, when the connection is lost.
+        self._pending_data_size = 0
+        if not self.is_closed and (writer := getattr(self._transport, "_io_writer", None)):
+            writer.transport.abort()
+        await super()._close(status, do_cbs)
+
+
 class Connection:
     """For any number of tasks. A request without an answer closes it."""
 
@@ -43,7 +57,10 @@ class Connection:
         self.closing: asyncio.Task[None] | None = None
         self.on_close: list[Callable[[], None]] = []
         self._problem = problem
-        self._client = Client()
+        self._client = _Client()
+        self._login_scope = anyio.CancelScope()
+        self._login_ended = asyncio.Event()
+        self._last_error: Exception | None = None
         self._inbox = self._client.new_inbox()
         self._numbers = count()
         self._waiting: dict[str, asyncio.Future[Msg | None]] = {}
@@ -56,10 +73,13 @@ class Connection:
 
     async def open(self, login: dict[str, Any]) -> None:
         try:
-            if failure := await self._log_in(login):
-                raise failure
+            with self._login_scope:
+                if failure := await self._log_in(login):
+                    raise failure
+            if self.closing:
+                raise self.error()
             if self._client.max_payload < _PAYLOAD_BYTES_MIN:
-                raise ConfigError(
+                raise self._problem(
                     f"NATS at {self.host} has a max_payload of {self._client.max_payload} bytes: "
                     "set it to 1MB (the default) or more"
                 )
@@ -67,11 +87,15 @@ class Connection:
         except BaseException:
             self.close()
             raise
+        finally:
+            self._login_ended.set()
 
     async def _log_in(self, login: dict[str, Any]) -> Exception | None:
         """Returns the error, so that the driver's is not chained: it may quote a secret."""
         where = f"NATS at {self.host}"
         try:
+            if path := login.get("user_credentials"):  # the file may have been renewed
+                login = login | {"user_credentials": RawCredentials(read_credentials(path))}
             await self._client.connect(
                 [f"nats://{self.host}"],
                 name="distinv",
@@ -83,6 +107,12 @@ class Connection:
                 closed_cb=self._on_closed,
                 **login,
             )
+        except ConfigError as error:
+            return self._problem(str(error))
+        except ImportError:
+            return self._problem("this login needs the package nkeys: install distinv[nats]")
+        except NoServersError:
+            return LogUnavailable(f"{where}: {str(self._last_error or '') or 'no answer'}")
         except ssl.SSLError as error:
             return self._problem(f"{where}: {error}: check NATS_CA, NATS_CERT and NATS_KEY")
         except (DriverError, OSError) as error:
@@ -170,6 +200,7 @@ class Connection:
         if self.closing is not None:
             return
         self._reason = reason or self._reason
+        self._login_scope.cancel()
         self.closing = asyncio.create_task(self._close())
         for future in self._waiting.values():
             if not future.done():
@@ -178,11 +209,7 @@ class Connection:
             callback()
 
     async def _close(self) -> None:
-        # The driver has no public way to close without sending what is buffered. That takes for
-        # ever if the server is paused, and leaves the driver's tasks running if it fails.
-        self._client._pending_data_size = 0
-        if writer := getattr(self._client._transport, "_io_writer", None):
-            writer.transport.abort()
+        await self._login_ended.wait()  # the driver would go on connecting after it is closed
         with suppress(Exception):  # it may never have been open
             async with asyncio.timeout(ANSWER_S):
                 await self._client.close()
@@ -193,6 +220,7 @@ class Connection:
             future.set_result(message)
 
     async def _on_error(self, error: Exception) -> None:
+        self._last_error = error
         if "permissions violation" in str(error).lower():
             self._denied = True
             self.close(f"{error}: allow the subjects listed in docs/log-services.md")

@@ -5,10 +5,11 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections import deque
+from contextlib import suppress
 
 from nats.aio.msg import Msg
 
-from distinv.errors import LogUnavailable
+from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.api import Deliver, LogRecord
 from distinv.sharedlog.nats_connection import Connection
 
@@ -48,6 +49,11 @@ class Follower:
                     await deliver(records)
         finally:
             connection.on_close.remove(self._changed.set)
+            # An account may allow only a few consumers. Nobody waits for the answer.
+            with suppress(ConfigError, LogUnavailable):
+                await connection.publish(
+                    f"$JS.API.CONSUMER.DELETE.{self._stream}.{name}", reply=f"_INBOX.{name}"
+                )
             await unsubscribe()
 
     async def _create_consumer(self, name: str) -> None:

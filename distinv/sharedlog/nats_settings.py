@@ -31,8 +31,11 @@ class Settings:
 
 def read_settings(url: str) -> Settings:
     """Raises ConfigError, which quotes no part of the URL."""
+    # Other clients take a list of whole URLs, each with the credentials.
+    if login := re.match(r"nats://([^@/?]*@)", url):
+        url = re.sub(rf", *(?:nats://)?{re.escape(login[1])}", ",", url)
     parts = _URL.fullmatch(url)
-    found = [_HOST.fullmatch(host) for host in parts[2].split(",")] if parts else []
+    found = [_HOST.fullmatch(host.strip()) for host in parts[2].split(",")] if parts else []
     hosts = [f"{h[1]}:{h[2] or 4222}" for h in found if h and 0 < int(h[2] or 1) < 2**16]
     if parts is None or len(hosts) < len(found):
         raise ConfigError(
@@ -51,6 +54,15 @@ def read_settings(url: str) -> Settings:
     return Settings(hosts, int(replicas) if replicas else None, monitors, _login(parts[1]) | _tls())
 
 
+def read_credentials(path: str) -> str:
+    """The driver's own reading fails at CRLF, and loops for ever in a file without a JWT."""
+    with suppress(OSError):
+        text = Path(path).read_text(encoding="ascii", errors="replace")
+        if "BEGIN NATS USER JWT" in text and "BEGIN USER NKEY SEED" in text:
+            return text
+    raise ConfigError("NATS_CREDS must name a credentials file with a user JWT and a seed")
+
+
 def _is_http(url: str) -> bool:
     with suppress(ValueError):
         parts = urlsplit(url)
@@ -67,8 +79,7 @@ def _login(in_url: str | None) -> dict[str, Any]:
     if user and password:
         return {"user": user, "password": password}
     if credentials := _file("NATS_CREDS"):
-        if b"BEGIN NATS USER JWT" not in Path(credentials).read_bytes():  # the driver would hang
-            raise ConfigError("NATS_CREDS must name a credentials file with a user JWT")
+        read_credentials(credentials)
         return {"user_credentials": credentials}
     if seed := _file("NATS_NKEY"):
         with open(seed, encoding="ascii", errors="replace") as file:

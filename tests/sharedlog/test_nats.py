@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 import secrets
 import socket
+import sys
+from base64 import urlsafe_b64encode
 from contextlib import aclosing, asynccontextmanager, suppress
 
 import anyio
@@ -11,8 +15,10 @@ import pytest
 from nats import connect
 
 from distinv.errors import ConfigError, LogUnavailable
+from distinv.sharedlog import nats_connection, nats_follower
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext
 from distinv.sharedlog.nats import open_nats, stream_names
+from distinv.sharedlog.nats_settings import read_settings
 from distinv.testing.conformance.shared_log import read_records
 from distinv.testing.log_services import is_installed, log_service
 from distinv.testing.log_services.nats import NatsService
@@ -50,6 +56,7 @@ def assert_no_secret(error):
         "u:a@hunter@127.0.0.1",
         "u:1/hunter@127.0.0.1",
         "u:hunter@127.0.0.1:99999",
+        "u:hunter@127.0.0.1,nats://u:hunter2@127.0.0.1",
         "127.0.0.1?password=hunter",
         "127.0.0.1?replicas=0",
         "127.0.0.1?monitor=hunter",
@@ -83,6 +90,70 @@ async def test_a_credentials_file_without_a_jwt_is_refused(tmp_path, monkeypatch
         await open_nats(LogContext("nats://127.0.0.1", "shop"))
 
 
+@pytest.mark.parametrize("separator", [",", ", nats://", ",u:p%40@", ",nats://u:p%40@"])
+def test_a_list_of_urls_is_read_as_by_other_clients(separator):
+    settings = read_settings(f"nats://u:p%40@n1:1{separator}n2")
+    assert settings.hosts == ["n1:1", "n2:4222"]
+    assert settings.login == {"user": "u", "password": "p@"}
+
+
+@pytest.fixture
+def operator():
+    """The settings of a server that checks JWTs, and the text of a user's credentials file."""
+    nkeys = pytest.importorskip("nkeys")
+    kinds = [nkeys.PREFIX_BYTE_OPERATOR, *[nkeys.PREFIX_BYTE_ACCOUNT] * 2, nkeys.PREFIX_BYTE_USER]
+    seeds = [nkeys.encode_seed(secrets.token_bytes(32), kind) for kind in kinds]
+    root, system, account, user = map(nkeys.from_seed, seeds)
+
+    def encode(data):
+        return urlsafe_b64encode(data).decode().rstrip("=")
+
+    def name(key):
+        return key.public_key.decode()
+
+    def jwt(issuer, subject, **claims):
+        header = {"typ": "JWT", "alg": "ed25519-nkey"}
+        body = {"iss": name(issuer), "sub": name(subject), "nats": {"version": 2, **claims}}
+        text = ".".join(encode(json.dumps(part).encode()) for part in (header, body))
+        return f"{text}.{encode(issuer.sign(text.encode()))}"
+
+    limits = dict.fromkeys(["subs", "data", "payload", "conn", "disk_storage"], -1)
+    return {
+        "operator": jwt(root, root, type="operator"),
+        "system_account": name(system),
+        "resolver": "MEMORY",
+        "resolver_preload": {
+            name(system): jwt(root, system, type="account"),
+            name(account): jwt(root, account, type="account", limits=limits),
+        },
+    }, (
+        f"-----BEGIN NATS USER JWT-----\n{jwt(account, user, type='user', **limits)}\n"
+        f"-----BEGIN USER NKEY SEED-----\n{seeds[-1].decode()}\n"
+    )
+
+
+@pytest.mark.parametrize("newline", ["\n", "\r\n"])
+async def test_a_credentials_file_is_read_at_each_login(operator, newline, tmp_path, monkeypatch):
+    (settings, text), file = operator, tmp_path / "creds"
+    file.write_text(text, newline=newline)
+    monkeypatch.setenv("NATS_CREDS", str(file))
+    async with NatsService(1, settings) as service, opened(service.url) as log:
+        file.write_text(text.replace("USER JWT", "damaged"), newline=newline)
+        with pytest.raises(ConfigError, match="user JWT"):
+            await log.get("header")
+        file.write_text(text, newline=newline)
+        await log.put("header", b"h")
+
+
+async def test_a_missing_package_is_named(nats, tmp_path, monkeypatch):
+    (tmp_path / "seed").write_text("hunter")
+    monkeypatch.setenv("NATS_NKEY", str(tmp_path / "seed"))
+    monkeypatch.setitem(sys.modules, "nkeys", None)
+    async with opened(nats.url) as log:
+        with pytest.raises(ConfigError, match="package nkeys"):
+            await log.get("header")
+
+
 async def test_the_documented_permissions_are_enough():
     allowed = {"publish": ["distinv.shop.>", "$JS.API.>", "$JS.FC.>"], "subscribe": ["_INBOX.>"]}
     users = [{"user": "u", "password": "p@", "permissions": allowed}]
@@ -110,6 +181,60 @@ async def test_an_unfit_server_is_refused(settings, option, advice):
     async with NatsService(1, settings) as service, opened(service.url + option) as log:
         with pytest.raises(ConfigError, match=advice):
             await log.put("header", b"h")
+
+
+async def test_a_lowered_max_payload_does_not_stop_a_running_server(nats, monkeypatch):
+    async with opened(nats.url) as log:
+        await log.put("header", b"h")
+        await log.append(b"r")
+        log._current.close()
+        monkeypatch.setattr(nats_connection, "_PAYLOAD_BYTES_MIN", 2**30)
+        with pytest.raises(LogUnavailable, match="max_payload"):
+            await log.get("header")
+
+
+async def test_a_failure_to_connect_says_why():
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        async with opened(f"nats://127.0.0.1:{closed.getsockname()[1]}") as log:
+            with pytest.raises(LogUnavailable, match="Errno"):
+                await log.get("header")
+
+
+async def test_a_connection_lost_with_unsent_data_leaves_no_task(nats):
+    before = asyncio.all_tasks()
+    async with opened(nats.url) as log:
+        await log.put("header", b"h")
+        # What asyncio does at a reset. The driver sees it before it sends the record.
+        log._current._client._transport._io_reader.set_exception(ConnectionResetError())
+        with pytest.raises(LogUnavailable, match="connection was lost"):
+            await log.append(b"unsent")
+    await anyio.wait_all_tasks_blocked()
+    assert asyncio.all_tasks() <= before
+
+
+async def test_closing_during_a_login_leaves_no_task(nats):
+    before = asyncio.all_tasks()
+    for steps in range(12):
+        async with opened(nats.url) as log:
+            call = asyncio.create_task(log.get("header"))
+            for _ in range(steps):
+                await asyncio.sleep(0)
+        with suppress(LogUnavailable):
+            await call
+    await anyio.wait_all_tasks_blocked()
+    assert asyncio.all_tasks() <= before
+
+
+async def test_follow_removes_its_consumer(nats, monkeypatch):
+    monkeypatch.setattr(nats_follower, "_CLEAN_UP_NS", 3_600 * 10**9)
+    name = secrets.token_hex(8)
+    async with opened(nats.url, name) as log, await connect(nats.url.partition("?")[0]) as client:
+        await log.put("header", b"h")
+        await log.append(b"r")
+        await read_records(log, 1, 1)
+        while await client.jetstream().consumers_info(stream_names(name)[0]):
+            pass
 
 
 async def test_unsafe_settings_are_warned_of():
