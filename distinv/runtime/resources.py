@@ -21,6 +21,7 @@ from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, DistinvError, PluginError, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import MEMORY
+from distinv.inventory.database.snapshot import Snapshot
 from distinv.multicast.api import MulticastFactory
 from distinv.runtime.keyring_file import open_keyring
 from distinv.runtime.observers import Audience
@@ -59,6 +60,26 @@ class Plan:
     log: ChosenLog | None = None
 
 
+class KeepsStore:
+    """For a storage in memory that outlives its server: a compacted journal needs the store too."""
+
+    _store: Snapshot | None = None
+
+    def keep_store(self, machine: StateMachine) -> None:
+        """Raises StorageError when it is closed, or knows no voters yet."""
+        self._store = machine.snapshot_writer(Path())()
+
+    def open_store(self, depot: Depot) -> StateMachine | None:
+        """Install what was kept, as if it had come from another server."""
+        if self._store is None:
+            return None
+        head = self._store.head
+        depot.begin(head)
+        depot.write(0, self._store.read(0, head.size_bytes))
+        depot.look(head)
+        return depot.install(head)
+
+
 @define
 class Resources:
     storage: Storage
@@ -79,6 +100,8 @@ class Resources:
         """Closing twice is allowed."""
         machine = self.machine if self.engine is None else self.engine.machine
         try:
+            if isinstance(self.storage, KeepsStore) and isinstance(machine, StateMachine):
+                self.storage.keep_store(machine)
             machine.close()
         except StorageError:
             machine.abandon()  # what cannot be flushed any more is in the journal
@@ -113,6 +136,9 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
             depot = MemoryDepot(plan.config.limits)
         else:
             depot = FileDepot(plan.data_dir, plan.config.limits)
+        if isinstance(storage, KeepsStore) and (kept := storage.open_store(depot)) is not None:
+            machine.abandon()
+            machine = kept
         recovered, begun = reconcile(machine, recovered, depot.installed(), plan.data_dir)
         if begun is not None:
             storage.commit([begun])

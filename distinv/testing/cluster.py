@@ -27,7 +27,9 @@ from distinv import sync
 from distinv.client.client import InventoryClient
 from distinv.config import Config, FaultSettings
 from distinv.entry import NodeId
+from distinv.inventory.apply.machine import StateMachine
 from distinv.runtime.cluster import Cluster
+from distinv.runtime.resources import KeepsStore
 from distinv.storage.api import StorageContext
 from distinv.storage.memory import MemoryStorage
 from distinv.testing.clock import loop_time
@@ -91,7 +93,7 @@ class CutNetwork(MemoryNetwork):
             self.lost += 1
 
 
-class KeptStorage(MemoryStorage):
+class KeptStorage(MemoryStorage, KeepsStore):
     """A storage that outlives its server, and waits for nothing."""
 
     in_memory = True
@@ -101,6 +103,10 @@ class KeptStorage(MemoryStorage):
 
     def set_aside(self) -> None:
         self.gone = True
+
+    def keep_store(self, machine: StateMachine) -> None:
+        if self.base_index:  # else the whole journal is there to be applied again
+            super().keep_store(machine)
 
 
 class MemoryServer:
