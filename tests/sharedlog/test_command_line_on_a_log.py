@@ -70,3 +70,14 @@ async def test_a_store_moves_to_a_service_which_forgets_and_is_recovered(kind, t
             assert json.loads(await distinv(*recover, "--force", name, "--json"))["seq"] == 3
             await servers.start_on_log(new)
             assert await servers.watcher.available("MUG") == 7
+
+
+@pytest.mark.skipif(not is_installed("nats"), reason="nats is not installed")
+async def test_a_short_campaign_on_a_service_passes():
+    said = await distinv(
+        *("torture", "--json", "--log=nats", "--duration=2", "--servers=2", "--clients=1"),
+        *("--seed=1", "--faults=kill,log_twice"),
+    )
+    report = json.loads(said.splitlines()[-1])
+    assert (report["verdict"], report["log"]) == ("ok", "nats")
+    assert report["accepted"] > 0
