@@ -30,6 +30,7 @@ SEEDS = {
     1797945299142: "a new disk was given the next key only, while clients still had the one before",
     1798165675767: "redirects to a slow leader used a command's attempts up before its deadline",
     179818517800389: "the simulated client repeated its last command, and took no turn to send it",
+    179818894005317: "a learner's disk rotted after a voter's, and it became one of three voters",
     1797908952697: "who watched at a server whose disk stood still heard of nothing any more",
 }
 

@@ -84,12 +84,13 @@ class AtStake:
     def _may_shrink(self, lost: Sequence[NodeId], removed: Sequence[NodeId]) -> bool:
         """Whether a majority is well in the smallest set to which orders and evictions can lead,
         even if all that are not well are in it."""
+        eligible = {node for node in lost if node not in self._lost or self._counted_on([node])}
         for voters in self.sets():
             stay = [voter for voter in voters if voter not in removed]
             count = odd_voters(max(1, len(stay)), self._limits.voters_max)
             if self._evicts:
                 count = min(count, self._limits.voters_min)
-            elsewhere = [node for node in self._rotten() if node not in voters]
+            elsewhere = eligible - set(voters)  # they look well, and may yet be given a vote
             if _present(stay, lost) + len(elsewhere) > count - majority(count):
                 return False
         return True
