@@ -44,3 +44,8 @@ def test_no_second_snapshot_is_begun_before_the_journal_knows_of_the_first():
 
 def test_all_stop_when_the_service_is_rolled_back_during_the_upload_of_a_snapshot():
     assert run(179818240009272).failure == ""
+
+
+def test_the_service_loses_more_than_an_empty_record():
+    """The only witness went on from a snapshot, rightly, and the run demanded a stop."""
+    assert run(179819216000448).failure == ""

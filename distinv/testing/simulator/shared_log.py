@@ -28,6 +28,7 @@ from distinv.sharedlog.worker import LogWorker
 from distinv.testing.simulator import faults
 from distinv.testing.simulator.at_stake import AtStake
 from distinv.testing.simulator.checkers import SafetyViolation
+from distinv.testing.simulator.clients import SimClient
 from distinv.testing.simulator.drawing import MS
 from distinv.testing.simulator.servers import SimServer
 from distinv.testing.simulator.simulation import PROGRESS_US, Simulation
@@ -190,6 +191,10 @@ class LogSimulation(Simulation):
         homes = [client.session.home for client in self.clients if client.session is not None]
         return sorted(super().servers_at(target), key=lambda each: each.node_id not in homes)[:1]
 
+    def start_client(self, client: SimClient) -> None:
+        if not self.world.healed:  # healing starts them all, and `_forget` ends them for good
+            super().start_client(client)
+
     def _strike(self, number: int, fault: faults.Fault, until: int) -> None:
         super()._strike(number, fault, until)
         if number not in self._struck:
@@ -239,6 +244,18 @@ class LogSimulation(Simulation):
             return failure
         return self._forget(Random(f"forgetting {self.world.seed}"))
 
+    def _write_once_more(self, witness: RelayServer, patience_us: int) -> bool:
+        """A command has to be lost: behind a snapshot nobody misses an empty record."""
+        world, client = self.world, self.clients[0]
+        client.final_done = False
+        client.wind_up()
+        done = world.run_until(
+            world.now + patience_us,
+            lambda: client.final_done and witness.leads and witness not in self._behind(),
+        )
+        client.crash()
+        return done and not client.problems
+
     def _forget(self, random: Random) -> str:
         """One server is down while records are written and lost: it cannot notice by itself."""
         world, service, witness = self.world, self.service, self._relays(self._quorum[0].name)[0]
@@ -251,7 +268,8 @@ class LogSimulation(Simulation):
                 server.crash()
         earlier, patience_us = service.logs[_NAME].copy(), self.plan.patience * PROGRESS_US
         self._restart(witness)
-        world.run_until(world.now + patience_us, lambda: witness.leads)
+        if not self._write_once_more(witness, patience_us):
+            return f"liveness: {witness.name} applies no new command after its restart"
         world.note(_HOST, f"goes back to record {earlier.last_index}")
         service.fail_over(random.randrange(200 * MS))
         service.logs[_NAME], service.has_forgotten, world.history.has_forked = earlier, True, True
