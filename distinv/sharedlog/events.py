@@ -78,7 +78,7 @@ class SnapshotSaved(LogEvent, frozen=True):
 
 
 class SnapshotDiffers(LogEvent, frozen=True):
-    """The snapshot that was fetched is of another history than the store, and is not installed."""
+    """The log's snapshot is of another history than the store, and is not installed."""
 
 
 class SignOff(LogEvent, frozen=True):

@@ -16,7 +16,7 @@ To the rest of the server a relay that serves looks like a leader.
 5. *An entry is applied only when it is in the own journal.* What a server has answered survives a
    service that forgets it.
 6. *A log that has lost records stops every server.* After each connection the last record is read
-   again, a snapshot must hold the store's last command, and
+   again, a snapshot must hold the store's last command and be of no earlier term, and
    each record says what its sender had read.
 """
 

@@ -138,6 +138,9 @@ class LogWorker:
         if head is None or head.position.index <= self._relay.commit:
             wanted = self._relay.last_record + 1
             return f"record {wanted} is gone, and no snapshot holds it. {advice}"
+        if head.position.ballot.term < self._relay.log.last.ballot.term:
+            self._host.on_log_event(events.SnapshotDiffers())
+            return "its snapshot lacks a revocation or an agreement"
         if head.size_bytes > self._limits.snapshot_bytes_max:
             return "its snapshot is larger than Limits.snapshot_bytes_max"
         while not self._relay.may_fetch_snapshot:

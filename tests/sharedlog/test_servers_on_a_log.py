@@ -319,6 +319,22 @@ async def test_a_server_that_cannot_notice_a_loss_is_told_by_one_that_can():
         assert "distinv recover" in str(unaware.failure)
 
 
+async def test_a_lost_revocation_is_noticed_behind_a_snapshot():
+    async with shop(2, config=short_log(), key=new_key()) as (service, cluster, client):
+        witness, unaware = cluster.servers
+        await cluster.crash(unaware)
+        earlier = service.logs["shop"].copy()
+        await client.revoke_credentials("till-7")
+        await cluster.crash(witness)
+        last = service.logs["shop"].last_index
+        service.become({"shop": earlier})
+        await cluster.start(unaware)
+        await until(lambda: earlier.trimmed > last)
+        with pytest.raises(LogLost, match="its snapshot lacks"):
+            await cluster.start(witness)
+        await until(lambda: unaware.failure)
+
+
 async def test_a_log_that_is_gone_is_not_begun_anew():
     async with shop() as (service, cluster, _):
         service.become({})
