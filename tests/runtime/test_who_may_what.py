@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from pathlib import Path
 from shutil import copytree
 
@@ -20,6 +21,7 @@ from distinv import (
     OutcomeUnknown,
     PermissionDenied,
     new_key,
+    testing,
 )
 from distinv.cli.main import main
 from distinv.credentials import Credential, make_claims, write_credential
@@ -123,6 +125,42 @@ async def test_a_revoked_till_sells_nothing_more_whoever_leads(tmp_path: Path) -
             await again.ship({"MUG": 1})
 
 
+async def test_a_revocation_holds_when_the_leader_crashes_before_it_answers() -> None:
+    async with (
+        testing.MemoryCluster(key=KEY) as shop,
+        shop.client("boss") as boss,
+        shop.client("till-7", key=till()) as seller,
+    ):
+        await boss.put_item("MUG")
+        await boss.receive({"MUG": 100_000})
+        leader, revoked_at = await shop.leader(), []
+        machine = leader.cluster._engine.machine
+
+        async def sell() -> None:
+            with pytest.raises(PermissionDenied):  # noqa: PT012
+                while True:
+                    with suppress(OutcomeUnknown):
+                        await seller.ship({"MUG": 1})
+
+        def cut_once_revoked(source, target, data, carry=shop.network._carry) -> None:
+            if machine.revoked and not revoked_at:
+                revoked_at.append(machine.seq)
+                shop.cut(leader)
+            carry(source, target, data)
+
+        shop.network._carry = cut_once_revoked
+        async with anyio.create_task_group() as group:
+            for _ in range(8):
+                group.start_soon(sell)
+            await eventually(lambda: machine.seq > 50)
+            group.start_soon(boss.revoke_credentials, "till-7")
+            await eventually(lambda: bool(revoked_at))
+            await shop.crash(leader)
+        await shop.start(leader)
+        await shop.converged()
+        assert [leader.cluster.status().seq] == revoked_at
+
+
 async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
     """In three steps, with a server that is away for some time, and no call fails."""
     shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1")
@@ -161,7 +199,7 @@ async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
             before = sold[number]
             await eventually(lambda: sold[number] > before + 20)
 
-        for _ in range(32):
+        for _ in range(64):
             group.start_soon(sell, 0, boss)
         await see_sales(0)
         with pytest.raises(InvalidRequest, match=f"do not have the key {new} yet"):
@@ -177,7 +215,7 @@ async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
         await third.ready()
         assert await boss.add_key(NEW_KEY) == ()
         await boss.use_key(NEW_KEY)
-        for _ in range(32):
+        for _ in range(64):
             group.start_soon(sell, 1, seller)
         await see_sales(0)
         await see_sales(1)
