@@ -57,6 +57,8 @@ def events_until(process: subprocess.Popen[str], event: str) -> list[dict[str, A
     [(signal.SIGTERM, "asyncio"), (signal.SIGINT, "trio"), (signal.SIGHUP, "asyncio")],
 )
 def test_a_signal_stops_it_in_order(number: signal.Signals, backend: str, tmp_path: Path) -> None:
+    if number == signal.SIGHUP and signal.getsignal(number) is signal.SIG_IGN:
+        pytest.skip("under nohup a server ignores SIGHUP")
     with serving(tmp_path, "--json", "--backend", backend) as process:
         (listening,) = events_until(process, "listening")
         assert listening["address"][0] == "127.0.0.1"
