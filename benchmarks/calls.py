@@ -9,6 +9,7 @@ and journals in memory.
 from __future__ import annotations
 
 import argparse
+import gc
 from collections.abc import Mapping
 from cProfile import Profile
 from pathlib import Path
@@ -61,6 +62,7 @@ async def profile(callers: int) -> Mapping[Function, Any]:
         await inventory.put_item("MUG")
         await inventory.receive({"MUG": 10**6})
         await sell(inventory, callers, 20)
+        gc.collect()  # or the finalizers of an earlier cluster might be counted
         with Profile() as profiled:
             await sell(inventory, callers, SALES // callers)
     stats: Mapping[Function, Any] = Stats(profiled).stats  # type: ignore[attr-defined]

@@ -13,7 +13,7 @@ import anyio
 import pytest
 from attrs import define, field
 
-from benchmarks import compare, turns
+from benchmarks import compare
 from benchmarks.__main__ import read_options
 from benchmarks.compare import Rounds
 from benchmarks.peers.api import Load, PeerFailed, Promises, Work, calling
@@ -53,24 +53,26 @@ class Fake:
         async def answer(number: int, sku: str) -> None:
             if self.fails:
                 raise ConnectionError("nobody there")
-            await anyio.sleep(0.1 if self.hangs else 0)
+            await anyio.sleep(0.1 if self.hangs else 0.003)
 
         return calling(answer, callers, SKUS)
 
 
-def run(monkeypatch: pytest.MonkeyPatch, *peers: Fake) -> dict[str, Any]:
-    monkeypatch.setattr(compare, "PEERS", {peer.name: peer for peer in peers})
-    monkeypatch.setattr(compare, "SETTLE_S", 0)
-    monkeypatch.setattr(turns, "WARM_UP_S", 0)
-    options = read_options(["compare", "--callers", "2", "--rounds", "2", "--seconds", "0.01"])
-    return anyio.run(compare.measure, options)
+@pytest.fixture
+def run(monkeypatch, run_in_virtual_time):
+    def run(*peers: Fake) -> dict[str, Any]:
+        monkeypatch.setattr(compare, "PEERS", {peer.name: peer for peer in peers})
+        monkeypatch.setattr(compare, "SETTLE_S", 0)
+        options = read_options(["compare", "--callers", "2", "--rounds", "2", "--seconds", "0.01"])
+        return run_in_virtual_time(compare.measure, options)
+
+    return run
 
 
 def test_who_is_absent_or_fails_is_left_out_with_a_reason(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    run, capsys: pytest.CaptureFixture[str]
 ) -> None:
     found = run(
-        monkeypatch,
         Fake("distinv"),
         Fake("other"),
         Fake("absent", absent="apt-get install absent"),
@@ -91,15 +93,15 @@ def test_who_is_absent_or_fails_is_left_out_with_a_reason(
     assert "without absent: apt-get install absent" in capsys.readouterr().out
 
 
-def test_a_round_without_any_answer_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    told = run(monkeypatch, Fake("distinv"), Fake("slow", hangs=True))["compare"]
+def test_a_round_without_any_answer_is_told(run) -> None:
+    told = run(Fake("distinv"), Fake("slow", hangs=True))["compare"]
     assert {row["peer"] for row in told["rows"]} == {"distinv"}
     assert told["peers"]["slow"]["silent"][0] == "2 callers, round 1"
 
 
-def test_without_distinv_there_is_nothing_to_compare(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_distinv_there_is_nothing_to_compare(run) -> None:
     with pytest.raises(BaseExceptionGroup):
-        run(monkeypatch, Fake("distinv", fails=True))
+        run(Fake("distinv", fails=True))
 
 
 def loops(*rates: float) -> dict[int, Loop]:

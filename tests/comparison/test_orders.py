@@ -12,7 +12,7 @@ import anyio
 import pytest
 from attrs import define, field
 
-from benchmarks import orders, report, turns
+from benchmarks import orders, report
 from benchmarks.__main__ import read_options
 from benchmarks.peers.api import Order, Promises, Ship
 from benchmarks.peers.postgresql import POSTGRESQL, POSTGRESQL_EARLY, PostgreSql
@@ -46,7 +46,7 @@ class Fake:
     @asynccontextmanager
     async def shipping(self, callers: int) -> AsyncIterator[Ship]:
         async def ship(caller: int, order: Order) -> bool:
-            await anyio.sleep(0)
+            await anyio.sleep(0.003)
             if order.key in self.keys and self.flaw != "repeats":
                 return True
             if self.flaw != "oversells" and not all(self.stock[sku] for sku in order.skus):
@@ -66,18 +66,18 @@ class Fake:
         return self.stock
 
 
-def run(monkeypatch: pytest.MonkeyPatch, *systems: Fake) -> dict[str, Any]:
-    monkeypatch.setattr(orders, "STOCK_SYSTEMS", {system.name: system for system in systems})
-    monkeypatch.setattr(turns, "WARM_UP_S", 0)
-    monkeypatch.setattr(turns, "ROUND_PATIENCE_S", float("inf"))  # however busy the machine is
-    options = read_options(["orders", "--rounds", "2", "--seconds", "0.01"])
-    return anyio.run(orders.measure, options)
+@pytest.fixture
+def run(monkeypatch, run_in_virtual_time):
+    def run(*systems: Fake) -> dict[str, Any]:
+        monkeypatch.setattr(orders, "STOCK_SYSTEMS", {system.name: system for system in systems})
+        options = read_options(["orders", "--rounds", "2", "--seconds", "0.01"])
+        return run_in_virtual_time(orders.measure, options)
+
+    return run
 
 
-def test_every_workload_has_its_figures_and_ratios(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    found = run(monkeypatch, Fake("distinv"), Fake("postgresql"))
+def test_every_workload_has_its_figures_and_ratios(run, capsys: pytest.CaptureFixture[str]) -> None:
+    found = run(Fake("distinv"), Fake("postgresql"))
     assert orders.succeeded(found)
     rows = found["orders"]["rows"]
     assert [(row["what"], row["peer"]) for row in rows] == [
@@ -102,10 +102,8 @@ def test_every_workload_has_its_figures_and_ratios(
         ("forgets", f"{PLENTY} of {SKUS[0]} are on hand"),
     ],
 )
-def test_who_does_something_else_is_left_out(
-    flaw: str, reason: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    found = run(monkeypatch, Fake("distinv"), Fake("other", flaw))
+def test_who_does_something_else_is_left_out(flaw: str, reason: str, run) -> None:
+    found = run(Fake("distinv"), Fake("other", flaw))
     assert reason in found["orders"]["absent"]["other"]
     assert {row["peer"] for row in found["orders"]["rows"]} == {"distinv"}
     assert not orders.succeeded(found)

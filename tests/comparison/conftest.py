@@ -1,0 +1,22 @@
+"""Benchmarks in virtual time: what a round counts does not depend on how busy the machine is."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import anyio
+import pytest
+
+from benchmarks import turns
+from benchmarks.peers import api
+from distinv.testing import jumping_clock
+
+
+@pytest.fixture
+def run_in_virtual_time(monkeypatch):
+    """Like `anyio.run`. The clock moves only while all tasks sleep, so a fake system has to."""
+    for module in (turns, api):
+        monkeypatch.setattr(module, "time", SimpleNamespace(time=anyio.current_time))
+    monkeypatch.setattr(turns, "WARM_UP_S", 0)
+    backend, options = jumping_clock("asyncio")
+    return lambda *call: anyio.run(*call, backend=backend, backend_options=options)
