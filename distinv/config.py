@@ -46,7 +46,7 @@ class Timing:
     evict_after_us: int = 600 * SECOND
     """A voter that is silent for this long is replaced: a machine restarts in less."""
     order_us: int = 2 * SECOND
-    """How long a leader works on an order to give or take a vote before it says "not yet": less
+    """How long a leader works on a request to give or take a vote before it says "not yet": less
     than a client waits before it turns to another server (`client_read_us`)."""
     retry_us: int = 100 * MILLISECOND
     """How often an unanswered prepare, probe or pull is sent again."""
@@ -218,7 +218,7 @@ class Limits(SharedLimits):
     voters_max: int = 5
     """Two of five may fail; more voters make every write wait for more disks."""
     voters_min: int = 3
-    """Never are there less because voters are gone; only an order goes below."""
+    """Never are there less because voters are gone; only a request goes below."""
     dissolved_remembered: int = 8
     """Dissolved clusters that a server tells stragglers of: the last ones, in one datagram."""
     births_refused: int = 1_000

@@ -33,7 +33,7 @@ def add_to(commands: Commands) -> None:
                 "--yes", action="store_true", help="also when only one voter remains"
             )
         add_client(parser)
-        parser.set_defaults(run=_run, order=name)
+        parser.set_defaults(run=_run, action=name)
     hand_over = commands.add_parser(
         "hand-over",
         help="let another server lead",
@@ -41,7 +41,7 @@ def add_to(commands: Commands) -> None:
     )
     hand_over.add_argument("server", metavar="SERVER", nargs="?", help="its name, or its id")
     add_client(hand_over)
-    hand_over.set_defaults(run=_run, order="hand-over")
+    hand_over.set_defaults(run=_run, action="hand-over")
 
 
 def _run(options: argparse.Namespace) -> int:
@@ -55,14 +55,14 @@ def _run(options: argparse.Namespace) -> int:
 
 async def _carry_out(options: argparse.Namespace, client: InventoryClient) -> str:
     server = options.server and _named(options.server)
-    if options.order == "hand-over":
+    if options.action == "hand-over":
         before = (await client.cluster()).leader
         await client.transfer_leadership(server)
         return await who_leads(client, server, before)
-    if options.order == "promote":
+    if options.action == "promote":
         await client.promote_server(server)
         return f"{options.server} votes"
-    if options.order == "leave":
+    if options.action == "leave":
         await client.dismiss_server(server, confirmed=options.yes)
         return f"{options.server} has left and stops"
     await client.remove_server(server, confirmed=options.yes)

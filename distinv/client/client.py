@@ -319,7 +319,7 @@ class InventoryClient(AsyncInventory):
         Returns when a majority of the voters knows it. Raises NotFound for a server that the
         leader does not hear, InvalidRequest when there are voters enough.
         """
-        await self._order("promote", server, timeout)
+        await self._admin_request("promote", server, timeout)
 
     async def remove_server(
         self, server: str | int, *, confirmed: bool = False, timeout: float | None = None
@@ -328,10 +328,10 @@ class InventoryClient(AsyncInventory):
 
         While it runs it goes on as a replica without a vote. Raises NotFound, and InvalidRequest
         when nobody else could vote, or when one voter of three would be left, which has to be
-        `confirmed`. OutcomeUnknown, as every order about the cluster, when it was sent and not
+        `confirmed`. OutcomeUnknown, as every request about the cluster, when it was sent and not
         confirmed in time: it may be carried out yet, and giving it again does no harm.
         """
-        await self._order("remove", server, timeout, confirmed=confirmed)
+        await self._admin_request("remove", server, timeout, confirmed=confirmed)
 
     async def dismiss_server(
         self, server: str | int, *, confirmed: bool = False, timeout: float | None = None
@@ -340,18 +340,18 @@ class InventoryClient(AsyncInventory):
 
         Raises what `remove_server` does.
         """
-        await self._order("leave", server, timeout, confirmed=confirmed)
+        await self._admin_request("leave", server, timeout, confirmed=confirmed)
 
     async def transfer_leadership(
         self, server: str | int | None = None, *, timeout: float | None = None
     ) -> None:
         """Let another voter lead, by default the best follower. Returns when it does."""
-        await self._order("transfer", server, timeout)
+        await self._admin_request("transfer", server, timeout)
 
     async def whoami(self, *, timeout: float | None = None) -> Claims | None:
         """What a server takes this client for: the claims of its credential, or None with the
         cluster key, which may do everything."""
-        return decode_claims(await self._order("whoami", None, timeout))
+        return decode_claims(await self._admin_request("whoami", None, timeout))
 
     async def revoke_credentials(self, name: str, *, timeout: float | None = None) -> bool:
         """Refuse whoever has this name, from now on and on every server.
@@ -359,15 +359,15 @@ class InventoryClient(AsyncInventory):
         What was under way may still be carried out; when this returns, nothing more is. Returns
         whether the name has been used lately: if not, is it spelt right? Raises InvalidRequest.
         """
-        return await self._order("revoke", None, timeout, name=name) == SEEN
+        return await self._admin_request("revoke", None, timeout, name=name) == SEEN
 
     async def allow_credentials(self, name: str, *, timeout: float | None = None) -> None:
         """Take a revocation back: whoever has a credential of this name may use it again."""
-        await self._order("allow", None, timeout, name=name)
+        await self._admin_request("allow", None, timeout, name=name)
 
     async def revoked(self, *, timeout: float | None = None) -> tuple[RevokedName, ...]:
         """The names that were revoked, the last one first."""
-        return revoked_names(await self._order("revoked", None, timeout))
+        return revoked_names(await self._admin_request("revoked", None, timeout))
 
     async def add_key(
         self, key: bytes | str | os.PathLike[str], *, timeout: float | None = None
@@ -416,7 +416,7 @@ class InventoryClient(AsyncInventory):
         look = partial(self.cluster, timeout=timeout)
         return KeyChange(look, survey, sealed=self._key is not None)
 
-    async def _order(
+    async def _admin_request(
         self,
         what: str,
         server: str | int | None,
@@ -429,7 +429,7 @@ class InventoryClient(AsyncInventory):
         deadline = self._deadline(timeout)
         node = 0 if server is None else await self._node_of(server, timeout)
         ended = await driver.call(
-            lambda now: driver.session.order(
+            lambda now: driver.session.admin_request(
                 what, node, now, deadline, confirmed=confirmed, name=name
             )
         )

@@ -40,8 +40,8 @@ _FINAL = {
 _NOT_TAKEN_UP = ("not_leader", "overloaded")
 
 _NOT_CONFIRMED = (
-    "The cluster has not confirmed the order in time: it may have been carried out, or be carried "
-    "out yet. `distinv status` shows who votes and who leads; giving the order again does no harm."
+    "The cluster has not confirmed the request in time: it may have been carried out, or may be "
+    "later. `distinv status` shows who votes and who leads; it is safe to send the request again."
 )
 
 
@@ -55,12 +55,12 @@ class Question:
     deadline: int
     questions: Questions
     id: int = 0
-    order: tuple[str, int, bool, str] | None = None
+    admin: tuple[str, int, bool, str] | None = None
     """What is wished of the cluster itself, and of which server, instead of a read."""
     patience_us: int = 0
     """How long the answer may be put off while there is nothing new."""
     begun: bool = False
-    """A leader may have taken the order up, in a try whose answer is lost or was "later"."""
+    """A leader may have taken the request up, in a try whose answer is lost or was "later"."""
     unsettled: bool = False
     """The same, but for servers that only said that they had no leader."""
     asked_at: int = 0
@@ -72,7 +72,7 @@ class Question:
     @property
     def lets_go(self) -> bool:
         """It is fulfilled when the server is not there any more."""
-        return self.order is not None and self.order[0] in ("remove", "leave")
+        return self.admin is not None and self.admin[0] in ("remove", "leave")
 
     def expire(self, now: int) -> None:
         self.questions.give_up(self)
@@ -124,7 +124,7 @@ class Questions:
         floor_us, ceiling_us = timing.client_backoff_floor_us, timing.client_backoff_ceiling_us
         self._local = _Lane(Backoff(random, floor_us, ceiling_us))
         self._strict = _Lane(Backoff(random, floor_us, ceiling_us))
-        """What needs a leader: linearizable reads, and orders."""
+        """What needs a leader: linearizable reads, and admin requests."""
         self._lanes = (self._local, self._strict)
         self._impatient_at = 0
         """Not later than the first that was asked is overdue; put right when it is reached."""
@@ -135,14 +135,14 @@ class Questions:
         linearizable: bool,
         min_seq: int,
         deadline: int,
-        order: tuple[str, int, bool, str] | None = None,
+        admin: tuple[str, int, bool, str] | None = None,
         patience_us: int = 0,
     ) -> int:
-        """Take a read in, or an order. Raises Overloaded."""
+        """Take a read in, or an admin request. Raises Overloaded."""
         if len(self.open) >= self._limits.pending_reads:
             raise Overloaded("This client has too many open reads.", retry_after=RETRY_AFTER)
         question = Question(
-            linearizable, min_seq, body, deadline, self, order=order, patience_us=patience_us
+            linearizable, min_seq, body, deadline, self, admin=admin, patience_us=patience_us
         )
         call = self._calls.enter(question)
         self.open[call] = self._lane_of(question).waiting[call] = question
@@ -152,8 +152,8 @@ class Questions:
         return self._strict if question.linearizable else self._local
 
     def detach(self, question: Question) -> DistinvError | None:
-        """The caller has gone. Returns how an order would end now; a read has no effect."""
-        end = None if question.order is None else self._unanswered(question)
+        """The caller has gone. Returns how an admin request would end now; a read has no effect."""
+        end = None if question.admin is None else self._unanswered(question)
         self._calls.abandon(question.id)
         self._drop(question)
         return end
@@ -171,9 +171,9 @@ class Questions:
         return lane
 
     def _unanswered(self, question: Question) -> DistinvError:
-        """A read is `Unavailable` however often it was sent; an order may still be carried out."""
+        """A read is `Unavailable` however often it was sent; an admin request may take effect."""
         under_way = question.unsettled or question.id in self._lane_of(question).asked
-        if question.order is not None and under_way:
+        if question.admin is not None and under_way:
             return OutcomeUnknown(_NOT_CONFIRMED)
         error = self._unavailable(question.reason)
         if question.min_seq and not question.reason and isinstance(error, TimedOut):
@@ -200,8 +200,8 @@ class Questions:
         if not self.under_way or overdue_at < self._impatient_at:
             self._impatient_at = overdue_at
         lane.asked[question.id] = question
-        if question.order is not None:
-            return AdminRequest(question.id, *question.order)
+        if question.admin is not None:
+            return AdminRequest(question.id, *question.admin)
         return Query(
             question.id,
             question.linearizable,

@@ -166,7 +166,7 @@ class ClientSession:
             query, linearizable, min_seq, deadline, patience_us=patience_us
         )
 
-    def order(
+    def admin_request(
         self,
         what: str,
         server: int,
@@ -176,7 +176,7 @@ class ClientSession:
         confirmed: bool = False,
         name: str = "",
     ) -> int:
-        """Wish something of the cluster itself; the completion's value says what it came to.
+        """Take in a request about the cluster itself; the completion's value is the answer.
 
         It is sent again until it is so, or the time is over. Raises Overloaded.
         """
@@ -230,7 +230,7 @@ class ClientSession:
     def detach(self, call: int) -> DistinvError | None:
         """The caller has gone: there will be no completion.
 
-        Of a command or an order: OutcomeUnknown when it may take effect, else an Unavailable.
+        Of a command or an admin request: OutcomeUnknown if it may take effect, else Unavailable.
         """
         match self._calls.get(call):
             case PendingCommand() as command:

@@ -62,7 +62,7 @@ class Changes:
         """The commit index at each heartbeat of the last second, with its time: who keeps up holds
         durably what was committed at the first of them."""
         self._readiness = Readiness(node, leader)
-        self.orders: list[_Requested] = []
+        self.requests: list[_Requested] = []
         self._transfers: list[int] = []
         """Tickets of those who wait for somebody else to lead."""
         self._unconfirmed: set[NodeId] = set()
@@ -70,46 +70,46 @@ class Changes:
         self._put_off: set[NodeId] = set()
         """Who asked to lose its vote, and was told to ask again later."""
         self._wishes: dict[NodeId, bool] = {}
-        """Who shall vote by order, and who shall not; until they fall silent. A removed server
+        """Who shall vote on request, and who shall not; until they fall silent. A removed server
         that knows of it says so itself, to the next leader as well (`HeartbeatAck.abstains`)."""
 
-    # --- orders -------------------------------------------------------------------------------
+    # --- requests -----------------------------------------------------------------------------
 
-    def order(self, order: VoteChange) -> None:
+    def change_vote(self, request: VoteChange) -> None:
         """Take or give a vote. Answered when a majority of the new set knows the outcome."""
-        node, server = self._node, order.server
-        refusal = self._refusal(server, votes=order.votes)
-        if refusal is None and not order.confirmed and self._would_be_few(order):
+        node, server = self._node, request.server
+        refusal = self._refusal(server, votes=request.votes)
+        if refusal is None and not request.confirmed and self._would_be_few(request):
             refusal = FEW if self._settled else "not_yet"
-        if refusal == "not_yet" and not order.votes:
+        if refusal == "not_yet" and not request.votes:
             self._put_off.add(server)
         else:
             self._put_off.discard(server)
         if refusal is not None:
             if refusal == FEW and server in self._unconfirmed:
                 self._wishes.pop(server, None)  # it was to be replaced by somebody who has gone
-            node.emit(RequestAnswered(order.ticket, False, refusal))
+            node.emit(RequestAnswered(request.ticket, False, refusal))
             return
-        if order.confirmed:
+        if request.confirmed:
             self._unconfirmed.discard(server)
         elif not self.is_leaving(server):
             self._unconfirmed.add(server)
-        self._wishes[server] = order.votes
+        self._wishes[server] = request.votes
         until = node.now + node.timing.order_us
-        self.orders.append(
+        self.requests.append(
             _Requested(
-                *(order.ticket, server, order.votes, order.stop, until),
+                *(request.ticket, server, request.votes, request.stop, until),
                 told_at=node.now - node.timing.heartbeat_us,
             )
         )
         self._look_at = node.now
-        self._settle_orders()
+        self._settle_requests()
 
     def _refusal(self, server: NodeId, *, votes: bool) -> str | None:
         node, leader = self._node, self._leader
         if not leader.serving or node.log.dissolved is not None:
             return "no_leader"
-        if len(self.orders) >= node.limits.servers_max:
+        if len(self.requests) >= node.limits.servers_max:
             return "overloaded"
         known = server == node.self_id or leader.progress_of(server) is not None
         if not known:
@@ -143,12 +143,12 @@ class Changes:
             odd += f"; or remove {silent[0]}, which does not keep up: then this one gets its vote"
         return odd if self._settled else "not_yet"
 
-    def _would_be_few(self, order: VoteChange) -> bool:
+    def _would_be_few(self, request: VoteChange) -> bool:
         """It takes a vote that nobody who is there will have instead."""
         voting, least = self._voting(), self._node.limits.voters_min
-        if order.votes or order.server not in voting or len(voting) < least:
+        if request.votes or request.server not in voting or len(voting) < least:
             return False
-        return odd_voters(len(self._others_than(order.server)), len(voting)) < least
+        return odd_voters(len(self._others_than(request.server)), len(voting)) < least
 
     def _others_than(self, server: NodeId) -> list[Member]:
         return [
@@ -192,9 +192,9 @@ class Changes:
         for ticket in self._transfers:
             self._node.emit(RequestAnswered(ticket, done, "" if done else "not_yet"))
         self._transfers.clear()
-        for order in self.orders:
-            self._node.emit(RequestAnswered(order.ticket, False, "not_yet"))
-        self.orders.clear()
+        for request in self.requests:
+            self._node.emit(RequestAnswered(request.ticket, False, "not_yet"))
+        self.requests.clear()
 
     # --- the voter set ------------------------------------------------------------------------
 
@@ -228,7 +228,7 @@ class Changes:
         if node.now < self._look_at:
             return
         self._look_at = node.now + node.timing.autopilot_us
-        self._settle_orders()
+        self._settle_requests()
         self._look()
 
     def _prove(self) -> None:
@@ -309,7 +309,7 @@ class Changes:
         members = [
             Member(node.self_id, node.self_id in voting, leaving=self.is_leaving(node.self_id))
         ]
-        wanted = [order.server for order in self.orders if order.votes]
+        wanted = [request.server for request in self.requests if request.votes]
         replacing = any(self.is_leaving(peer) or leader.is_replaced(peer) for peer in voting)
         for peer in sorted({*voting, *leader.peers} - {node.self_id}):
             progress = leader.progress_of(peer)
@@ -334,7 +334,7 @@ class Changes:
         return members
 
     def is_leaving(self, server: NodeId) -> bool:
-        """It shall have no vote any more, by an order to this leader."""
+        """It shall have no vote any more, by a request to this leader."""
         return self._wishes.get(server) is False
 
     def wants_to_go(self, server: NodeId) -> bool:
@@ -342,7 +342,7 @@ class Changes:
         return self.is_leaving(server) or (server in self._put_off and not self._settled)
 
     def _abstains(self, server: NodeId) -> bool:
-        """It was removed by an order of which only itself may know, and by none called back."""
+        """It was removed by a request of which only itself may know, and by none called back."""
         progress = self._leader.progress_of(server)
         may = progress is not None and progress.abstains is not False
         return may and not self._wishes.get(server)
@@ -368,24 +368,24 @@ class Changes:
     # --- who waits for it ---------------------------------------------------------------------
 
     def on_commit(self) -> None:
-        """The commit index moved, here or as a follower says, and there are `orders`."""
-        self._settle_orders()
+        """The commit index moved, here or as a follower says, and there are `requests`."""
+        self._settle_requests()
 
-    def _settle_orders(self) -> None:
+    def _settle_requests(self) -> None:
         node = self._node
-        for order in list(self.orders):
-            decided = (order.server in self._voting()) is order.votes and self._is_known()
-            done = decided and (order.votes or not self._has_to_know(order.server))
-            if done or node.now >= order.until:
-                self.orders.remove(order)
-                if done and order.server == node.self_id and not order.votes:
+        for request in list(self.requests):
+            decided = (request.server in self._voting()) is request.votes and self._is_known()
+            done = decided and (request.votes or not self._has_to_know(request.server))
+            if done or node.now >= request.until:
+                self.requests.remove(request)
+                if done and request.server == node.self_id and not request.votes:
                     node.abstain(node.voters_index)  # nobody else tells it
-                elif done and order.stop:
-                    node.send(order.server, Dismissed(True, node.voters_index))
-                node.emit(RequestAnswered(order.ticket, done, "" if done else "not_yet"))
-            elif decided and node.now - order.told_at >= node.timing.heartbeat_us:
-                order.told_at = node.now
-                node.send(order.server, Dismissed(order.stop, node.voters_index))
+                elif done and request.stop:
+                    node.send(request.server, Dismissed(True, node.voters_index))
+                node.emit(RequestAnswered(request.ticket, done, "" if done else "not_yet"))
+            elif decided and node.now - request.told_at >= node.timing.heartbeat_us:
+                request.told_at = node.now
+                node.send(request.server, Dismissed(request.stop, node.voters_index))
 
     def _has_to_know(self, server: NodeId) -> bool:
         """It lives, and does not know yet that it was removed: were this leader to die now, the
@@ -406,7 +406,7 @@ class Changes:
         self._wishes.pop(peer, None)
 
     def on_abstains(self, peer: NodeId) -> None:
-        """It says of itself whether it abstains: what was ordered is its own to remember."""
-        self._settle_orders()
-        if peer not in self._voting() and not any(each.server == peer for each in self.orders):
+        """It says of itself whether it abstains: what was requested is its own to remember."""
+        self._settle_requests()
+        if peer not in self._voting() and not any(each.server == peer for each in self.requests):
             self._wishes.pop(peer, None)

@@ -231,7 +231,7 @@ class NotAppended(_Value, frozen=True):
 
 
 class RequestAnswered(_Value, frozen=True):
-    """What became of an order. Done: a majority of the voters knows that it is committed.
+    """What became of a request. Done: a majority of the voters knows that it is committed.
 
     Else `detail` says why: no_leader (ask the next one), not_yet (it goes on), overloaded,
     unknown_server, or words for people.

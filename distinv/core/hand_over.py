@@ -119,7 +119,7 @@ class HandOver:
                 return
 
     def _may_be_offered(self, peer: NodeId) -> bool:
-        """Without an order only to who is alive, keeps up, stays in the cluster, and has not just
+        """Without a request only to who is alive, keeps up, stays in the cluster, and has not just
         failed to take over: nobody is served meanwhile."""
         node, progress = self._node, self._leader.progress_of(peer)
         assert progress is not None, "a voter whom the leader does not serve"

@@ -222,7 +222,7 @@ class Leader:
             progress.came_blank = ack.commit == 0
         if ack.commit > progress.commit:
             progress.commit = ack.commit
-            if self.changes.orders:
+            if self.changes.requests:
                 self.changes.on_commit()
         node.clocks.observe(source, ack.clock_us, node.now)
         if ack.round > progress.round:
@@ -377,7 +377,7 @@ class Leader:
         index = quorum_value(node.sets, held)
         if index > node.commit and index >= self._noop_index:
             node.advance_commit(index)
-            if self.changes.orders:
+            if self.changes.requests:
                 self.changes.on_commit()
 
     def maybe_serve(self) -> None:

@@ -328,7 +328,7 @@ def _on_transfer(node: Node, event: TransferLeadership) -> None:
 
 def _on_order(node: Node, event: VoteChange) -> None:
     if isinstance(node.role, Leader):
-        node.role.changes.order(event)
+        node.role.changes.change_vote(event)
     else:
         node.emit(RequestAnswered(event.ticket, False, "not_leader"))
 

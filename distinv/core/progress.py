@@ -57,7 +57,7 @@ class FollowerProgress:
     protocol: int = SPEAKS[0]
     """The newest that it speaks; until it has said so, the oldest there is."""
     abstains: bool | None = None
-    """Without a vote, it takes none but by order, as it said itself; None: it has not said."""
+    """Without a vote, it takes none but on request, as it said itself; None: it has not said."""
 
     @served_since.default
     def _now(self) -> int:

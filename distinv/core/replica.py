@@ -171,7 +171,7 @@ class Replica(LocalLog, ABC):
         self.random = random
         self.preempt = preempt
         self._abstains_from: int | None = None
-        """It was removed by order: a leader may give it a vote by order only, with a voter set
+        """It was removed on request: a leader may give it a vote on request only, with a voter set
         above this index. Nothing durable: who starts it again wants it back."""
         self.sets: VoterSets = ()
         """The voter sets in play (invariant 5)."""
@@ -339,11 +339,11 @@ class Replica(LocalLog, ABC):
 
     @property
     def abstains(self) -> bool:
-        """It goes without a vote until it is promoted by order, or started again."""
+        """It goes without a vote until it is promoted on request, or started again."""
         return self._abstains_from is not None
 
     def abstain(self, voters_index: int) -> None:
-        """It was removed by order, and no voter set up to this index gives it a vote."""
+        """It was removed on request, and no voter set up to this index gives it a vote."""
         if not self.abstains:
             self.tell("was removed by order: goes on as a replica, and takes no vote by itself")
         self._abstains_from = voters_index

@@ -48,7 +48,7 @@ class AdminRequests:
         return out
 
     def on_request(
-        self, client: NodeId, order: AdminRequest, situation: Situation, term: int | None = None
+        self, client: NodeId, request: AdminRequest, situation: Situation, term: int | None = None
     ) -> events.VoteChange | events.TransferLeadership | Revocation | None:
         """What the core is to be asked or the log is to hold, if anything.
 
@@ -58,92 +58,92 @@ class AdminRequests:
         claims = self._permissions.holders.get(client)
         if claims is not None:
             denied = self._permissions.why_not(claims.name, claims)
-            if not denied and order.what != "whoami" and not claims.may("operate"):
+            if not denied and request.what != "whoami" and not claims.may("operate"):
                 denied = claims.lacks("operate")
             if denied:
-                self._deny(client, order, denied, situation, "permission_denied")
+                self._deny(client, request, denied, situation, "permission_denied")
                 return None
-        if order.what == "whoami":
+        if request.what == "whoami":
             known = b"" if claims is None else encode_claims(claims)
-            self.outbox.append((client, Answer(order.number, known)))
+            self.outbox.append((client, Answer(request.number, known)))
             return None
         if not situation.serving:
             reason = "no_leader" if situation.leader is None else "not_leader"
-            self._deny(client, order, reason, situation)
+            self._deny(client, request, reason, situation)
             return None
         if len(self._waiting) + len(self.naming) >= self._limit:
-            self._deny(client, order, "overloaded", situation)
+            self._deny(client, request, "overloaded", situation)
             return None
-        if order.what == "revoked":
+        if request.what == "revoked":
             names = self._permissions.machine.revoked.items()
             found = encode_revoked([(name, each.since_us, each.by) for name, each in names])
-            self.outbox.append((client, Answer(order.number, found)))
+            self.outbox.append((client, Answer(request.number, found)))
             return None
-        if order.what in ("revoke", "allow"):
-            return self._on_name(client, order, situation, term)
-        server = NodeId(order.server)
+        if request.what in ("revoke", "allow"):
+            return self._on_name(client, request, situation, term)
+        server = NodeId(request.server)
         ticket = self._next_ticket
         wish: events.VoteChange | events.TransferLeadership
-        if order.what == "transfer":
+        if request.what == "transfer":
             wish = events.TransferLeadership(server or None, ticket)
-        elif order.what in ("promote", "remove", "leave"):
+        elif request.what in ("promote", "remove", "leave"):
             wish = events.VoteChange(
                 ticket,
                 server,
-                votes=order.what == "promote",
-                stop=order.what == "leave",
-                confirmed=order.confirmed,
+                votes=request.what == "promote",
+                stop=request.what == "leave",
+                confirmed=request.confirmed,
             )
         else:
-            self._deny(client, order, f"there is no order {order.what[:20]!r}", situation)
+            self._deny(client, request, f"there is no request {request.what[:20]!r}", situation)
             return None
-        self._waiting[ticket] = (client, order)
+        self._waiting[ticket] = (client, request)
         self._next_ticket += 1
         return wish
 
     # --- names --------------------------------------------------------------------------------
 
     def _on_name(
-        self, client: NodeId, order: AdminRequest, situation: Situation, term: int | None
+        self, client: NodeId, request: AdminRequest, situation: Situation, term: int | None
     ) -> Revocation | None:
-        permissions, revoke = self._permissions, order.what == "revoke"
+        permissions, revoke = self._permissions, request.what == "revoke"
         revoked = permissions.machine.revoked
         # Who is down says nothing of itself; but the log may tell that everybody could once.
         protocol = max(situation.protocol, permissions.machine.agreement.protocol)
         refusal = ""
-        if not order.name:
+        if not request.name:
             refusal = "say whose credentials: a name is missing"
-        elif len(order.name) > self._name_chars:
+        elif len(request.name) > self._name_chars:
             refusal = f"nobody has so long a name: at most {self._name_chars} characters"
         elif protocol < REVOCATIONS_SINCE:
             refusal = "not every server of the cluster knows credentials: upgrade them all first"
-        elif revoke and len(revoked) >= self._revoked_max and order.name not in revoked:
+        elif revoke and len(revoked) >= self._revoked_max and request.name not in revoked:
             refusal = (
                 f"{len(revoked)} names are revoked already: change the cluster key, which ends all "
                 "credentials, then allow old names again"
             )
         if refusal:
-            self._deny(client, order, refusal, situation)
+            self._deny(client, request, refusal, situation)
             return None
-        connected = order.name in [each.name for each in permissions.holders.values()]
-        known = connected or permissions.machine.has_session_of(order.name)
+        connected = request.name in [each.name for each in permissions.holders.values()]
+        known = connected or permissions.machine.has_session_of(request.name)
         seen = SEEN if known else b""
-        under_way = [each.what for _, each, _ in self.naming if each.name == order.name]
-        if under_way and order.what not in under_way:
-            self._deny(client, order, "not_yet", situation)  # the other way round
+        under_way = [each.what for _, each, _ in self.naming if each.name == request.name]
+        if under_way and request.what not in under_way:
+            self._deny(client, request, "not_yet", situation)  # the other way round
             return None
-        if term is None and not under_way and (order.name in revoked) is revoke:
-            self.outbox.append((client, Answer(order.number, seen)))
+        if term is None and not under_way and (request.name in revoked) is revoke:
+            self.outbox.append((client, Answer(request.number, seen)))
             return None
-        self.naming.append((client, order, seen))
+        self.naming.append((client, request, seen))
         if term is not None:
             self._answer_from_term = term + 1
         elif under_way:
             return None
         if revoke:
-            permissions.revoking[order.name] = None
+            permissions.revoking[request.name] = None
         claims = permissions.holders.get(client)
-        return Revocation(order.name, revoke, "" if claims is None else claims.name)
+        return Revocation(request.name, revoke, "" if claims is None else claims.name)
 
     def on_applied(self) -> None:
         """Something was applied: tell whoever has what was wished."""
@@ -151,33 +151,33 @@ class AdminRequests:
             return
         revoked, revoking = self._permissions.machine.revoked, self._permissions.revoking
         waiting, self.naming = self.naming, []
-        for client, order, seen in waiting:
-            if (order.name in revoked) is (order.what == "revoke"):
-                revoking.pop(order.name, None)
-                self.outbox.append((client, Answer(order.number, seen)))
+        for client, request, seen in waiting:
+            if (request.name in revoked) is (request.what == "revoke"):
+                revoking.pop(request.name, None)
+                self.outbox.append((client, Answer(request.number, seen)))
             else:
-                self.naming.append((client, order, seen))
+                self.naming.append((client, request, seen))
 
     def on_not_appended(
         self, names: Container[str], situation: Situation, reason: str = "no_leader"
     ) -> None:
         """The log does not hold these names' revocations: ask again."""
         waiting, self.naming = self.naming, []
-        for client, order, seen in waiting:
-            if order.name in names:
-                self._permissions.revoking.pop(order.name, None)
-                self._deny(client, order, reason, situation)
+        for client, request, seen in waiting:
+            if request.name in names:
+                self._permissions.revoking.pop(request.name, None)
+                self._deny(client, request, reason, situation)
             else:
-                self.naming.append((client, order, seen))
+                self.naming.append((client, request, seen))
 
     def on_leadership(self, situation: Situation) -> None:
         """The leader changed: whoever still waits asks the new one, which knows what the log holds
         in the end."""
-        self.on_not_appended([order.name for _, order, _ in self.naming], situation, "not_yet")
+        self.on_not_appended([request.name for _, request, _ in self.naming], situation, "not_yet")
 
-    def ask_again(self, client: NodeId, order: AdminRequest, situation: Situation) -> None:
+    def ask_again(self, client: NodeId, request: AdminRequest, situation: Situation) -> None:
         """The client takes it for possible that the request has had its effect."""
-        self._deny(client, order, "not_yet", situation)
+        self._deny(client, request, "not_yet", situation)
 
     # --- answers ------------------------------------------------------------------------------
 
@@ -185,16 +185,16 @@ class AdminRequests:
         found = self._waiting.pop(answered.ticket, None)
         if found is None:
             return
-        client, order = found
+        client, request = found
         if answered.done:
-            self.outbox.append((client, Answer(order.number, b"")))
+            self.outbox.append((client, Answer(request.number, b"")))
         else:
-            self._deny(client, order, answered.detail, situation)
+            self._deny(client, request, answered.detail, situation)
 
     def _deny(
         self,
         client: NodeId,
-        order: AdminRequest,
+        request: AdminRequest,
         detail: str,
         situation: Situation,
         reason: str = "invalid_request",
@@ -204,14 +204,14 @@ class AdminRequests:
         elif detail in ASK_AGAIN:
             reason = detail
         leader, address = situation.leader or 0, situation.leader_address
-        self.outbox.append((client, QueryFailed(order.number, reason, detail, leader, address)))
+        self.outbox.append((client, QueryFailed(request.number, reason, detail, leader, address)))
 
 
 # --- leaving ----------------------------------------------------------------------------------
 #
 # Giving the vote up for good: a server asks whoever leads until nobody needs it any more.
 #
-# The answer to an order is for its caller; what ends this is the leader's word (`Dismissed`) that a
+# The answer to a request is for its caller. What ends it is the leader's word (`Dismissed`) that a
 # majority of the remaining voters knows of the change. Until then this server may be needed by one
 # of them to find that out, so it goes on (design of the voter set, `core/changes.py`).
 

@@ -149,7 +149,7 @@ class Engine:
             self._permissions,
             shared_log=bool(shared_log),
         )
-        self._orders = AdminRequests(limits, self._permissions)
+        self._admin = AdminRequests(limits, self._permissions)
         self.node: Node | Relay
         if shared_log is None:
             self.node = Node(
@@ -346,14 +346,14 @@ class Engine:
         """Hand leadership over, if this server leads."""
         self._step(events.TransferLeadership(target), now)
 
-    def order(self, server: NodeId, now: int, *, votes: bool) -> None:
+    def change_vote(self, server: NodeId, now: int, *, votes: bool) -> None:
         """Give a server a vote or take it away, if this one leads; nobody waits for an answer."""
         self._step(events.VoteChange(0, server, votes), now)
 
     def revoke(self, name: str, now: int) -> None:
         """Refuse whoever has this name, if this server leads; nobody waits for an answer."""
         self._looked = False
-        self._on_order(self.self_id, messages.AdminRequest(0, "revoke", 0, name=name), now)
+        self._on_admin_request(self.self_id, messages.AdminRequest(0, "revoke", 0, name=name), now)
 
     def deadline(self) -> int:
         """When `on_deadline` is due; there is always something."""
@@ -434,8 +434,8 @@ class Engine:
         if front.outbox:
             for client, message in front.take_messages():
                 self._send(client, self._earlier_clients.fit(client, message, self.machine), now)
-        if self._orders.outbox:
-            for client, message in self._orders.take_messages():
+        if self._admin.outbox:
+            for client, message in self._admin.take_messages():
                 self._send(client, message, now)
         if endpoint.events:
             self._process_link_events(now)
@@ -495,7 +495,7 @@ class Engine:
             or bool(front.submitted or front.outbox or front.asked)
             or (isinstance(role, Leader) and role.queued)
             or self._upkeep.has_work
-            or bool(self._orders.outbox)
+            or bool(self._admin.outbox)
         )
 
     def apply_more(self, now: int) -> None:
@@ -509,8 +509,8 @@ class Engine:
         applied = self.machine.apply(entry, answers=pending)
         if pending or front.in_log:
             front.on_applied(applied)
-        if self._orders.naming:
-            self._orders.on_applied()
+        if self._admin.naming:
+            self._admin.on_applied()
         self.apply_waiting = index < self.commit
         self._step(events.EntryApplied(index), now)
         if self._watchers.waiting:
@@ -673,26 +673,26 @@ class Engine:
         self._look()
         self.front.on_query(client, message)
 
-    def _on_order(self, client: NodeId, message: messages.AdminRequest, now: int) -> None:
+    def _on_admin_request(self, client: NodeId, message: messages.AdminRequest, now: int) -> None:
         if isinstance(self.node, Relay) and message.what != "whoami":
             # Another server may just have revoked a name, or allowed it again.
             relay, term = self.node, self.node.term
 
             def decide() -> None:
                 if relay.term != term:  # its client may have gone on at another server
-                    self._orders.ask_again(client, message, self.front.situation)
+                    self._admin.ask_again(client, message, self.front.situation)
                 elif client == self.self_id or client in self.front.clients:  # its rights are known
-                    self._decide_order(client, message, relay.now, term)
+                    self._decide_admin_request(client, message, relay.now, term)
 
             self.front.after_barrier(client, message.number, decide)
         else:
-            self._decide_order(client, message, now)
+            self._decide_admin_request(client, message, now)
 
-    def _decide_order(
+    def _decide_admin_request(
         self, client: NodeId, message: messages.AdminRequest, now: int, term: int | None = None
     ) -> None:
         self._look()
-        wish = self._orders.on_request(client, message, self.front.situation, term)
+        wish = self._admin.on_request(client, message, self.front.situation, term)
         if isinstance(wish, Revocation):
             self.front.submitted.append(wish)
         elif wish is not None:
@@ -834,13 +834,13 @@ class Engine:
         self.front.on_not_appended(effect.commands, effect.reason)
         names = [each.name for each in effect.commands if isinstance(each, Revocation)]
         if names:
-            self._orders.on_not_appended(names, self.front.situation)
+            self._admin.on_not_appended(names, self.front.situation)
 
-    def _do_order_answered(self, effect: events.RequestAnswered, now: int) -> None:
+    def _do_request_answered(self, effect: events.RequestAnswered, now: int) -> None:
         self._look()
         if effect.ticket == LEAVING and not effect.done:
             self.leaving.on_refused(effect.detail, effect.detail)
-        self._orders.on_answered(effect, self.front.situation)
+        self._admin.on_answered(effect, self.front.situation)
 
     def _do_probe(self, effect: events.Probe, now: int) -> None:
         address = self.endpoint.address_of(effect.peer)
@@ -854,7 +854,7 @@ class Engine:
             self.front.on_not_appended(self.front.take_submissions(), "no_leader")
             self._agreeing.forget()
         self.front.on_leadership(effect.serving)
-        self._orders.on_leadership(self.front.situation)
+        self._admin.on_leadership(self.front.situation)
         self._presence.server_list.leaderless.on_leader(
             effect.leader, serving=effect.serving, now=now
         )
@@ -903,7 +903,7 @@ _CLIENT_MESSAGES: dict[type, Any] = {
     messages.Request: Engine._on_client_request,
     messages.EndSession: Engine._on_client_end,
     messages.Query: Engine._on_client_query,
-    messages.AdminRequest: Engine._on_order,
+    messages.AdminRequest: Engine._on_admin_request,
     messages.Ping: Engine._on_ping,
     messages.StatusRequest: Engine._on_status,
     messages.KeyRequest: Engine._on_key_request,
@@ -941,7 +941,7 @@ _EFFECTS: dict[type, Any] = {
     events.ReadReady: Engine._do_read_ready,
     events.ReadFailed: Engine._do_read_failed,
     events.NotAppended: Engine._do_not_appended,
-    events.RequestAnswered: Engine._do_order_answered,
+    events.RequestAnswered: Engine._do_request_answered,
     events.Probe: Engine._do_probe,
     events.LeaderChanged: Engine._do_leader_changed,
     events.MembersChanged: Engine._do_members_changed,

@@ -262,7 +262,7 @@ class HeartbeatAck(_Message, frozen=True, tag=21):
     protocol: Number = SPEAKS[1]
     """The newest that it speaks: of what is later, it can hold nothing."""
     abstains: bool = False
-    """It was removed by order: without another order it takes no vote."""
+    """It was removed on request: without another request it takes no vote."""
 
 
 class BallotRefused(_Message, frozen=True, tag=22):
@@ -573,7 +573,7 @@ class AdminRequest(_Message, frozen=True, tag=65):
 
 
 class Dismissed(_Message, frozen=True, tag=66):
-    """Ordered. From the leader: you have no vote, by order, and a majority of those who have one
+    """Ordered. From the leader: you have no vote, on request, and a majority of those who have one
     know it. Nothing of you is needed any more."""
 
     stop: bool

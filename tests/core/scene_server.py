@@ -322,7 +322,7 @@ class Server:
         """Somebody wants `target` to lead, or whoever is best."""
         self.turn(events.TransferLeadership(None if target is None else NodeId(target), ticket))
 
-    def order(self, ticket: int, server: int, *, votes: bool, confirmed: bool = True) -> None:
+    def change_vote(self, ticket: int, server: int, *, votes: bool, confirmed: bool = True) -> None:
         """Somebody wants `server` to have a vote, or none."""
         self.turn(events.VoteChange(ticket, NodeId(server), votes, confirmed=confirmed))
 

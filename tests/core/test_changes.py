@@ -136,8 +136,8 @@ def test_the_vote_goes_to_nobody_who_has_just_gone(late_ms: int) -> None:
     """What the leader had heard of the newcomer was a moment old, or as old as its own sleep: its
     last word was a set of which nobody was left."""
     scene = grown(1, 2)
-    scene[1].order(7, 2, votes=True, confirmed=True)
-    scene[1].order(8, 1, votes=False, confirmed=True)
+    scene[1].change_vote(7, 2, votes=True, confirmed=True)
+    scene[1].change_vote(8, 1, votes=False, confirmed=True)
     scene[1].late_us = late_ms * MS
     for gone in (2, 3):
         scene[gone].crash()
@@ -208,7 +208,7 @@ def test_a_leader_that_is_paused_often_gives_votes_all_the_same(
 
 def test_a_server_leaves_by_order_and_is_told_when_it_may() -> None:
     scene = grown(5, 0)
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert 7 not in scene[1].answers, "nobody knows yet"
     assert scene.run(5_000, lambda: 7 in scene[1].answers)
     assert scene[1].answers[7] == RequestAnswered(7, True, "")
@@ -226,7 +226,7 @@ def shrinks(scene: Scene, ids: tuple[int, ...]) -> None:
     scene.run(1_500)
     leader = scene.leader
     assert leader is not None
-    leader.order(7, 5, votes=False)
+    leader.change_vote(7, 5, votes=False)
     assert scene.run(5_000, lambda: 7 in leader.answers)
     assert leader.answers[7].done
     assert has_voters(scene, *ids)
@@ -252,12 +252,12 @@ def test_who_lags_loses_its_seat_when_another_is_removed() -> None:
 
 def test_a_leader_leaves_by_handing_over_first() -> None:
     scene = grown(3, 1)
-    scene[1].order(7, 1, votes=False)
+    scene[1].change_vote(7, 1, votes=False)
     assert scene.run(5_000, lambda: scene.leader not in (None, scene[1]))
     assert scene[1].answers[7] == RequestAnswered(7, False, "not_yet")
     leader = scene.leader
     assert leader is not None
-    leader.order(8, 1, votes=False)
+    leader.change_vote(8, 1, votes=False)
     assert scene.run(5_000, lambda: 8 in leader.answers)
     assert leader.answers[8].done
     assert 1 not in voters_of(leader)
@@ -267,23 +267,23 @@ def test_who_left_is_not_promoted_again_while_it_is_there() -> None:
     scene = Scene(3, learners=1, timing=QUICK)
     scene.elect(1)
     scene.settle()
-    scene[1].order(7, 4, votes=False)
-    scene[1].order(8, 3, votes=False)
+    scene[1].change_vote(7, 4, votes=False)
+    scene[1].change_vote(8, 3, votes=False)
     scene.run(10_000)
     assert scene[1].answers[8].done
     assert voters_of(scene[1]) == (1,)
-    scene[1].order(9, 4, votes=True)
+    scene[1].change_vote(9, 4, votes=True)
     scene.run(10_000)
     assert voters_of(scene[1]) == (1, 2, 4)
     assert scene[1].answers[9].done
 
 
 def removed(scene: Scene, id: int) -> None:
-    """`id` is removed by order, and the leader that did it dies for a while."""
+    """`id` is removed on request, and the leader that did it dies for a while."""
     scene.announce()  # replicas look for the next leader by themselves
     leader = scene.leader
     assert leader is not None
-    leader.order(7, id, votes=False)
+    leader.change_vote(7, id, votes=False)
     assert scene.run(5_000, lambda: 7 in leader.answers)
     assert leader.answers[7].done
     scene.run(500)
@@ -312,7 +312,7 @@ def test_who_has_not_heard_of_its_removal_is_not_gone_yet() -> None:
     scene.settle()
     assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
     unsent = scene.hold(lambda message: isinstance(message, Dismissed))
-    scene[1].order(7, 2, votes=False, confirmed=True)
+    scene[1].change_vote(7, 2, votes=False, confirmed=True)
     scene.run(2_200)
     assert has_voters(scene, 1, 3, 4)
     assert unsent, "it is said again and again"
@@ -324,14 +324,14 @@ def test_who_has_not_heard_of_its_removal_is_not_gone_yet() -> None:
 
 def test_a_removed_server_says_so_and_its_removal_is_answered() -> None:
     scene = grown(5, 0)
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert scene.run(5_000, lambda: 7 in scene[1].answers)
     assert scene[5].node.abstains, "before anybody is told that it is done"
 
 
 def test_who_said_that_it_abstains_and_is_gone_is_forgotten_at_once() -> None:
     scene = grown(5, 0)
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert scene.run(5_000, lambda: 7 in scene[1].answers)
     role: Any = scene[1].node.role
     assert NodeId(5) in role.peers
@@ -343,7 +343,7 @@ def test_who_is_dead_has_to_know_nothing() -> None:
     scene = grown(5, 0)
     scene[5].crash()
     scene.run(2_000)
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert scene.run(2_000, lambda: 7 in scene[1].answers)
     assert scene[1].answers[7].done
 
@@ -351,7 +351,7 @@ def test_who_is_dead_has_to_know_nothing() -> None:
 def test_the_leaders_word_is_repeated_until_it_is_heard() -> None:
     scene = grown(5, 0)
     lost = scene.hold(lambda message: isinstance(message, Dismissed))
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert scene.run(5_000, lambda: len(lost) > 1)
     assert 7 not in scene[1].answers
     scene.release(lost)
@@ -366,7 +366,7 @@ def test_an_order_promotes_who_was_removed() -> None:
     removed(scene, 5)
     leader = scene.settle()
     scene.run(1_000)
-    leader.order(8, 5, votes=True)
+    leader.change_vote(8, 5, votes=True)
     assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
     scene.settle()
     leader.crash()
@@ -380,7 +380,7 @@ def test_a_removed_server_that_is_started_again_is_welcome() -> None:
     scene = Scene(5, timing=QUICK)
     leader = scene.elect(1)
     scene.settle()
-    leader.order(7, 5, votes=False)
+    leader.change_vote(7, 5, votes=False)
     assert scene.run(5_000, lambda: 7 in leader.answers)
     scene.run(5_000)
     assert has_voters(scene, 1, 2, 3)
@@ -395,7 +395,7 @@ def test_who_lags_behind_its_own_removal_abstains_all_the_same() -> None:
     scene.lose = lambda source, to, message: lags[0] and to == 5 and isinstance(message, Append)
     propose(scene, 1, 2, 3, 4, 5)
     assert scene.run(2_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert scene.run(5_000, lambda: 7 in scene[1].answers)
     assert scene.run(1_000, lambda: scene[5].node.abstains)
     lags[0] = False
@@ -409,16 +409,16 @@ def test_who_lags_behind_its_own_removal_abstains_all_the_same() -> None:
 @pytest.mark.parametrize("votes", [True, False])
 def test_an_order_for_a_server_that_nobody_knows_is_refused(votes: bool) -> None:
     scene = grown(3, 0)
-    scene[1].order(7, 99, votes=votes)
+    scene[1].change_vote(7, 99, votes=votes)
     assert scene[1].answers[7] == RequestAnswered(7, False, "not_yet")  # it may be on its way
     scene.run(2_000)
-    scene[1].order(8, 99, votes=votes)
+    scene[1].change_vote(8, 99, votes=votes)
     assert scene[1].answers[8] == RequestAnswered(8, False, "unknown_server")
 
 
 def test_there_are_no_more_voters_than_there_may_be() -> None:
     scene = grown(5, 1)
-    scene[1].order(7, 6, votes=True)
+    scene[1].change_vote(7, 6, votes=True)
     assert scene[1].answers[7] == RequestAnswered(7, False, "5 servers vote already")
 
 
@@ -427,8 +427,8 @@ def test_a_leader_works_on_so_many_orders_at_a_time() -> None:
     scene.elect(1)
     scene.settle()
     scene[3].crash()
-    scene[1].order(7, 2, votes=False)
-    scene[1].order(8, 3, votes=False)
+    scene[1].change_vote(7, 2, votes=False)
+    scene[1].change_vote(8, 3, votes=False)
     assert scene[1].answers == {8: RequestAnswered(8, False, "overloaded")}
 
 
@@ -480,14 +480,14 @@ def test_a_voter_that_is_silent_for_long_is_still_waited_for() -> None:
 
 def test_an_order_to_a_follower_is_refused() -> None:
     scene = grown(3, 0)
-    scene[2].order(7, 3, votes=False)
+    scene[2].change_vote(7, 3, votes=False)
     assert scene[2].answers[7] == RequestAnswered(7, False, "not_leader")
 
 
 def test_the_only_server_cannot_leave() -> None:
     scene = grown(1, 0)
     scene.run(2_000)
-    scene[1].order(7, 1, votes=False)
+    scene[1].change_vote(7, 1, votes=False)
     answer = scene[1].answers[7]
     assert not answer.done
     assert "nobody else could vote" in answer.detail
@@ -498,14 +498,14 @@ def test_three_become_one_only_when_that_is_confirmed() -> None:
     """Of the two that stay only one can vote, and then nothing may fail any more."""
     scene = grown(3, 0)
     scene.run(2_000)
-    scene[1].order(7, 3, votes=False, confirmed=False)
+    scene[1].change_vote(7, 3, votes=False, confirmed=False)
     answer = scene[1].answers[7]
     assert not answer.done
     assert answer.detail.startswith("then only one server votes")
     assert "--yes" in answer.detail
     scene.run(2_000)
     assert has_voters(scene, 1, 2, 3)
-    scene[1].order(8, 3, votes=False, confirmed=True)
+    scene[1].change_vote(8, 3, votes=False, confirmed=True)
     assert scene.run(5_000, lambda: len(voters_of(scene[1])) == 1)
 
 
@@ -516,17 +516,17 @@ def test_who_was_removed_before_is_nobodys_replacement() -> None:
     scene.settle()
     scene.run(4_000)
     (learner,) = {1, 2, 3, 4} - set(voters_of(scene[1]))
-    scene[1].order(7, learner, votes=False, confirmed=False)
+    scene[1].change_vote(7, learner, votes=False, confirmed=False)
     scene.run(2_000)
     assert scene[1].answers[7].done, "it takes nobody's vote away"
-    scene[1].order(8, 2 if learner != 2 else 3, votes=False, confirmed=False)
+    scene[1].change_vote(8, 2 if learner != 2 else 3, votes=False, confirmed=False)
     assert scene[1].answers[8].detail.startswith("then only one server votes")
 
 
 def test_with_a_replica_that_steps_in_nothing_has_to_be_confirmed() -> None:
     scene = grown(3, 1)
     scene.run(2_000)
-    scene[1].order(7, 3, votes=False, confirmed=False)
+    scene[1].change_vote(7, 3, votes=False, confirmed=False)
     assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 4))
     assert scene.run(5_000, lambda: 7 in scene[1].answers)
     assert scene[1].answers[7].done
@@ -539,7 +539,7 @@ def test_a_new_leader_waits_for_replicas_before_it_asks_to_confirm() -> None:
     assert scene.run(5_000, lambda: scene.leader is not None)
     leader = scene.leader
     assert leader is not None
-    leader.order(7, 1, votes=False, confirmed=False)
+    leader.change_vote(7, 1, votes=False, confirmed=False)
     assert leader.answers[7] == RequestAnswered(7, False, "not_yet")
 
 
@@ -547,7 +547,7 @@ def test_a_sole_voter_leaves_by_giving_votes_first() -> None:
     """There is nobody to hand over to before some replica has a vote; nothing gets less."""
     scene = grown(1, 2)
     scene.run(2_000)
-    scene[1].order(7, 1, votes=False, confirmed=False)
+    scene[1].change_vote(7, 1, votes=False, confirmed=False)
     assert scene.run(5_000, lambda: scene.leader not in (None, scene[1]))
     assert voters_of(scene[1]) == (1, 2, 3)
 
@@ -557,12 +557,12 @@ def test_of_two_servers_the_one_that_votes_may_leave() -> None:
     scene = grown(1, 1)
     scene.run(2_000)
     scene[1].submit(1)
-    scene[1].order(7, 1, votes=False)
+    scene[1].change_vote(7, 1, votes=False)
     assert scene.run(5_000, lambda: scene[2].serves)
     assert voters_of(scene[2]) == (2,)
     scene.announce()
     scene.run(2_000)
-    scene[2].order(8, 1, votes=False)
+    scene[2].change_vote(8, 1, votes=False)
     assert scene.run(5_000, lambda: 8 in scene[2].answers)
     assert scene[2].answers[8].done
     scene[1].crash()
@@ -574,9 +574,9 @@ def test_a_sole_voter_that_leaves_gives_no_vote_back_to_who_was_removed() -> Non
     """To give somebody a vote beside it, everybody's removal was forgotten, not only its own."""
     scene = grown(1, 2)
     scene.run(2_000)
-    scene[1].order(7, 2, votes=False)
+    scene[1].change_vote(7, 2, votes=False)
     assert scene.run(2_000, lambda: 7 in scene[1].answers)
-    scene[1].order(8, 1, votes=False)
+    scene[1].change_vote(8, 1, votes=False)
     assert scene.run(5_000, lambda: scene[3].serves)
     assert has_voters(scene, 3)
     assert scene[2].node.abstains
@@ -587,9 +587,9 @@ def test_a_sole_voter_that_was_removed_takes_no_vote_back() -> None:
     scene = grown(1, 2)
     scene.timing = QUICK
     scene.run(2_000)
-    scene[1].order(7, 2, votes=False)
+    scene[1].change_vote(7, 2, votes=False)
     assert scene.run(2_000, lambda: 7 in scene[1].answers)
-    scene[1].order(8, 1, votes=False)
+    scene[1].change_vote(8, 1, votes=False)
     assert scene.run(5_000, lambda: scene[3].serves and 8 in scene[1].answers)
     assert scene[1].answers[8].done
     assert scene[1].node.abstains
@@ -608,7 +608,7 @@ def test_a_late_word_of_before_its_removal_counts_for_nothing() -> None:
     late = held[0]
     held.clear()
     scene.release(held)
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert scene.run(5_000, lambda: 7 in scene[1].answers)
     assert scene[1].answers[7].done
     role: Any = scene[1].node.role
@@ -621,10 +621,10 @@ def test_a_late_word_of_before_its_removal_counts_for_nothing() -> None:
 
 def test_a_vote_that_makes_an_even_number_is_refused_at_once() -> None:
     scene = grown(1, 1)
-    scene[1].order(7, 2, votes=True)
+    scene[1].change_vote(7, 2, votes=True)
     assert scene[1].answers[7] == RequestAnswered(7, False, "not_yet"), "others may be on their way"
     scene.run(2_000)
-    scene[1].order(8, 2, votes=True)
+    scene[1].change_vote(8, 2, votes=True)
     assert "it would be an even number: start another server" in scene[1].answers[8].detail
     assert voters_of(scene[1]) == (1,)
 
@@ -693,7 +693,7 @@ def test_a_swap_races_a_change_of_leader(seed: int) -> None:
 
 def test_five_become_three_the_leavers_are_switched_off_and_the_leader_dies() -> None:
     scene = grown(5, 0)
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert scene.run(2_000, lambda: voters_of(scene[3]) == (1, 2, 3))
     scene.lose = lambda source, target, message: target == 3 and isinstance(message, Heartbeat)
     assert scene.run(5_000, lambda: 7 in scene[1].answers)
@@ -783,12 +783,12 @@ def test_who_cannot_get_a_vote_is_told_whose_it_could_have() -> None:
     scene.run(2_000)
     leader = scene.leader
     assert leader is not None
-    leader.order(1, 4, votes=True)
+    leader.change_vote(1, 4, votes=True)
     assert "even number" in leader.answers[1].detail
     assert "or remove" not in leader.answers[1].detail
     scene[3].crash()
     scene.run(1_000)
-    leader.order(2, 4, votes=True)
+    leader.change_vote(2, 4, votes=True)
     assert "or remove s3, which does not keep up" in leader.answers[2].detail
-    leader.order(3, 3, votes=False)
+    leader.change_vote(3, 3, votes=False)
     assert scene.run(1_000, lambda: has_voters(scene, 1, 2, 4))

@@ -77,7 +77,7 @@ def test_a_replica_a_little_behind_takes_the_place_of_who_is_removed(at_ms: int)
     scene[4].sync_us = 200 * MS
     write_all_the_time(scene)
     scene.run(2_000 + at_ms)
-    scene[1].order(7, 3, votes=False, confirmed=False)
+    scene[1].change_vote(7, 3, votes=False, confirmed=False)
     seen = set()
     scene.run(1_500, lambda: bool(seen.add(voters_of(scene[1]))))
     assert (1,) not in seen
@@ -109,7 +109,7 @@ def test_who_has_written_nothing_for_a_second_loses_its_seat(at_ms: int) -> None
     scene.run(3_000 + at_ms)
     scene[2].stalled = True
     scene.run(1_200)
-    scene[1].order(7, 5, votes=False, confirmed=True)
+    scene[1].change_vote(7, 5, votes=False, confirmed=True)
     scene.run(1_000)
     assert voters_of(scene[1]) == (1, 3, 4)
 
@@ -138,7 +138,7 @@ def test_no_vote_for_who_went_while_the_own_disk_stood_still(stood_ms: int) -> N
 
 def test_who_was_removed_and_has_gone_leaves_the_list() -> None:
     scene = grown(5, 0)
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert scene.run(5_000, lambda: 7 in scene[1].answers)
     role: Any = scene[1].node.role
     scene[5].crash()
@@ -169,8 +169,8 @@ def test_a_read_is_as_quick_after_a_change_was_asked_for() -> None:
     scene = grown(3, 2, QUICK)
     scene.run(2_000)
     leader = scene[1]
-    leader.order(7, 4, votes=True)
-    leader.order(8, 5, votes=True)
+    leader.change_vote(7, 4, votes=True)
+    leader.change_vote(8, 5, votes=True)
     scene.run(1)
     began = scene.now
     leader.read(100)
@@ -183,8 +183,8 @@ def test_a_sole_voters_read_waits_for_no_learner() -> None:
     scene.run(2_000)
     leader = scene[1]
     scene.hold(lambda message: isinstance(message, HeartbeatAck))
-    leader.order(7, 2, votes=True)
-    leader.order(8, 3, votes=True)
+    leader.change_vote(7, 2, votes=True)
+    leader.change_vote(8, 3, votes=True)
     leader.read(99)
     scene.run(1)
     began = scene.now

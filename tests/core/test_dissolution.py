@@ -129,7 +129,7 @@ def test_nothing_else_may_be_under_way() -> None:
     assert scene.run(2_000, lambda: scene[2].serves)
     scene.run(2_000)
     scene[1].stalled = scene[3].stalled = True
-    scene[2].order(7, 3, votes=False)
+    scene[2].change_vote(7, 3, votes=False)
     assert scene.run(100, lambda: kinds(scene[2])[-1] == EntryKind.VOTERS)
     meet(scene[2])
     assert kinds(scene[2])[-1] == EntryKind.VOTERS
@@ -163,7 +163,7 @@ def test_nothing_is_taken_behind_it() -> None:
     held = scene.hold(lambda message: isinstance(message, (AppendAck, HeartbeatAck)))
     meet(leader)
     leader.submit(1, 2)
-    leader.order(7, 2, votes=False)
+    leader.change_vote(7, 2, votes=False)
     assert len(leader.not_appended) == 2
     assert leader.answers[7].detail == "no_leader"
     meet(leader, LOWER)

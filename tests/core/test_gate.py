@@ -135,8 +135,8 @@ def test_a_change_of_voters_waits_likewise(monkeypatch: pytest.MonkeyPatch) -> N
         upgrade(scene[id])
     leader = scene[1]
     scene.run(1_000)
-    leader.order(7, 4, votes=True)
-    leader.order(8, 5, votes=True)
+    leader.change_vote(7, 4, votes=True)
+    leader.change_vote(8, 5, votes=True)
     scene.run(3_000)
     assert has_voters(scene, 1, 2, 3)
     (told,) = withheld(leader)
@@ -144,8 +144,8 @@ def test_a_change_of_voters_waits_likewise(monkeypatch: pytest.MonkeyPatch) -> N
     upgrade(leader)
     leader = scene.settle()
     scene.run(1_000)
-    leader.order(7, 4, votes=True)
-    leader.order(8, 5, votes=True)
+    leader.change_vote(7, 4, votes=True)
+    leader.change_vote(8, 5, votes=True)
     assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
 
 

@@ -1,4 +1,4 @@
-"""A leader gives its office away: by order, to a higher id, to a better clock; or keeps it."""
+"""A leader gives its office away: on request, to a higher id, to a better clock; or keeps it."""
 
 from __future__ import annotations
 

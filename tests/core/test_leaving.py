@@ -96,10 +96,10 @@ def test_without_a_confirmation_three_do_not_become_one() -> None:
     scene = grown(3, 1, Timing())
     scene.run(3_000)
     scene[4].crash()
-    scene[1].order(7, 3, votes=False, confirmed=False)
+    scene[1].change_vote(7, 3, votes=False, confirmed=False)
     scene.run(3_000)
     assert voters_of(scene[1]) == (1, 2, 3)
-    scene[1].order(8, 3, votes=False, confirmed=False)
+    scene[1].change_vote(8, 3, votes=False, confirmed=False)
     assert scene[1].answers[8].detail.startswith("then only one server votes")
 
 
@@ -124,8 +124,8 @@ def test_a_dead_voter_keeps_no_seat_that_a_replica_could_have() -> None:
     scene.run(3_000)
     scene[3].crash()
     scene.run(1_000)
-    scene[1].order(7, 4, votes=False)
-    scene[1].order(8, 5, votes=False)
+    scene[1].change_vote(7, 4, votes=False)
+    scene[1].change_vote(8, 5, votes=False)
     scene.run(4_000)
     assert voters_of(scene[1]) == (1, 2, 6)
 
@@ -137,7 +137,7 @@ def test_who_leaves_is_not_the_only_voter(away: tuple[int, int], after_ms: int) 
     scene = grown(3, 0, Timing())
     scene.run(3_000)
     for id in away:
-        scene[1].order(id, id, votes=False)
+        scene[1].change_vote(id, id, votes=False)
     scene.run(after_ms)
     scene[1].crash()
     assert scene.run(15_000, lambda: scene.leader is not None)
@@ -194,7 +194,7 @@ def test_nobody_hands_over_to_who_is_losing_its_vote() -> None:
         scene[1].submit(number)
         scene.run(300)
     scene[5].sync_us = 400 * MS
-    scene[1].order(7, 5, votes=False, confirmed=True)
+    scene[1].change_vote(7, 5, votes=False, confirmed=True)
     changes = scene[1].node.role.changes
     assert scene.run(3_000, lambda: changes.under_way)
     scene[1].transfer(8, 5)
@@ -262,7 +262,7 @@ def test_of_two_servers_the_leader_leaves_and_is_told() -> None:
 def test_who_was_removed_before_is_told_when_it_leaves() -> None:
     scene = grown(5, 0, Timing())
     scene.run(3_000)
-    scene[1].order(7, 5, votes=False)
+    scene[1].change_vote(7, 5, votes=False)
     assert scene.run(3_000, lambda: 7 in scene[1].answers)
     leave(scene, 5)
     assert scene.run(10_000, lambda: may_stop(scene, 5))
@@ -283,8 +283,8 @@ def test_a_confirmation_is_not_taken_back_by_asking_again_without_one() -> None:
     scene = grown(3, 1, Timing())
     scene.run(3_000)
     changes: Any = scene[1].node.role.changes
-    scene[1].order(7, 3, votes=False, confirmed=True)
-    scene[1].order(8, 3, votes=False, confirmed=False)
+    scene[1].change_vote(7, 3, votes=False, confirmed=True)
+    scene[1].change_vote(8, 3, votes=False, confirmed=False)
     assert NodeId(3) not in changes._unconfirmed
 
 

@@ -289,11 +289,11 @@ def test_orders_are_bounded() -> None:
                 AdminRequest(number, what, scene.stranger.id), AdminRequest(number, what, number)
             )
         changes: Any = getattr(role, "changes", None)
-        assert len(scene.engine._orders._waiting) <= limits.servers_max
-        assert len(changes.orders) <= limits.servers_max
+        assert len(scene.engine._admin._waiting) <= limits.servers_max
+        assert len(changes.requests) <= limits.servers_max
         assert len(changes._transfers) <= limits.servers_max
     scene.turn(10_000_000)
-    assert not scene.engine._orders._waiting
+    assert not scene.engine._admin._waiting
     scene.engine.endpoint.check()
 
 

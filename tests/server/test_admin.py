@@ -25,7 +25,7 @@ ALONE = Situation(False, False, True, None, None)
 
 
 @pytest.fixture
-def orders() -> AdminRequests:
+def admin() -> AdminRequests:
     machine: Any = SimpleNamespace(revoked={})
     return AdminRequests(Limits(servers_max=2), Permissions(machine, lambda: 0))
 
@@ -39,16 +39,16 @@ def orders() -> AdminRequests:
         ("transfer", events.TransferLeadership(SERVER, 1)),
     ],
 )
-def test_the_leader_asks_its_core(orders: AdminRequests, what: str, wish: events.Event) -> None:
-    assert orders.on_request(ANNE, AdminRequest(7, what, SERVER), LEADS) == wish
-    assert orders.take_messages() == []
-    orders.on_answered(events.RequestAnswered(1, True, ""), LEADS)
-    assert orders.take_messages() == [(ANNE, Answer(7, b""))]
-    assert orders.take_messages() == []
+def test_the_leader_asks_its_core(admin: AdminRequests, what: str, wish: events.Event) -> None:
+    assert admin.on_request(ANNE, AdminRequest(7, what, SERVER), LEADS) == wish
+    assert admin.take_messages() == []
+    admin.on_answered(events.RequestAnswered(1, True, ""), LEADS)
+    assert admin.take_messages() == [(ANNE, Answer(7, b""))]
+    assert admin.take_messages() == []
 
 
-def test_a_transfer_to_nobody_is_one_to_the_best(orders: AdminRequests) -> None:
-    assert orders.on_request(
+def test_a_transfer_to_nobody_is_one_to_the_best(admin: AdminRequests) -> None:
+    assert admin.on_request(
         ANNE, AdminRequest(7, "transfer", 0), LEADS
     ) == events.TransferLeadership(None, 1)
 
@@ -61,10 +61,10 @@ def test_a_transfer_to_nobody_is_one_to_the_best(orders: AdminRequests) -> None:
     ],
 )
 def test_others_say_who_leads(
-    orders: AdminRequests, situation: Situation, failed: QueryFailed
+    admin: AdminRequests, situation: Situation, failed: QueryFailed
 ) -> None:
-    assert orders.on_request(ANNE, AdminRequest(7, "promote", SERVER), situation) is None
-    assert orders.take_messages() == [(ANNE, failed)]
+    assert admin.on_request(ANNE, AdminRequest(7, "promote", SERVER), situation) is None
+    assert admin.take_messages() == [(ANNE, failed)]
 
 
 @pytest.mark.parametrize(
@@ -76,40 +76,38 @@ def test_others_say_who_leads(
         ("5 servers vote already", "invalid_request"),
     ],
 )
-def test_whoever_may_ask_again_is_told_so(orders: AdminRequests, detail: str, reason: str) -> None:
-    orders.on_request(ANNE, AdminRequest(7, "promote", SERVER), LEADS)
-    orders.on_answered(events.RequestAnswered(1, False, detail), LEADS)
-    assert orders.take_messages() == [(ANNE, QueryFailed(7, reason, detail, SERVER, None))]
+def test_whoever_may_ask_again_is_told_so(admin: AdminRequests, detail: str, reason: str) -> None:
+    admin.on_request(ANNE, AdminRequest(7, "promote", SERVER), LEADS)
+    admin.on_answered(events.RequestAnswered(1, False, detail), LEADS)
+    assert admin.take_messages() == [(ANNE, QueryFailed(7, reason, detail, SERVER, None))]
 
 
-def test_that_nobody_knows_a_server_is_said_in_words(orders: AdminRequests) -> None:
-    orders.on_request(ANNE, AdminRequest(7, "promote", 99), LEADS)
-    orders.on_answered(events.RequestAnswered(1, False, "unknown_server"), LEADS)
+def test_that_nobody_knows_a_server_is_said_in_words(admin: AdminRequests) -> None:
+    admin.on_request(ANNE, AdminRequest(7, "promote", 99), LEADS)
+    admin.on_answered(events.RequestAnswered(1, False, "unknown_server"), LEADS)
     words = "the leader knows no such server: see distinv status"
     refused = QueryFailed(7, "unknown_server", words, SERVER, None)
-    assert orders.take_messages() == [(ANNE, refused)]
+    assert admin.take_messages() == [(ANNE, refused)]
 
 
-def test_few_wait_at_the_same_time(orders: AdminRequests) -> None:
+def test_few_wait_at_the_same_time(admin: AdminRequests) -> None:
     for number in (1, 2, 3):
-        orders.on_request(ANNE, AdminRequest(number, "promote", SERVER), LEADS)
+        admin.on_request(ANNE, AdminRequest(number, "promote", SERVER), LEADS)
     refused = QueryFailed(3, "overloaded", "overloaded", SERVER, None)
-    assert orders.take_messages() == [(ANNE, refused)]
-    orders.on_answered(events.RequestAnswered(1, True, ""), LEADS)
-    assert orders.on_request(BERT, AdminRequest(4, "promote", SERVER), LEADS) is not None
-    orders.on_answered(events.RequestAnswered(3, True, ""), LEADS)
-    assert orders.take_messages() == [(ANNE, Answer(1, b"")), (BERT, Answer(4, b""))]
+    assert admin.take_messages() == [(ANNE, refused)]
+    admin.on_answered(events.RequestAnswered(1, True, ""), LEADS)
+    assert admin.on_request(BERT, AdminRequest(4, "promote", SERVER), LEADS) is not None
+    admin.on_answered(events.RequestAnswered(3, True, ""), LEADS)
+    assert admin.take_messages() == [(ANNE, Answer(1, b"")), (BERT, Answer(4, b""))]
 
 
-def test_an_unknown_request_is_refused_in_words(orders: AdminRequests) -> None:
-    assert (
-        orders.on_request(ANNE, AdminRequest(7, "rule the world for ever", SERVER), LEADS) is None
-    )
-    detail = "there is no order 'rule the world for e'"
+def test_an_unknown_request_is_refused_in_words(admin: AdminRequests) -> None:
+    assert admin.on_request(ANNE, AdminRequest(7, "rule the world for ever", SERVER), LEADS) is None
+    detail = "there is no request 'rule the world for e'"
     failed = QueryFailed(7, "invalid_request", detail, SERVER, None)
-    assert orders.take_messages() == [(ANNE, failed)]
+    assert admin.take_messages() == [(ANNE, failed)]
 
 
-def test_an_answer_that_nobody_waits_for_is_nobodys(orders: AdminRequests) -> None:
-    orders.on_answered(events.RequestAnswered(9, True, ""), LEADS)
-    assert orders.take_messages() == []
+def test_an_answer_that_nobody_waits_for_is_nobodys(admin: AdminRequests) -> None:
+    admin.on_answered(events.RequestAnswered(9, True, ""), LEADS)
+    assert admin.take_messages() == []

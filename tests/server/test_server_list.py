@@ -63,7 +63,7 @@ def test_every_change_reaches_every_server_at_once() -> None:
     shop.start(newcomer)
     changed("a return", 2 * shop.timing.quorum_us)
     assert before["server-3"] == ("follower", True)
-    leader.order(newcomer.node_id, votes=False)
+    leader.change_vote(newcomer.node_id, votes=False)
     changed("a vote taken away", 2_000_000)
     assert before["server-3"] == ("learner", False)
 

@@ -100,7 +100,7 @@ class Counter:
         said = self.said()
         return said[0] if said else self.front.take_submissions()
 
-    def order(self, client: NodeId, what: str, name: str = "") -> Any:
+    def admin_request(self, client: NodeId, what: str, name: str = "") -> Any:
         wish = self.admin.on_request(client, AdminRequest(5, what, 0, name=name), SERVING)
         answers = [message for _, message in self.admin.take_messages()]
         return answers[0] if answers else wish
@@ -207,7 +207,7 @@ def test_nothing_of_a_revoked_name_is_behind_its_revocation() -> None:
     shop = Counter()
     session = shop.open(TILL, 2)
     assert len(shop.ask(TILL, session, 1, SHIP)) == 1
-    revocation = shop.order(BOSS, "revoke", "till-7")
+    revocation = shop.admin_request(BOSS, "revoke", "till-7")
     assert revocation == Revocation("till-7", True, "")
     for _ in range(2):  # while the revocation is under way, and once it is applied
         denied = shop.ask(TILL, session, 2, SHIP)
@@ -219,20 +219,20 @@ def test_nothing_of_a_revoked_name_is_behind_its_revocation() -> None:
         shop.apply(revocation)
     assert [message for _, message in shop.admin.take_messages()] == [Answer(5, SEEN)]
     assert shop.ask(TILL, session, 2, b"").reason == "session_expired"
-    assert shop.order(BOSS, "revoke", "till-7") == Answer(5, SEEN), "also by a later leader"
+    assert shop.admin_request(BOSS, "revoke", "till-7") == Answer(5, SEEN), "also by a later leader"
 
 
 def test_whoever_signs_by_a_revoked_name_is_refused() -> None:
     """With the cluster key one may choose a name, but not that one."""
     shop = Counter()
     assert shop.boss is not None
-    shop.apply(shop.order(BOSS, "revoke", "boss"))
+    shop.apply(shop.admin_request(BOSS, "revoke", "boss"))
     shop.admin.take_messages()
     assert shop.ask(BOSS, shop.boss, 1, SHIP).reason == "permission_denied"
     assert shop.machine.session_name(shop.open(BOSS, 3, "manager")) == "manager"
-    (name,) = revoked_names(shop.order(BOSS, "revoked").result)
+    (name,) = revoked_names(shop.admin_request(BOSS, "revoked").result)
     assert name.name == "boss"
-    shop.apply(shop.order(BOSS, "allow", "boss"))
+    shop.apply(shop.admin_request(BOSS, "allow", "boss"))
     assert shop.machine.session_name(shop.open(BOSS, 4, "boss")) == "boss"
 
 
@@ -242,26 +242,26 @@ def test_what_was_done_before_is_still_answered() -> None:
     session = shop.open(TILL, 2)
     shop.apply(SessionCommand(session, 1, 1, SHIP))
     shop.said()
-    shop.apply(shop.order(BOSS, "revoke", "till-7"))
+    shop.apply(shop.admin_request(BOSS, "revoke", "till-7"))
     assert isinstance(shop.ask(TILL, session, 1, SHIP), Reply)
 
 
 def test_of_two_opposite_wishes_one_waits() -> None:
     """It was told that the name was revoked, and then that was taken back."""
     shop = Counter()
-    first = shop.order(BOSS, "revoke", "till-7")
-    assert shop.order(BOSS, "revoke", "till-7") is None, "once is enough"
-    assert shop.order(BOSS, "allow", "till-7").reason == "not_yet"
+    first = shop.admin_request(BOSS, "revoke", "till-7")
+    assert shop.admin_request(BOSS, "revoke", "till-7") is None, "once is enough"
+    assert shop.admin_request(BOSS, "allow", "till-7").reason == "not_yet"
     shop.apply(first)
     assert [message for _, message in shop.admin.take_messages()] == [Answer(5, SEEN)] * 2
-    shop.order(BOSS, "allow", "till-7")
-    assert shop.order(BOSS, "revoke", "till-7").reason == "not_yet"
+    shop.admin_request(BOSS, "allow", "till-7")
+    assert shop.admin_request(BOSS, "revoke", "till-7").reason == "not_yet"
 
 
 def test_who_waits_for_news_is_told_nothing_once_it_is_revoked() -> None:
     shop = Counter()
     shop.connect(THIEF, make_claims("reader", "read"))
-    shop.apply(shop.order(BOSS, "revoke", "reader"))
+    shop.apply(shop.admin_request(BOSS, "revoke", "reader"))
     query = Query(1, False, 0, asks.history((0, 0), 9).encode(), 9)
     shop.front.tell([(THIEF, query, shop.front.holders[THIEF])])
     (denied,) = shop.said()
@@ -280,7 +280,7 @@ def test_an_earlier_client_hears_of_a_reason_that_it_knows() -> None:
 def test_a_revocation_that_was_not_appended_holds_nobody_back() -> None:
     shop = Counter()
     session = shop.open(TILL, 2)
-    shop.order(BOSS, "revoke", "till-7")
+    shop.admin_request(BOSS, "revoke", "till-7")
     shop.admin.on_not_appended(["till-8"], SERVING)
     assert shop.admin.take_messages() == []
     shop.admin.on_not_appended(["till-7"], SERVING)
@@ -299,7 +299,7 @@ def test_a_revocation_that_was_not_appended_holds_nobody_back() -> None:
 def test_revocations_that_cannot_be(name: str, words: str) -> None:
     shop = Counter(Limits(revoked_max=1))
     shop.apply(Revocation("till-1", True, ""))
-    failed = shop.order(BOSS, "revoke", name)
+    failed = shop.admin_request(BOSS, "revoke", name)
     assert isinstance(failed, QueryFailed)
     assert words in failed.detail
 
@@ -319,13 +319,13 @@ def test_names_are_revoked_while_a_server_is_down() -> None:
 def test_orders_about_the_cluster_need_a_right() -> None:
     shop = Counter()
     for what in ("transfer", "remove", "revoke", "revoked"):
-        denied = shop.order(TILL, what, "boss")
+        denied = shop.admin_request(TILL, what, "boss")
         assert denied.reason == "permission_denied"
         assert "needs the right 'operate'" in denied.detail
-    assert decode_claims(shop.order(TILL, "whoami").result) == SELLER
-    assert shop.order(BOSS, "whoami") == Answer(5, b"")
+    assert decode_claims(shop.admin_request(TILL, "whoami").result) == SELLER
+    assert shop.admin_request(BOSS, "whoami") == Answer(5, b"")
     shop.connect(THIEF, make_claims("operator", "operate"))
-    assert shop.order(THIEF, "revoke", "till-7") == Revocation("till-7", True, "operator")
+    assert shop.admin_request(THIEF, "revoke", "till-7") == Revocation("till-7", True, "operator")
 
 
 # --- what changes while somebody waits ------------------------------------------------------------
@@ -390,7 +390,7 @@ def test_claims_of_a_later_release_allow_nothing() -> None:
 def test_a_name_that_nobody_can_have_is_not_revoked() -> None:
     """Hundreds of them made the list too long to be answered."""
     shop = Counter()
-    assert "so long a name" in shop.order(BOSS, "revoke", "é" * 256).detail
+    assert "so long a name" in shop.admin_request(BOSS, "revoke", "é" * 256).detail
 
 
 def test_nobody_gets_the_answer_of_a_session_to_be() -> None:

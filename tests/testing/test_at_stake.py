@@ -30,7 +30,7 @@ def removed(run: Simulation, number: int) -> bool:
     server = run.servers[number]
     may = run.stake.may_remove(server)
     if may:
-        run.stake.order(server, votes=False)
+        run.stake.change_vote(server, votes=False)
     return may
 
 
@@ -60,7 +60,7 @@ def test_a_disk_does_not_rot_when_the_voters_are_about_to_become_fewer() -> None
     assert removed(run, 4)
     assert rots(run, 0)
     assert not rots(run, 1)
-    run.stake.order(run.servers[4], votes=True)
+    run.stake.change_vote(run.servers[4], votes=True)
     assert rots(run, 1)
 
 

@@ -15,7 +15,7 @@ SEEDS = {
     500419: "an id whose disk was lost still voted; two servers were promoted, and stayed broken",
     500727: "one disk was rotten when the other two voters were removed: nobody was left",
     501064: "two of five disks were rotten when the voters became three, with both of them",
-    709575624454989: "two of three were removed by order, and the third stayed deaf",
+    709575624454989: "two of three were removed on request, and the third stayed deaf",
     464555377523215: "leaders on slow disks left for one slow write, or to take in one server",
     1797898416669: "the vote of a sound server went to one whose disk had just gone",
     1797904415097: "on slow disks two servers refused the leader, one after the other",

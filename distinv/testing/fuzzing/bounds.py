@@ -77,7 +77,7 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
         "voter sets": len(node.log.voter_indexes),
         "held": len(node.durability._held),
         "sessions": engine.machine.session_count,
-        "orders": len(engine._orders._waiting),
+        "admin requests": len(engine._admin._waiting),
         "takers": engine._upkeep.desk.takers,
         "other clusters": len(engine._dissolving._others),
     }
@@ -89,7 +89,7 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
         sizes["queue"] = len(node.role._queue)
         sizes["questions"] = len(node.role._questions)
         changes = node.role.changes
-        sizes["wishes"] = len(changes.orders) + len(changes._transfers)
+        sizes["wishes"] = len(changes.requests) + len(changes._transfers)
         sizes["leaving"] = len(changes._wishes)
     if isinstance(node.role, Candidate):
         sizes["promises"] = len(node.role._promises)
@@ -116,7 +116,7 @@ def engine_bounds(limits: Limits) -> dict[str, int]:
         "last heard": limits.peers_max,
         "clocks": limits.peers_max,
         "sessions": limits.sessions_max,
-        "orders": limits.servers_max,
+        "admin requests": limits.servers_max,
         "wishes": 2 * limits.servers_max,
         "leaving": limits.servers_max + limits.voters_max,
         "takers": limits.snapshot_takers,

@@ -90,7 +90,7 @@ def _grow_and_shrink(net: Net, client: Client, election: str) -> None:
     net.run(4_000_000)
     for what in ("promote", "transfer", "leave"):
         server = 0 if what == "transfer" else late.id
-        client.session.order(what, server, net.now, net.now + 2_500_000)
+        client.session.admin_request(what, server, net.now, net.now + 2_500_000)
         net.run(3_000_000)
     if not late.engine.leaving.done:
         raise AssertionError("a server was not let go")

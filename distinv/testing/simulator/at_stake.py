@@ -36,7 +36,7 @@ class AtStake:
         self._lost: list[NodeId] = []
         """Ids that went with their disks."""
         self._removed: list[NodeId] = []
-        """Who shall not vote by order. That may be carried out much later."""
+        """Who shall not vote on request. That may be carried out much later."""
 
     # --- while things go wrong ----------------------------------------------------------------
 
@@ -58,7 +58,7 @@ class AtStake:
         return all(_present(voters, lost) <= len(voters) - majority(len(voters)) for voters in sets)
 
     def may_remove(self, server: SimServer) -> bool:
-        """Whether it may be ordered that this server shall not vote.
+        """Whether it may be requested that this server shall not vote.
 
         Of three voters one has a rotten disk: if another one is removed, that may be the only one
         left, and nobody can go on when it fails. Nor may a leader still count on a server whose
@@ -82,7 +82,7 @@ class AtStake:
         )
 
     def _may_shrink(self, lost: Sequence[NodeId], removed: Sequence[NodeId]) -> bool:
-        """Whether a majority is well in the smallest set to which orders and evictions can lead,
+        """Whether a majority is well in the smallest set to which requests and evictions can lead,
         even if all that are not well are in it."""
         eligible = {node for node in lost if node not in self._lost or self._counted_on([node])}
         for voters in self.sets():
@@ -107,15 +107,15 @@ class AtStake:
         self._lost.append(server.node_id)
         server.lose_disk()
 
-    def order(self, server: SimServer, *, votes: bool) -> None:
+    def change_vote(self, server: SimServer, *, votes: bool) -> None:
         """A leader was told that this server shall vote, or shall not."""
         if votes:
             self._removed = [node for node in self._removed if node != server.node_id]
         else:
             self._removed.append(server.node_id)
 
-    def _left_by_orders(self, voters: Sequence[NodeId]) -> int:
-        """How many of these voters are left when all orders are carried out.
+    def _left_by_requests(self, voters: Sequence[NodeId]) -> int:
+        """How many of these voters are left when all requests are carried out.
 
         When none stays, somebody else takes the place of the last one.
         """
@@ -136,7 +136,7 @@ class AtStake:
 
         Those that stay broken may look well for long enough to be given votes: there must not be
         room for so many of them that they decide. Ids that went with their disks take room, too:
-        they vote until somebody else does in their place. And orders may still be carried out: of
+        they vote until somebody else does in their place. And requests may still be carried out: of
         five voters three are left, and two of them may be those whose disks have just stopped.
         """
         whole = [server for server in self._servers if not server.disk.rotten]
@@ -144,7 +144,7 @@ class AtStake:
         ids = {server.node_id for server in self._servers}
         ghosts = {voter for voters in sets for voter in voters} - ids
         most = odd_voters(len(self._servers) + len(ghosts), self._limits.voters_max)
-        fewest = min([self._left_by_orders(voters) for voters in sets], default=0)
+        fewest = min([self._left_by_requests(voters) for voters in sets], default=0)
         broken = most - majority(most)
         if self._plan.heal_all or self._evicts or not fewest or broken >= majority(fewest):
             return whole  # so does a cluster that is not born yet

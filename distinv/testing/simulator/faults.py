@@ -284,8 +284,8 @@ class Order(Fault):
         ]
         for leader, server in pairs:
             run.world.note(leader.name, f"is told: {self}")
-            run.stake.order(server, votes=self.votes)
-            leader.order(server.node_id, votes=self.votes)
+            run.stake.change_vote(server, votes=self.votes)
+            leader.change_vote(server.node_id, votes=self.votes)
         return bool(pairs)
 
 

@@ -92,7 +92,7 @@ def swap_and_election(stage: Stage) -> Story:
     )
     kept, goes = stage.chance.sample([v for v in stage.voters(leader) if v is not leader], 2)
     wanted = tuple(sorted([leader.node_id, kept.node_id, newcomer.node_id]))
-    leader.order(goes.node_id, votes=False)
+    leader.change_vote(goes.node_id, votes=False)
     yield stage.until("the swap is appended", lambda: stage.is_changing(leader))
     stage.insist(stage.set_of(leader) == wanted, f"{newcomer.name} shall vote for {goes.name}")
     index = stage.node(leader).voters_index
@@ -176,7 +176,7 @@ def removed_while_one_is_down(stage: Stage) -> Story:
     while not three_vote():
         yield stage.somebody_leads()
         if stage.leader not in (None, removed):
-            stage.leader.order(removed.node_id, votes=False)
+            stage.leader.change_vote(removed.node_id, votes=False)
         yield stage.while_passes(stage.world.timing.order_us, unless=three_vote)
     leader = stage.leader
     assert leader is not None

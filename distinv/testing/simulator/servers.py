@@ -345,10 +345,10 @@ class SimServer(Process):
                 engine.not_installed()
         self.wake(self.world.now)
 
-    def order(self, server: NodeId, *, votes: bool) -> None:
+    def change_vote(self, server: NodeId, *, votes: bool) -> None:
         """Somebody wants `server` to vote, or not to."""
         if self.engine is not None:
-            self.engine.order(server, self.now, votes=votes)
+            self.engine.change_vote(server, self.now, votes=votes)
             self.wake(self.world.now)
 
     def revoke(self, name: str) -> None:
