@@ -47,8 +47,8 @@ from distinv.runtime.settings import (
     randomness,
     text_name,
 )
+from distinv.server.context import Settings
 from distinv.server.engine import Engine
-from distinv.server.settings import Settings
 from distinv.sharedlog.api import LogFactory
 from distinv.sharedlog.relay import Relay
 from distinv.storage.api import StorageFactory

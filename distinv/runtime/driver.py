@@ -423,8 +423,8 @@ class Driver:
         ended = not engine.apply_waiting or engine.has_output
         if ended:
             self._answer_and_write(now, group)
-        if engine.duplicates.displaced is not None:
-            raise engine.duplicates.displaced
+        if engine.neighbours.duplicates.displaced is not None:
+            raise engine.neighbours.duplicates.displaced
         if engine.apply_waiting:
             until = now + self._timing.tick_us
             while engine.apply_waiting and now < until:

@@ -29,9 +29,9 @@ from distinv.runtime.reconcile import reconcile
 from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.set_aside import finish, is_unfinished, put_back_us, remembered, set_aside
 from distinv.runtime.snapshots import STORE_FILE, Depot, FileDepot, MemoryDepot
+from distinv.server.context import Settings
 from distinv.server.dissolving import Dissolved, Past
 from distinv.server.engine import Engine
-from distinv.server.settings import Settings
 from distinv.sharedlog.urls import ChosenLog
 from distinv.storage.api import Recovered, Storage, StorageContext, StorageFactory
 from distinv.storage.failures import disk_failure

@@ -8,34 +8,25 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from distinv.entry import NodeId
-from distinv.server.settings import Settings
-from distinv.wire.endpoint import Endpoint
+from distinv.server.context import Context
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import KeyAnswer, KeyRequest
 
 
 class ClusterKeys:
     def __init__(
-        self,
-        keyring: Keyring | None,
-        endpoint: Endpoint,
-        node: NodeId,
-        settings: Settings,
-        *,
-        announce: Callable[[], None],
-        tell: Callable[[str, str], None],
+        self, context: Context, keyring: Keyring | None, announce: Callable[[], None]
     ) -> None:
-        """Without a `keyring` this server has no key, or none that can be changed. `announce` makes
-        it known at once; `tell(text, level)` takes a line for people."""
+        """Without a `keyring` this server has no key, or none that can be changed. `announce` sends
+        a beacon at once."""
         self.keyring = keyring
-        self._endpoint = endpoint
-        self._node = node
-        self._settings = settings
+        self._endpoint = context.endpoint
+        self._node = context.node.self_id
+        self._settings = context.settings
         self._announce = announce
-        self._tell = tell
+        self._tell = context.tell
         if keyring is not None:
-            endpoint.change_seals(keyring.seals)
+            self._endpoint.change_seals(keyring.seals)
 
     def on_request(self, message: KeyRequest) -> KeyAnswer:
         """Raises StorageError."""

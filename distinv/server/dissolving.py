@@ -11,23 +11,20 @@ They believe it when they hear no leader, and hold nothing of any client.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from random import Random
+from collections.abc import Sequence
 from typing import TypeAlias
 
 from attrs import define, frozen
 
-from distinv.config import Limits, Timing
 from distinv.core.dissolution import gives_way_to, may_give_way
 from distinv.core.events import ClusterGone, OtherClusterMet
-from distinv.core.node import Node
 from distinv.entry import NodeId
 from distinv.rate_limit import RateLimit
+from distinv.server.context import Context
 from distinv.server.machine import Machine
-from distinv.server.settings import Settings
 from distinv.sharedlog.relay import Relay
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Endpoint, Incoming
+from distinv.wire.endpoint import Incoming
 from distinv.wire.messages import Beacon, ClusterDissolved, Encounter, Encountered
 
 
@@ -68,31 +65,18 @@ class _Other:
 class Dissolving:
     """Belongs to one engine."""
 
-    def __init__(
-        self,
-        *,
-        node: Node | Relay,
-        endpoint: Endpoint,
-        settings: Settings,
-        remembered: Sequence[Dissolved],
-        timing: Timing,
-        limits: Limits,
-        random: Random,
-        tell: Callable[[str, str], None],
-    ) -> None:
-        """`remembered`: the clusters this server has belonged to that are dissolved, oldest first.
-
-        `tell(text, level)` takes a line for people.
-        """
-        self._node = node
-        self._endpoint = endpoint
-        self._settings = settings
+    def __init__(self, context: Context, remembered: Sequence[Dissolved]) -> None:
+        """`remembered`: the dissolved clusters that this server has belonged to, oldest first."""
+        timing, limits = context.timing, context.limits
+        self._node = context.node
+        self._endpoint = context.endpoint
+        self._settings = context.settings
         self.remembered = tuple(remembered)[-limits.dissolved_remembered :]
         self._gone = {each.cluster_id: each for each in self.remembered}
         self._timing = timing
         self._limits = limits
-        self._random = random
-        self._tell = tell
+        self._random = context.random
+        self._tell = context.tell
         self._others: dict[int, _Other] = {}
         self.told: Dissolved | None = None
         """What this server was told of its own cluster."""

@@ -12,7 +12,6 @@ Inside, a message goes endpoint -> codec -> `Node.step` or `Front` -> effects ->
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import partial
 from random import Random
 from typing import Any
 
@@ -24,47 +23,39 @@ from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.election.api import ElectionContext, ElectionFactory
 from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
-from distinv.errors import BadDatagram, InvalidRequest
+from distinv.errors import BadDatagram
 from distinv.multicast.api import MulticastContext, MulticastFactory
 from distinv.rate_limit import RateLimit
-from distinv.server.admin import TICKET as LEAVING
-from distinv.server.admin import AdminRequests, Leaving
-from distinv.server.agreeing import Agreeing, OtherLimits
+from distinv.server.agreeing import Agreeing
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
-from distinv.server.cluster_keys import ClusterKeys
-from distinv.server.dissolving import Dissolved, Dissolving, Outdated, Past
-from distinv.server.duplicate_identity import DuplicateIdentity
-from distinv.server.front import CheckCommand, Checked, EarlierClients, Front, Situation
+from distinv.server.context import Context, Settings, Situation
+from distinv.server.control import CONTROL_MESSAGES, Control
+from distinv.server.dissolving import Dissolved, Outdated, Past
+from distinv.server.front import CheckCommand, EarlierClients, Front
+from distinv.server.leaving import TICKET as LEAVING
+from distinv.server.leaving import Leaving
 from distinv.server.machine import Machine, StoreDigest
 from distinv.server.multicaster import WRAPPING_BYTES, Multicaster
+from distinv.server.neighbours import NEIGHBOUR_MESSAGES, Neighbours
 from distinv.server.permissions import Permissions
-from distinv.server.presence import Presence
-from distinv.server.settings import Settings
 from distinv.server.snapshot_desk import SnapshotSource
 from distinv.server.snapshot_fetch import Pieces
 from distinv.server.ticks import Ticks
 from distinv.server.upkeep import Upkeep
 from distinv.server.watchers import Watchers
 from distinv.sharedlog.events import LOG_REQUESTS
-from distinv.sharedlog.records import COMMAND_BYTES_MAX
 from distinv.sharedlog.relay import LogSettings, Relay
 from distinv.storage.api import BaseRecord, Recovered
 from distinv.transport.api import Address
 from distinv.wire import messages
 from distinv.wire.batch import Revocation
 from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.endpoint import DuplicateHeard, Endpoint, Incoming, LinkReset, Notice, PeerSeen
+from distinv.wire.endpoint import Endpoint, Incoming, LinkReset
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import (
     ORDERED,
     Append,
     AppendAck,
-    Beacon,
-    Claim,
-    Claimed,
-    ClusterDissolved,
-    Encounter,
-    Encountered,
     MulticastBody,
     PullReply,
     Seek,
@@ -127,7 +118,7 @@ class Engine:
         group_bytes = 0 if group is None else endpoint.unordered_bytes - WRAPPING_BYTES
         self.multicaster = Multicaster(
             multicast(
-                MulticastContext(self_id, _chance_of_its_own(random), timing, limits, group_bytes)
+                MulticastContext(self_id, _plugin_random(random), timing, limits, group_bytes)
             ),
             endpoint=endpoint,
             group=group,
@@ -138,18 +129,10 @@ class Engine:
             tell=lambda line: self._lines.append(line),
         )
         self._jobs = BackgroundJobs(limits.pending_reads)
-        self._permissions = Permissions(machine, self._log_time_us, endpoint.protocol_of)
-        if shared_log is not None:
-            check_command = partial(_check_size, check_command)
+        permissions = Permissions(machine, self._log_time_us, endpoint.protocol_of)
         self.front = Front(
-            machine,
-            check_command,
-            limits,
-            self._jobs,
-            self._permissions,
-            shared_log=bool(shared_log),
+            machine, check_command, limits, self._jobs, permissions, shared_log=bool(shared_log)
         )
-        self._admin = AdminRequests(limits, self._permissions)
         self.node: Node | Relay
         if shared_log is None:
             self.node = Node(
@@ -160,7 +143,7 @@ class Engine:
                 recovered=recovered,
                 applied=machine.position.index,
                 election_label=settings.election_label,
-                election=election(ElectionContext(self_id, _chance_of_its_own(random), timing)),
+                election=election(ElectionContext(self_id, _plugin_random(random), timing)),
                 timing=timing,
                 limits=limits,
                 random=random,
@@ -195,63 +178,30 @@ class Engine:
         """Up to here entries may be applied: committed, and durable here."""
         self.apply_waiting = False
         """Committed entries wait to be applied."""
-        self._upkeep = Upkeep(
+        context = Context(
             self.node,
-            lambda: make_snapshot(self.machine),
-            pieces,
+            endpoint,
+            settings,
             timing,
             limits,
-            lambda index, now: self._step(events.StoreDurable(index), now),
+            random,
+            self._step,
+            self._send,
+            self._tell,
         )
+        self._upkeep = Upkeep(context, lambda: make_snapshot(self.machine), pieces)
         self._agreeing = Agreeing(self.node, limits)
-        self._other_limits = OtherLimits(endpoint, limits, timing, self._tell)
         self._earlier_clients = EarlierClients(endpoint.protocol_of)
         self._ticks = Ticks(self.node, timing)
         self._watchers = Watchers(timing, limits)
         self.leaving = Leaving(self.node, timing)
-        self._dissolving = Dissolving(
-            node=self.node,
-            endpoint=endpoint,
-            settings=settings,
-            remembered=remembered,
-            timing=timing,
-            limits=limits,
-            random=random,
-            tell=self._tell,
-        )
-        self._presence = Presence(
-            node=self.node,
-            endpoint=endpoint,
-            front=self.front,
-            settings=settings,
-            dissolving=self._dissolving,
-            targets=targets,
-            timing=timing,
-            limits=limits,
-            random=random,
-            tell=self._tell,
-            now=now,
-        )
-        self.keys = ClusterKeys(
-            keyring,
-            endpoint,
-            self_id,
-            settings,
-            announce=lambda: self._presence.announce_by(0),
-            tell=self._tell,
-        )
-        self.duplicates = DuplicateIdentity(
-            node=self_id,
-            boot=endpoint.boot,
-            since=now,
-            random=random,
-            timing=timing,
-            limits=limits,
-            tell=self._tell,
-        )
-        self._looked = False
-        """Nothing has happened since the front was shown how things stand."""
-        self._stirred = False
+        self.neighbours = Neighbours(context, self.front, targets, remembered, now)
+        self._presence = self.neighbours.presence
+        self.control = Control(context, self.front, self._presence, keyring, self._update_situation)
+        self._admin = self.control.admin
+        self._situation_current = False
+        """The node has had no event since `front.situation` was set."""
+        self._had_effects = False
         """The node has had effects since the last turn ended."""
         self._probes: list[tuple[NodeId, Address]] = []
         self._lines: list[events.Tell] = []
@@ -262,7 +212,7 @@ class Engine:
 
     def receive(self, data: bytes, address: Address, now: int) -> None:
         """A datagram from the network, whatever it may be."""
-        self._looked = False
+        self._situation_current = False
         arrived = self.endpoint.receive_untrusted(data, address, now)
         if self.endpoint.events:
             self._process_link_events(now)  # a reset link before the first message of the new one
@@ -284,7 +234,7 @@ class Engine:
 
     def on_log_event(self, event: events.LogEvent, now: int) -> None:
         """Something has come of the `log_requests`."""
-        self._stirred = True
+        self._had_effects = True
         self._step(event, now)
 
     @property
@@ -309,14 +259,14 @@ class Engine:
         node = self.node
         if node.outdated:
             return Outdated(self.self_id, self.cluster_id)
-        if node.log.dissolved is None and self._dissolving.told is None:
+        if node.log.dissolved is None and self.neighbours.dissolving.told is None:
             return None
-        return self._dissolving.verdict(self.machine, now)
+        return self.neighbours.dissolving.verdict(self.machine, now)
 
     @property
     def remembered(self) -> tuple[Dissolved, ...]:
         """The dissolved clusters that it tells stragglers of, oldest first."""
-        return self._dissolving.remembered
+        return self.neighbours.dissolving.remembered
 
     def status(self, number: int = 0, digest: StoreDigest | None = None) -> messages.StatusReply:
         """This server in the words of `distinv status`; with a digest, at that digest's seq."""
@@ -330,7 +280,7 @@ class Engine:
         """How much waits, by what it is."""
         return {
             "commands": self.front.pending,
-            "reads": self.front.reads_waiting,
+            "reads": self.front.reads.waiting,
             "watchers": len(self._watchers.waiting),
             "unsynced_entries": max(
                 0, self.node.log.last_index - self.node.durability.durable_index
@@ -352,8 +302,8 @@ class Engine:
 
     def revoke(self, name: str, now: int) -> None:
         """Refuse whoever has this name, if this server leads; nobody waits for an answer."""
-        self._looked = False
-        self._on_admin_request(self.self_id, messages.AdminRequest(0, "revoke", 0, name=name), now)
+        self._situation_current = False
+        self.control.on_message(self.self_id, messages.AdminRequest(0, "revoke", 0, name=name), now)
 
     def deadline(self) -> int:
         """When `on_deadline` is due; there is always something."""
@@ -394,21 +344,19 @@ class Engine:
             self._process_link_events(now)
         self.multicaster.on_deadline(now)
         self._presence.on_deadline(now)
-        asked = self._upkeep.on_deadline(now)
-        if asked is not None:
-            self._send(*asked, now)
+        self._upkeep.on_deadline(now)
         tick = self._ticks.on_deadline(self.machine.due_us, now)
         if tick is not None:
             self._step(tick, now)
         watchers = self._watchers.take(self.machine, now)
         if watchers and not self.node.stalled:
             # Else it could not know of anything new: who gets no answer asks another server.
-            self.front.tell(watchers)
-        wish = self.leaving.on_deadline(now)
-        if isinstance(wish, events.VoteChange):
-            self._step(wish, now)
-        elif wish is not None:
-            self._send(*wish, now)
+            self.front.reads.tell(watchers)
+        request = self.leaving.on_deadline(now)
+        if isinstance(request, events.VoteChange):
+            self._step(request, now)
+        elif request is not None:
+            self._send(*request, now)
 
     def end_turn(self, now: int) -> Turn:
         """Form batches, hand over the turn's write, pack datagrams."""
@@ -418,11 +366,11 @@ class Engine:
             if self._agreeing.settled_in != self.node.leader_ballot:
                 commands = self._agreeing.before(commands, self.machine)
             self._step(events.Submit(commands), now)
-        if front.asked:
-            for ticket in front.take_reads():
+        if front.reads.asked:
+            for ticket in front.reads.take_tickets():
                 self._step(events.Read(ticket), now)
         write = None
-        self._looked = False
+        self._situation_current = False
         self.multicaster.failed_in_turn = False
         for effect in self.node.step(_END_TURN, now):
             if isinstance(effect, events.Write):
@@ -446,7 +394,7 @@ class Engine:
             if self._upkeep.has_work or now >= self._upkeep.look_at:
                 jobs += self._upkeep.take_jobs(self.machine, now)
         received = self._upkeep.fetch.complete
-        self._stirred = False
+        self._had_effects = False
         turn = Turn(write, endpoint.flush(now), self._probes, self._lines, jobs, received)
         self._probes, self._lines = [], []
         return turn
@@ -490,9 +438,9 @@ class Engine:
         writes."""
         front, role = self.front, self.node.role
         return (
-            self._stirred
+            self._had_effects
             or bool(self.node.durability.records)
-            or bool(front.submitted or front.outbox or front.asked)
+            or bool(front.submitted or front.outbox or front.reads.asked)
             or (isinstance(role, Leader) and role.queued)
             or self._upkeep.has_work
             or bool(self._admin.outbox)
@@ -517,8 +465,8 @@ class Engine:
             self._watchers.stir()
         if self.machine.checkpoint_due:
             self._upkeep.has_work = True
-        if front.reads_waiting:
-            front.serve_reads()
+        if front.reads.linearizable or front.reads.behind:
+            front.reads.serve()
 
     # --- what arrives -------------------------------------------------------------------------
 
@@ -538,7 +486,7 @@ class Engine:
 
     def _on_core_message(self, incoming: Incoming, message: Any, now: int) -> None:
         """Between the cores of two servers: nearly every message that is not a client's."""
-        if not incoming.fresh or incoming.peer in self._other_limits.servers:
+        if not incoming.fresh or incoming.peer in self.neighbours.other_limits.servers:
             return
         if self.node.birth is None or self._takes_part(incoming, type(message)):
             self._step(events.Received(incoming.peer, message), now)
@@ -548,27 +496,24 @@ class Engine:
     def _on_multicast_body(self, incoming: Incoming, message: MulticastBody, now: int) -> None:
         if (
             incoming.known
-            and incoming.peer not in self._other_limits.servers
+            and incoming.peer not in self.neighbours.other_limits.servers
             and self._takes_part(incoming, MulticastBody)
         ):
             self.multicaster.receive(incoming, message.body, now)
 
     def _on_server_message(self, incoming: Incoming, message: Any, now: int) -> None:
         """From another server, for a part of this one that is not the core."""
-        if not incoming.fresh or incoming.peer in self._other_limits.servers:
+        if not incoming.fresh or incoming.peer in self.neighbours.other_limits.servers:
             return
         kind = type(message)
         if kind is SnapshotPull:
-            applied = self.machine.position.index
-            part = self._upkeep.on_pull(incoming.peer, message, applied, now)
-            if part is not None:
-                self._send(incoming.peer, part, now)
+            self._upkeep.on_pull(incoming.peer, message, self.machine.position.index, now)
         elif kind is SnapshotPart:
             self._upkeep.on_part(incoming.peer, message, now)
         elif kind is messages.Servers:
             self._presence.server_list.on_servers(incoming.peer, message)
         elif kind is messages.NotTaken:
-            self._look()
+            self._update_situation()
             self.front.on_refused(incoming.peer, message)
         elif kind is messages.QueryFailed:
             self.leaving.on_refused(message.reason, message.detail)
@@ -577,34 +522,8 @@ class Engine:
         else:
             self._on_core_message(incoming, message, now)
 
-    def _on_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
-        if self._presence.on_beacon(incoming, message, now):
-            if isinstance(self.node, Relay):
-                return  # all apply the limits that the log holds, however they are configured
-            self._other_limits.on_beacon(incoming, message, now)
-            self._step(events.BeaconSeen(incoming.peer, message, incoming.address), now)
-
-    def _on_seek(self, incoming: Incoming, message: Seek, now: int) -> None:
-        self._presence.answer_seek(incoming, message.cluster_name, now)
-
-    def _on_other_cluster(self, incoming: Incoming, message: Any, now: int) -> None:
-        event: events.Event | None = None
-        if type(message) is Encounter:
-            self._dissolving.on_encounter(incoming, message, now)
-        elif type(message) is Encountered:
-            event = self._dissolving.on_encountered(message, now)
-        else:
-            event = self._dissolving.on_told(incoming, message)
-        if event is not None:
-            self._step(event, now)
-
-    def _on_claim(self, incoming: Incoming, message: Claim | Claimed, now: int) -> None:
-        address = incoming.address
-        if isinstance(message, Claimed):
-            self.duplicates.on_claimed(message, address, now)
-            return
-        for answer in self.duplicates.on_claim(message, address, now):
-            self.endpoint.send_to(address, encode(answer), now, incoming.seal)
+    def _on_neighbour_message(self, incoming: Incoming, message: Any, now: int) -> None:
+        self.neighbours.on_message(incoming, message, now)
 
     def _takes_part(self, incoming: Incoming, kind: type) -> bool:
         """A blank server takes part only in the cluster that it accepted or wants to join."""
@@ -618,14 +537,8 @@ class Engine:
             if isinstance(event, LinkReset):
                 self._on_link_lost(event.peer, now)
                 self.multicaster.on_peer_lost(event.peer, now)
-            elif isinstance(event, PeerSeen):
-                self._presence.server_list.changed()
-            elif isinstance(event, DuplicateHeard):
-                question = self.duplicates.on_heard(event.address, now)
-                if question is not None:
-                    self.endpoint.send_to(event.address, encode(question), now, event.seal)
-            elif isinstance(event, Notice):
-                self._presence.on_notice(event, now)
+            else:
+                self.neighbours.on_event(event, now)
 
     def _on_link_lost(self, peer: NodeId, now: int) -> None:
         self._step(events.LinkLost(peer), now)
@@ -653,83 +566,28 @@ class Engine:
             _CLIENT_MESSAGES[type(message)](self, incoming.peer, message, now)
 
     def _on_client_open(self, client: NodeId, message: messages.OpenSession, now: int) -> None:
-        self._look()
+        self._update_situation()
         self.front.on_open(client, message)
 
     def _on_client_request(self, client: NodeId, message: messages.Request, now: int) -> None:
-        self._look()
+        self._update_situation()
         self.front.on_request(client, message, now)
 
     def _on_client_end(self, client: NodeId, message: messages.EndSession, now: int) -> None:
-        self._look()
+        self._update_situation()
         self.front.on_end(client, message)
 
     def _on_client_query(self, client: NodeId, message: messages.Query, now: int) -> None:
-        claims = self._permissions.holders.get(client)
-        if claims is not None and self.front.denies_query(client, message):
+        claims = self.front.permissions.holders.get(client)
+        if claims is not None and self.front.reads.denies_query(client, message):
             return
         if message.patience_us and self._watchers.add(client, message, now, claims):
             return
-        self._look()
-        self.front.on_query(client, message)
+        self._update_situation()
+        self.front.reads.on_query(client, message)
 
-    def _on_admin_request(self, client: NodeId, message: messages.AdminRequest, now: int) -> None:
-        if isinstance(self.node, Relay) and message.what != "whoami":
-            # Another server may just have revoked a name, or allowed it again.
-            relay, term = self.node, self.node.term
-
-            def decide() -> None:
-                if relay.term != term:  # its client may have gone on at another server
-                    self._admin.ask_again(client, message, self.front.situation)
-                elif client == self.self_id or client in self.front.clients:  # its rights are known
-                    self._decide_admin_request(client, message, relay.now, term)
-
-            self.front.after_barrier(client, message.number, decide)
-        else:
-            self._decide_admin_request(client, message, now)
-
-    def _decide_admin_request(
-        self, client: NodeId, message: messages.AdminRequest, now: int, term: int | None = None
-    ) -> None:
-        self._look()
-        wish = self._admin.on_request(client, message, self.front.situation, term)
-        if isinstance(wish, Revocation):
-            self.front.submitted.append(wish)
-        elif wish is not None:
-            self._step(wish, now)
-
-    def _on_key_request(self, client: NodeId, message: messages.KeyRequest, now: int) -> None:
-        self._send(client, self.keys.on_request(message), now)
-
-    def _on_ping(self, client: NodeId, message: messages.Ping, now: int) -> None:
-        self._look()
-        situation = self.front.situation
-        pong = messages.Pong(
-            message.number,
-            situation.leader or 0,
-            situation.leader_address,
-            self._presence.server_list.leaderless.lasts_us(now),
-        )
-        self._send(client, pong, now)
-
-    def _on_status(self, client: NodeId, message: messages.StatusRequest, now: int) -> None:
-        """The inventory digest takes long: the answer waits for it, if it is wanted."""
-        claims = self._permissions.holders.get(client)
-
-        def may_read() -> bool:
-            return claims is None or (
-                claims.may("read") and not self._permissions.why_not(claims.name, claims)
-            )
-
-        def answer(digest: StoreDigest | None, now: int) -> None:
-            status = self.status(message.number, digest if may_read() else None)
-            if claims is not None:
-                status = msgspec.structs.replace(status, keys=())  # they name the other clients
-            self._send(client, status, now)
-
-        wanted = message.digest and may_read()
-        if not wanted or not self._jobs.ask(_DIGEST, answer):  # or too many want to know it
-            answer(None, now)
+    def _on_control_message(self, client: NodeId, message: Any, now: int) -> None:
+        self.control.on_message(client, message, now)
 
     def _log_time_us(self) -> int:
         """What the time in the log has come to."""
@@ -738,11 +596,11 @@ class Engine:
             return node.role.time_us
         return max(node.log.last_time_us, node.log_time.at(node.now))
 
-    def _look(self) -> None:
-        """Show the front how things stand. A datagram brings many that want to know it."""
-        if self._looked:
+    def _update_situation(self) -> None:
+        """Once for all the requests that a datagram brings."""
+        if self._situation_current:
             return
-        self._looked = True
+        self._situation_current = True
         node = self.node
         leader = node.leader if node.birth is None else None
         role = node.role
@@ -763,12 +621,12 @@ class Engine:
     # --- effects ------------------------------------------------------------------------------
 
     def _step(self, event: events.Event, now: int) -> None:
-        self._looked = False
+        self._situation_current = False
         effects = self.node.step(event, now)
         if effects:
             # That more is committed is for `apply_more`, and nothing to be sent.
-            self._stirred = (
-                self._stirred or len(effects) > 1 or type(effects[0]) is not events.Committed
+            self._had_effects = (
+                self._had_effects or len(effects) > 1 or type(effects[0]) is not events.Committed
             )
             for effect in effects:
                 _EFFECTS[type(effect)](self, effect, now)
@@ -823,21 +681,21 @@ class Engine:
         self.apply_waiting = self.machine.position.index < self.commit
 
     def _do_read_ready(self, effect: events.ReadReady, now: int) -> None:
-        self.front.on_read_ready(effect.tickets, effect.index)
+        self.front.reads.on_ready(effect.tickets, effect.index)
 
     def _do_read_failed(self, effect: events.ReadFailed, now: int) -> None:
-        self._look()
-        self.front.on_read_failed(effect.tickets, effect.reason)
+        self._update_situation()
+        self.front.reads.on_failed(effect.tickets, effect.reason)
 
     def _do_not_appended(self, effect: events.NotAppended, now: int) -> None:
-        self._look()
+        self._update_situation()
         self.front.on_not_appended(effect.commands, effect.reason)
         names = [each.name for each in effect.commands if isinstance(each, Revocation)]
         if names:
             self._admin.on_not_appended(names, self.front.situation)
 
     def _do_request_answered(self, effect: events.RequestAnswered, now: int) -> None:
-        self._look()
+        self._update_situation()
         if effect.ticket == LEAVING and not effect.done:
             self.leaving.on_refused(effect.detail, effect.detail)
         self._admin.on_answered(effect, self.front.situation)
@@ -848,7 +706,7 @@ class Engine:
             self._probes.append((effect.peer, address))
 
     def _do_leader_changed(self, effect: events.LeaderChanged, now: int) -> None:
-        self._look()
+        self._update_situation()
         if isinstance(self.node, Relay):
             # It may serve again within this turn: these must not be appended then.
             self.front.on_not_appended(self.front.take_submissions(), "no_leader")
@@ -883,18 +741,9 @@ class Engine:
 
 _END_TURN = events.EndTurn()
 
-_DIGEST = b""
-"""The kind of job behind a status."""
 
-
-def _check_size(check_command: CheckCommand, command: bytes) -> Checked:
-    if len(command) > COMMAND_BYTES_MAX:
-        raise InvalidRequest(f"On a shared log a command has at most {COMMAND_BYTES_MAX} bytes.")
-    return check_command(command)
-
-
-def _chance_of_its_own(random: Random) -> Random:
-    """For a plugin: whatever it does with it, the core's own chance stays chance."""
+def _plugin_random(random: Random) -> Random:
+    """A generator of its own, so that a plugin cannot influence the core's random numbers."""
     return Random(random.getrandbits(64))
 
 
@@ -903,22 +752,13 @@ _CLIENT_MESSAGES: dict[type, Any] = {
     messages.Request: Engine._on_client_request,
     messages.EndSession: Engine._on_client_end,
     messages.Query: Engine._on_client_query,
-    messages.AdminRequest: Engine._on_admin_request,
-    messages.Ping: Engine._on_ping,
-    messages.StatusRequest: Engine._on_status,
-    messages.KeyRequest: Engine._on_key_request,
+    **dict.fromkeys(CONTROL_MESSAGES, Engine._on_control_message),
 }
 
 _MESSAGES: dict[type, Any] = {
     **dict.fromkeys(_CLIENT_MESSAGES, Engine._on_client_message),
     MulticastBody: Engine._on_multicast_body,
-    Beacon: Engine._on_beacon,
-    Seek: Engine._on_seek,
-    Claim: Engine._on_claim,
-    Claimed: Engine._on_claim,
-    Encounter: Engine._on_other_cluster,
-    Encountered: Engine._on_other_cluster,
-    ClusterDissolved: Engine._on_other_cluster,
+    **dict.fromkeys(NEIGHBOUR_MESSAGES, Engine._on_neighbour_message),
     SnapshotPull: Engine._on_server_message,
     SnapshotPart: Engine._on_server_message,
     messages.Servers: Engine._on_server_message,

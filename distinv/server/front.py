@@ -1,4 +1,4 @@
-"""Where clients meet the log: intake of commands, answers, queries, the server list.
+"""Where clients meet the log: it takes their commands in and answers them.
 
 The front is volatile. What must outlive a crash (sessions, results) is in the replicated state;
 the front only remembers who waits for what, and which numbers of a session the log already
@@ -8,9 +8,9 @@ holds, so that a session's commands enter it once and in order.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Protocol
 
-import msgspec
 from attrs import define
 from msgspec.structs import replace
 
@@ -19,19 +19,19 @@ from distinv.credentials import Claims, encode_claims
 from distinv.entry import NodeId
 from distinv.errors import InvalidRequest
 from distinv.server.background_jobs import BackgroundJobs
+from distinv.server.client_reads import ClientReads
+from distinv.server.context import Situation
 from distinv.server.forwarding import Forwarder, Passed
 from distinv.server.machine import CommandResult, Machine
 from distinv.server.permissions import Permissions
+from distinv.sharedlog.records import COMMAND_BYTES_MAX
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand
-from distinv.wire.frame import SPEAKS
 from distinv.wire.messages import (
     Answer,
     EndSession,
     Message,
     NotTaken,
     OpenSession,
-    Query,
-    QueryFailed,
     Reply,
     Request,
     Servers,
@@ -53,34 +53,7 @@ CheckCommand = Callable[[bytes], Checked]
 """Decodes an untrusted command; raises InvalidRequest."""
 
 
-class Situation(msgspec.Struct, frozen=True):
-    """What the front must know of consensus at this moment."""
-
-    serving: bool
-    handing_over: bool
-    quorum: bool
-    """A majority of the voters is heard."""
-    leader: NodeId | None
-    leader_address: tuple[str, int] | None
-    dissolving: bool = False
-    """This cluster gives way to another: its leader takes nothing any more."""
-    protocol: int = SPEAKS[0]
-    """While serving: the newest that every server speaks."""
-
-
 _DISSOLVING = "this cluster is dissolving: another one of its name goes on"
-
-
-@define
-class _Read:
-    client: NodeId
-    query: Query
-    claims: Claims | None
-    """Of the client's credential: it may be revoked before the answer is there."""
-    index: int = -1
-    """-1 until the core says from which index on it may be served."""
-    then: Callable[[], None] | None = None
-    """Of a barrier: called instead of answering the query."""
 
 
 @define
@@ -110,10 +83,10 @@ class Front:
         self._denied: dict[NodeId, tuple[int, int]] = {}
         """On a shared log: each client's last denied command, once a barrier has passed."""
         self._machine = machine
-        self._check_command = check_command
+        self._check_command = partial(_check_size, check_command) if shared_log else check_command
         self._limits = limits
-        self._jobs = jobs
-        self._permissions = permissions
+        self.jobs = jobs
+        self.permissions = permissions
         self._clients: dict[NodeId, int] = {}
         self._waiting: dict[tuple[int, int], _Waiter] = {}
         """Who asked for (session, number): they are answered when it is applied."""
@@ -124,14 +97,12 @@ class Front:
         self._last_owner = 0, ""
         """The last session that was checked, and for whom. A session never changes its owner."""
         self._forwarder = Forwarder(limits)
-        self._reads: dict[int, _Read] = {}
-        self._next_ticket = 1
-        self._behind: list[_Read] = []
-        """Local reads that wait for their min_seq."""
+        self.reads = ClientReads(
+            machine, limits, jobs, permissions, lambda: self.situation, self._send
+        )
         self.outbox: list[tuple[NodeId, Message]] = []
-        """What `take_messages` returns; likewise the next two."""
+        """What `take_messages` returns; likewise the next one."""
         self.submitted: list[LogCommand] = []
-        self.asked: list[int] = []
         self.situation = Situation(False, False, False, None, None)
         self.not_taken: dict[str, int] = {}
         """How many copies of commands were turned away, by reason."""
@@ -148,9 +119,8 @@ class Front:
         commands, self.submitted = self.submitted, []
         return commands
 
-    def take_reads(self) -> list[int]:
-        tickets, self.asked = self.asked, []
-        return tickets
+    def _send(self, client: NodeId, message: Message) -> None:
+        self.outbox.append((client, message))
 
     @property
     def clients(self) -> Mapping[NodeId, int]:
@@ -160,7 +130,7 @@ class Front:
     @property
     def holders(self) -> Mapping[NodeId, Claims]:
         """Those of them that have a credential."""
-        return self._permissions.holders
+        return self.permissions.holders
 
     @property
     def pending(self) -> int:
@@ -180,17 +150,16 @@ class Front:
         if new and len(self._clients) >= self._limits.peers_max:
             oldest = min(self._clients, key=self._clients.__getitem__)
             del self._clients[oldest]
-            self._permissions.holders.pop(oldest, None)
+            self.permissions.holders.pop(oldest, None)
         if new and claims is not None:
-            self._permissions.holders[client] = claims
+            self.permissions.holders[client] = claims
         self._clients[client] = now
         return new
 
     def forget_silent(self, before: int) -> None:
         self._clients = {peer: seen for peer, seen in self._clients.items() if seen >= before}
-        self._permissions.keep(self._clients)
-        # What they wait for may never come.
-        self._behind = [read for read in self._behind if read.client in self._clients]
+        self.permissions.keep(self._clients)
+        self.reads.keep(self._clients)
         self._forwarder.keep(self._clients)
         self._denied = {peer: key for peer, key in self._denied.items() if peer in self._clients}
 
@@ -228,9 +197,9 @@ class Front:
         leader = self.situation.leader
         if not message.pass_on or self._refusal() != "not_leader" or leader is None:
             return False
-        claims = self._permissions.holders.get(client)
+        claims = self.permissions.holders.get(client)
         if claims is not None:
-            if not self._permissions.knows_claims(leader):
+            if not self.permissions.knows_claims(leader):
                 return False
             message = replace(message, claims=encode_claims(claims))
         passed = self._forwarder.pass_on(client, message)
@@ -251,11 +220,11 @@ class Front:
     def on_open(self, client: NodeId, message: OpenSession) -> None:
         refusal = self._refusal()
         key = (0, message.nonce)
-        if self._permissions.needed or message.claims:
-            claims = self._permissions.claims_of(client, message.claims)
+        if self.permissions.needed or message.claims:
+            claims = self.permissions.claims_of(client, message.claims)
             if claims is not None:
                 message = replace(message, name=claims.name)
-            denied = self._permissions.why_not(message.name, claims)
+            denied = self.permissions.why_not(message.name, claims)
             if denied and self.situation.serving:  # who follows may not know yet what was undone
                 self._not_taken(client, key, message.copy, "permission_denied", denied)
                 return
@@ -278,13 +247,13 @@ class Front:
 
     def on_end(self, client: NodeId, message: EndSession) -> None:
         """Closing is idempotent: a copy too many does no harm, so none is refused in words."""
-        if self._permissions.needed or message.claims:
-            claims = self._permissions.claims_of(client, message.claims)
-            denied = self._permissions.why_not_session(message.session, claims)
+        if self.permissions.needed or message.claims:
+            claims = self.permissions.claims_of(client, message.claims)
+            denied = self.permissions.why_not_session(message.session, claims)
             if denied:
                 self._not_taken(client, (message.session, 0), 0, "permission_denied", denied)
                 return
-            if claims is not None and self._permissions.is_ahead(message.session):
+            if claims is not None and self.permissions.is_ahead(message.session):
                 return  # whose it is going to be is not known yet: it is asked again
         if self._passes_on(client, message):
             return
@@ -298,7 +267,7 @@ class Front:
         """Take a command at most once, and only right after the number before it."""
         session, number = message.session, message.number
         key = (session, number)
-        permissions = self._permissions
+        permissions = self.permissions
         claims = permissions.holders.get(client) if permissions.holders else None
         if message.claims:
             claims = permissions.claims_of(client, message.claims)
@@ -363,7 +332,7 @@ class Front:
         if claims is not None and (denied := self._machine.why_not(command, claims)):
             if self._shared_log and claims.locations and self._denied.get(client) != key:
                 # It may name a reservation that another server has just made.
-                self.after_barrier(client, 0, lambda: self._denied.update({client: key}))
+                self.reads.after_barrier(client, 0, lambda: self._denied.update({client: key}))
                 self._not_taken(client, key, message.copy, "overloaded")
             else:
                 self._not_taken(client, key, message.copy, "permission_denied", denied)
@@ -401,7 +370,7 @@ class Front:
         no log that can still win, and they are told.
         """
         self.in_log.clear()
-        self._permissions.revoking.clear()
+        self.permissions.revoking.clear()
         self._closing.clear()
         self._forwarder.clear()
         if not serving:
@@ -448,7 +417,7 @@ class Front:
 
     def on_installed(self, machine: Machine) -> None:
         """A snapshot took the place of what was applied: who waits for what it holds is told."""
-        self._machine = self._permissions.machine = machine
+        self._machine = self.permissions.machine = machine
         for key, waiter in list(self._waiting.items()):
             result = machine.result(*key)
             if result is not None:
@@ -461,125 +430,13 @@ class Front:
                 self.outbox.append((waiter.client, SessionOpened(nonce, session)))
         if self._shared_log:
             self._waiting.clear()  # their sessions may have ended since: nobody knows
-        self.serve_reads()
+        self.reads.on_installed(machine)
 
-    # --- queries ------------------------------------------------------------------------------
 
-    def denies_query(self, client: NodeId, query: Query) -> bool:
-        """Whether the client may not ask that; then it is told."""
-        return self._denies(client, query, self._permissions.holders.get(client))
-
-    def _denies(self, client: NodeId, query: Query, claims: Claims | None) -> bool:
-        if claims is None:
-            return False
-        denied = self._permissions.why_not(claims.name, claims)
-        denied = denied or self._machine.why_not_ask(query.query, claims)
-        if denied:
-            self.outbox.append(
-                (client, QueryFailed(query.number, "permission_denied", denied, 0, None))
-            )
-        return bool(denied)
-
-    def on_query(self, client: NodeId, query: Query) -> None:
-        claims = self._permissions.holders.get(client)
-        if not query.linearizable:
-            read = _Read(client, query, claims, 0)
-            if query.min_seq > self._machine.seq:
-                if len(self._behind) < self._limits.pending_reads:
-                    self._behind.append(read)
-                else:
-                    self._fail(client, query, "overloaded")
-            else:
-                self._answer(read)
-            return
-        self._ask_core(_Read(client, query, claims))
-
-    def after_barrier(self, client: NodeId, number: int, then: Callable[[], None]) -> None:
-        """Call `then` when all is applied that any server has answered until now. If that fails,
-        so does the client's question `number`."""
-        self._ask_core(_Read(client, Query(number, True, 0, b""), None, then=then))
-
-    def _ask_core(self, read: _Read) -> None:
-        if len(self._reads) >= self._limits.pending_reads:
-            self._fail(read.client, read.query, "overloaded")
-            return
-        ticket, self._next_ticket = self._next_ticket, self._next_ticket + 1
-        self._reads[ticket] = read
-        self.asked.append(ticket)
-
-    def tell(self, watchers: Iterable[tuple[NodeId, Query, Claims | None]]) -> None:
-        """Answer those that have waited for news. Most of them ask the same: it is read once."""
-        answers: dict[bytes, bytes] = {}
-        for client, query, claims in watchers:
-            if self._denies(client, query, claims):
-                continue
-            question = query.query
-            if question not in answers:
-                answers[question] = self._machine.query(question)
-            self.outbox.append((client, Answer(query.number, answers[question])))
-
-    def on_read_ready(self, tickets: Iterable[int], index: int) -> None:
-        for ticket in tickets:
-            read = self._reads.get(ticket)
-            if read is not None:
-                read.index = index
-        self.serve_reads(tickets)
-
-    def serve_reads(self, tickets: Iterable[int] | None = None) -> None:
-        """Answer every read whose index is applied."""
-        position = self._machine.position.index
-        for ticket in list(self._reads) if tickets is None else tickets:
-            read = self._reads.get(ticket)
-            if read is not None and 0 <= read.index <= position:
-                del self._reads[ticket]
-                self._answer(read)
-        if self._behind:
-            seq = self._machine.seq
-            ready = [read for read in self._behind if read.query.min_seq <= seq]
-            self._behind = [read for read in self._behind if read.query.min_seq > seq]
-            for read in ready:
-                self._answer(read)
-
-    @property
-    def reads_waiting(self) -> int:
-        return len(self._reads) + len(self._behind) if self._reads or self._behind else 0
-
-    def on_read_failed(self, tickets: Iterable[int], reason: str) -> None:
-        for ticket in tickets:
-            read = self._reads.pop(ticket, None)
-            if read is not None:
-                self._fail(read.client, read.query, reason)
-
-    def _fail(self, client: NodeId, query: Query, reason: str) -> None:
-        situation = self.situation
-        if reason == "no_leader" and situation.leader is None and not situation.quorum:
-            reason = "no_quorum"
-        message = QueryFailed(
-            query.number, reason, "", situation.leader or 0, situation.leader_address
-        )
-        self.outbox.append((client, message))
-
-    def _answer(self, read: _Read) -> None:
-        if read.then is not None:
-            read.then()
-            return
-        if self._denies(read.client, read.query, read.claims):
-            return
-        if self._machine.takes_long(read.query.query):
-            self._answer_later(read)
-            return
-        result = self._machine.query(read.query.query)
-        self.outbox.append((read.client, Answer(read.query.number, result)))
-
-    def _answer_later(self, read: _Read) -> None:
-        client, number = read.client, read.query.number
-
-        def answer(result: bytes, now: int) -> None:
-            if not self._denies(client, read.query, read.claims):
-                self.outbox.append((client, Answer(number, result)))
-
-        if not self._jobs.ask(read.query.query, answer):
-            self._fail(client, read.query, "overloaded")
+def _check_size(check_command: CheckCommand, command: bytes) -> Checked:
+    if len(command) > COMMAND_BYTES_MAX:
+        raise InvalidRequest(f"On a shared log a command has at most {COMMAND_BYTES_MAX} bytes.")
+    return check_command(command)
 
 
 # --- clients of earlier releases ----------------------------------------------------------------

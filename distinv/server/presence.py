@@ -6,24 +6,21 @@ Beacons go to whoever listens, the server list to connected clients, the status 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from random import Random
 
-from distinv.config import Limits, Timing
 from distinv.core.leader import Leader
-from distinv.core.node import Node
 from distinv.limits import told
 from distinv.rate_limit import RateLimit
+from distinv.server.context import Context
 from distinv.server.dissolving import Dissolving
 from distinv.server.front import Front
 from distinv.server.key_users import KeyUsers
 from distinv.server.machine import Machine, StoreDigest
 from distinv.server.server_list import ServerList
-from distinv.server.settings import Settings
 from distinv.sharedlog.relay import Relay
 from distinv.transport.api import Address
 from distinv.wire import messages
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Endpoint, Incoming, Notice
+from distinv.wire.endpoint import Incoming, Notice
 from distinv.wire.messages import Beacon
 
 
@@ -32,41 +29,26 @@ class Presence:
 
     def __init__(
         self,
-        *,
-        node: Node | Relay,
-        endpoint: Endpoint,
+        context: Context,
         front: Front,
-        settings: Settings,
         dissolving: Dissolving,
         targets: Callable[[], Sequence[Address]],
-        timing: Timing,
-        limits: Limits,
-        random: Random,
-        tell: Callable[[str, str], None],
         now: int,
     ) -> None:
-        """`tell(text, level)` takes a line for people."""
-        self._node = node
-        self._endpoint = endpoint
+        timing, limits = context.timing, context.limits
+        self._node = context.node
+        self._endpoint = context.endpoint
         self._front = front
-        self._settings = settings
+        self._settings = context.settings
         self._dissolving = dissolving
         self._targets = targets
         self._timing = timing
         self._limits = told(limits)
-        self._random = random
-        self._tell = tell
+        self._random = context.random
+        self._tell = context.tell
         self.announce_at = now
-        self.server_list = ServerList(
-            node=node,
-            endpoint=endpoint,
-            front=front,
-            settings=settings,
-            timing=timing,
-            limits=limits,
-            now=now,
-        )
-        self._key_users = KeyUsers(front, endpoint, self.server_list.name_of)
+        self.server_list = ServerList(context, front, now)
+        self._key_users = KeyUsers(front, context.endpoint, self.server_list.name_of)
         self._alarms = RateLimit(timing.alarm_us, limits.servers_max)
         """By the other cluster's id."""
         self._warnings = RateLimit(timing.alarm_us, limits.notices_max)

@@ -10,16 +10,14 @@ from __future__ import annotations
 from attrs import frozen
 from msgspec.structs import replace
 
-from distinv.config import Limits, Timing
 from distinv.core.events import ServerState
 from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.entry import NodeId
+from distinv.server.context import Context
 from distinv.server.front import Front
-from distinv.server.settings import Settings
 from distinv.sharedlog.relay import Relay
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import Beacon, ServerInfo, Servers
 
 
@@ -35,24 +33,14 @@ class _Heard:
 class ServerList:
     """Belongs to one engine, whose parts it looks at and never changes."""
 
-    def __init__(
-        self,
-        *,
-        node: Node | Relay,
-        endpoint: Endpoint,
-        front: Front,
-        settings: Settings,
-        timing: Timing,
-        limits: Limits,
-        now: int,
-    ) -> None:
-        self.leaderless = LeaderlessTimer(node.self_id, now)
-        self._node = node
-        self._endpoint = endpoint
+    def __init__(self, context: Context, front: Front, now: int) -> None:
+        self.leaderless = LeaderlessTimer(context.node.self_id, now)
+        self._node = context.node
+        self._endpoint = context.endpoint
         self._front = front
-        self._settings = settings
-        self._timing = timing
-        self._limits = limits
+        self._settings = context.settings
+        self._timing = context.timing
+        self._limits = context.limits
         self._heard: dict[NodeId, _Heard] = {}
         """The servers heard last."""
         self._told: Servers | None = None

@@ -6,14 +6,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from distinv.config import Limits, Timing
-from distinv.core.node import Node
+from distinv.core.events import StoreDurable
 from distinv.entry import NodeId, Position
 from distinv.server.background_jobs import BackgroundJob
+from distinv.server.context import Context
 from distinv.server.machine import Machine
 from distinv.server.snapshot_desk import SnapshotDesk, SnapshotSource
 from distinv.server.snapshot_fetch import Fetch, Pieces
-from distinv.sharedlog.relay import Relay
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 
@@ -22,22 +21,20 @@ class Upkeep:
 
     def __init__(
         self,
-        node: Node | Relay,
+        context: Context,
         make_copy: Callable[[], Callable[[], SnapshotSource]],
         pieces: Pieces,
-        timing: Timing,
-        limits: Limits,
-        on_durable: Callable[[int, int], None],
     ) -> None:
-        """`make_copy`, called on the loop, returns what copies the store in a thread. `on_durable`
-        is told up to which entry nobody needs the log any more, and the time."""
-        self._node = node
+        """`make_copy`, called on the loop, returns what copies the store in a thread."""
+        timing, limits = context.timing, context.limits
+        self._node = context.node
         self._timing = timing
         self._limits = limits
-        self._on_durable = on_durable
+        self._step = context.step
+        self._send = context.send
         self.desk = SnapshotDesk(make_copy, timing, limits)
         self.fetch = Fetch(pieces, timing, limits)
-        self.look_at = node.now + timing.compact_us
+        self.look_at = context.node.now + timing.compact_us
         """When to look whether the log could lose its beginning."""
         self.has_work = True
         """There may be something for `take_jobs`."""
@@ -68,18 +65,18 @@ class Upkeep:
     def _checkpointed(self, position: Position, now: int) -> None:
         self._checkpointing = False
         floor = self.desk.floor()
-        self._on_durable(position.index if floor is None else min(position.index, floor), now)
+        index = position.index if floor is None else min(position.index, floor)
+        self._step(StoreDurable(index), now)
 
-    def on_pull(
-        self, taker: NodeId, pull: SnapshotPull, applied: int, now: int
-    ) -> SnapshotPart | None:
-        """The answer to another server's question, if it gets one."""
+    def on_pull(self, taker: NodeId, pull: SnapshotPull, applied: int, now: int) -> None:
+        """Another server asks for a piece of this one's store."""
         if self._node.birth is not None:
-            return None
+            return
         base = self._node.log.base.index
         part = self.desk.on_pull(taker, pull, base=base, applied=applied, now=now)
         self.has_work = self.has_work or self.desk.wanted
-        return part
+        if part is not None:
+            self._send(taker, part, now)
 
     def want(self, source: NodeId, now: int) -> None:
         """This server's log begins behind what it has: get the store of `source`."""
@@ -95,10 +92,11 @@ class Upkeep:
         if problem:
             self._node.tell(f"{self._node.name_of(source)} {problem}", "error")
 
-    def on_deadline(self, now: int) -> tuple[NodeId, SnapshotPull] | None:
-        """The question to be sent, if it is time for one."""
+    def on_deadline(self, now: int) -> None:
         self.desk.on_deadline(now)
-        return self.fetch.on_deadline(self._node.commit, now)
+        asked = self.fetch.on_deadline(self._node.commit, now)
+        if asked is not None:
+            self._send(*asked, now)
 
 
 def _nothing() -> None:

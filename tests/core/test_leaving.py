@@ -12,7 +12,7 @@ from test_changes_under_load import again_and_again, write_as_clients_do
 from distinv.config import Timing
 from distinv.core import events
 from distinv.entry import NodeId
-from distinv.server.admin import Leaving
+from distinv.server.leaving import Leaving
 from distinv.wire.messages import Dismissed
 
 

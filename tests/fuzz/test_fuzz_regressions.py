@@ -242,11 +242,11 @@ def test_reads_of_a_future_that_never_comes_are_forgotten_with_their_client() ->
     scene = Scene(LEADER)
     for number in range(1_000):
         scene.say(Query(number, False, 2**62, b"x"))
-    assert len(scene.front._behind) == scene.net.config.limits.pending_reads
+    assert len(scene.front.reads.behind) == scene.net.config.limits.pending_reads
     refused = [type(message).__name__ for _, message in scene.front.outbox]
-    assert refused.count("QueryFailed") == 1_000 - len(scene.front._behind)
+    assert refused.count("QueryFailed") == 1_000 - len(scene.front.reads.behind)
     scene.turn(60_000_000)
-    assert not scene.front._behind
+    assert not scene.front.reads.behind
 
 
 def test_a_datagram_of_questions_for_a_snapshot_costs_one_piece() -> None:

@@ -74,7 +74,7 @@ class StubEngine:
         self.node = StubNode()
         self.machine = StubMachine()
         self.leaving = SimpleNamespace(done=False)
-        self.duplicates = SimpleNamespace(displaced=None)
+        self.neighbours = SimpleNamespace(duplicates=SimpleNamespace(displaced=None))
         self.notes: list[Any] = []
         self.gone: Dissolved | None = None
         self.due = monotonic_us() + FAR_US

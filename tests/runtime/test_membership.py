@@ -14,7 +14,7 @@ from cluster_kit import DEADLINE_S, MemoryCluster, eventually, leader_of, runnin
 
 from distinv import Cluster, Config, InventoryClient
 from distinv.errors import InvalidRequest, NoLeader, OutcomeUnknown, StorageError
-from distinv.server.admin import Leaving
+from distinv.server.leaving import Leaving
 from distinv.testing.cluster import quick
 
 pytestmark = pytest.mark.anyio

@@ -24,9 +24,9 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.fanout import fanout
 from distinv.runtime.snapshots import MemoryDepot
+from distinv.server.context import Settings
 from distinv.server.dissolving import Dissolved
 from distinv.server.engine import Engine, Turn
-from distinv.server.settings import Settings
 from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
 from distinv.storage.memory import MemoryStorage
 from distinv.testing.simulator.hostile import Silent

@@ -11,7 +11,7 @@ from distinv.config import Limits
 from distinv.core import events
 from distinv.entry import NodeId
 from distinv.server.admin import AdminRequests
-from distinv.server.front import Situation
+from distinv.server.context import Situation
 from distinv.server.permissions import Permissions
 from distinv.wire.messages import AdminRequest, Answer, QueryFailed
 

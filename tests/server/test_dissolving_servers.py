@@ -12,8 +12,8 @@ from test_front import Desk
 from distinv import config
 from distinv.entry import NO_BALLOT, NodeId
 from distinv.inventory.apply.machine import StateMachine
+from distinv.server.context import Situation
 from distinv.server.dissolving import Dissolved
-from distinv.server.front import Situation
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import (
@@ -237,7 +237,7 @@ def test_it_remembers_a_bounded_number_of_others() -> None:
         other = Outsider(cluster_id)
         other.say(server, air, other.beacon())
         air.run(10_000)
-    assert len(server.engine._dissolving._others) == bound
+    assert len(server.engine.neighbours.dissolving._others) == bound
     question(server, air, Outsider(77))
 
 

@@ -33,8 +33,8 @@ from distinv.multicast.api import (
 )
 from distinv.multicast.fanout import fanout
 from distinv.runtime.snapshots import MemoryDepot
+from distinv.server.context import Settings
 from distinv.server.engine import Engine
-from distinv.server.settings import Settings
 from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
 from distinv.storage.memory import MemoryStorage
 from distinv.testing.simulator.hostile import Silent

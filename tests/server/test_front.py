@@ -13,7 +13,8 @@ from distinv.entry import ORIGIN, NodeId, Position
 from distinv.errors import InvalidRequest
 from distinv.inventory.apply.machine import Applied
 from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.front import Front, Situation
+from distinv.server.context import Situation
+from distinv.server.front import Front
 from distinv.server.permissions import Permissions
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand, session_id
 from distinv.wire.messages import (
@@ -452,53 +453,53 @@ def query(number: int, *, linearizable: bool = True, min_seq: int = 0) -> Query:
 
 def test_a_linearizable_read_waits_for_its_index_to_be_applied() -> None:
     desk = Desk()
-    desk.front.on_query(TILL, query(1))
-    (ticket,) = desk.front.take_reads()
-    desk.front.serve_reads()
+    desk.front.reads.on_query(TILL, query(1))
+    (ticket,) = desk.front.reads.take_tickets()
+    desk.front.reads.serve()
     assert desk.said() == []
-    desk.front.on_read_ready([ticket], 2)
+    desk.front.reads.on_ready([ticket], 2)
     assert desk.said() == [], "confirmed, but not applied"
     desk.apply()
-    desk.front.serve_reads()
+    desk.front.reads.serve()
     assert desk.said() == [Answer(1, b"how many at 2")]
-    assert not desk.front.reads_waiting
+    assert not desk.front.reads.waiting
 
 
 def test_a_read_that_failed_says_why() -> None:
     desk = Desk(situation=FOLLOWING)
-    desk.front.on_query(TILL, query(1))
-    desk.front.on_read_failed(desk.front.take_reads(), "no_leader")
+    desk.front.reads.on_query(TILL, query(1))
+    desk.front.reads.on_failed(desk.front.reads.take_tickets(), "no_leader")
     assert desk.said() == [QueryFailed(1, "no_leader", "", LEADER, THERE)]
-    desk.front.on_read_failed([1, -1, 99], "no_leader")
+    desk.front.reads.on_failed([1, -1, 99], "no_leader")
     assert desk.said() == []
 
 
 def test_clients_are_told_when_too_few_servers_are_there() -> None:
     """The trap: they stay glued to a server that has no quorum."""
     desk = Desk(situation=ALONE)
-    desk.front.on_query(TILL, query(1))
-    desk.front.on_read_failed(desk.front.take_reads(), "no_leader")
+    desk.front.reads.on_query(TILL, query(1))
+    desk.front.reads.on_failed(desk.front.reads.take_tickets(), "no_leader")
     (failed,) = desk.said()
     assert failed.reason == "no_quorum"
 
 
 def test_a_local_read_is_answered_at_once_unless_it_is_behind() -> None:
     desk = Desk(situation=ALONE)
-    desk.front.on_query(TILL, query(1, linearizable=False))
+    desk.front.reads.on_query(TILL, query(1, linearizable=False))
     assert desk.said() == [Answer(1, b"how many at 1")]
-    desk.front.on_query(TILL, query(2, linearizable=False, min_seq=1))
+    desk.front.reads.on_query(TILL, query(2, linearizable=False, min_seq=1))
     assert desk.said() == []
     desk.apply(SessionCommand(desk.session, 1, 1, b"1"))
-    desk.front.serve_reads()
+    desk.front.reads.serve()
     assert desk.said() == [Answer(2, b"how many at 2")]
 
 
 def test_reads_are_bounded() -> None:
     desk = Desk(Limits(pending_reads=2))
     for number in range(4):
-        desk.front.on_query(TILL, query(number))
+        desk.front.reads.on_query(TILL, query(number))
     assert [message.reason for message in desk.said()] == ["overloaded"] * 2
-    assert len(desk.front.take_reads()) == 2
+    assert len(desk.front.reads.take_tickets()) == 2
 
 
 # --- clients ----------------------------------------------------------------------------------

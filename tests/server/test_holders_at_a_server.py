@@ -9,7 +9,7 @@ from distinv.credentials import make_claims
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.inventory import asks
 from distinv.wire.batch import Revoked
-from distinv.wire.codec import encode
+from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Incoming
 from distinv.wire.keyring import ClusterSeal
 from distinv.wire.messages import (
@@ -69,7 +69,8 @@ def asked_by_the_till(message: Message) -> tuple[LoneServer, list[Message]]:
     )
     sent: list[Message] = []
     server.engine.endpoint.receive_untrusted = lambda *_: [arrived]
-    server.engine._send = lambda to, message, now: sent.append(message)
+    endpoint = server.engine.endpoint
+    endpoint.send = endpoint.send_now = lambda to, body, now: sent.append(decode_untrusted(body))
     server.engine.receive(b"", WHERE, 20_000)
     return server, sent
 

@@ -17,9 +17,9 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.fanout import fanout
 from distinv.runtime.snapshots import MemoryDepot
+from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.server.roll_call import CALLS, RollCall
-from distinv.server.settings import Settings
 from distinv.storage.api import EntryRecord, IdentityRecord
 from distinv.storage.memory import MemoryStorage
 from distinv.testing.simulator.hostile import Silent
@@ -217,7 +217,7 @@ def test_an_elder_keeps_a_copy_from_starting() -> None:
     )
     (alarm,) = elder.alarms
     assert f"another process at {place[0]}:{place[1]} has this server's identity" in alarm
-    assert elder.engine.duplicates.displaced is None
+    assert elder.engine.neighbours.duplicates.displaced is None
 
 
 def test_any_of_the_three_calls_may_be_the_one_that_arrives() -> None:
@@ -342,11 +342,11 @@ def test_two_that_run_find_out_as_soon_as_they_hear_each_other() -> None:
     place = wire.add(newer)
     wire.passes = lambda each: {each.source, each.target} != {home, place}
     wire.run(10_000_000)
-    assert newer.engine.duplicates.displaced is None
+    assert newer.engine.neighbours.duplicates.displaced is None
     wire.passes = lambda _: True
     wire.run(2 * SETTINGS.timing.beacon_us)
-    assert newer.engine.duplicates.displaced is not None
-    assert elder.engine.duplicates.displaced is None
+    assert newer.engine.neighbours.duplicates.displaced is not None
+    assert elder.engine.neighbours.duplicates.displaced is None
     assert len(elder.alarms) == 1
     assert f"{place[0]}:{place[1]}" in elder.alarms[0]
 
@@ -364,7 +364,7 @@ def test_the_past_of_a_server_stops_nobody() -> None:
     del wire.carried[:]
     wire.run(1_000_000)
     assert len([each for each in wire.carried if each.target == ("10.0.0.9", 9)]) == 1
-    assert again.engine.duplicates.displaced is None
+    assert again.engine.neighbours.duplicates.displaced is None
     assert not again.alarms
 
 

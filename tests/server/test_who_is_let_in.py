@@ -21,7 +21,8 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.server.admin import AdminRequests
 from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.front import EarlierClients, Front, Situation
+from distinv.server.context import Situation
+from distinv.server.front import EarlierClients, Front
 from distinv.server.permissions import SECOND_US, Permissions
 from distinv.wire.batch import (
     Agreement,
@@ -170,7 +171,7 @@ def test_a_follower_says_for_whom_it_passes_on() -> None:
     assert leader == BOSS
     assert isinstance(passed, Request)
     assert decode_claims(passed.claims) == SELLER
-    shop.front._permissions._protocol_of = lambda leader: 1
+    shop.front.permissions._protocol_of = lambda leader: 1
     shop.front.on_request(TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True))
     (refused,) = shop.said()
     assert refused.reason == "not_leader", "an earlier release does not look at claims"
@@ -179,13 +180,13 @@ def test_a_follower_says_for_whom_it_passes_on() -> None:
 def test_questions() -> None:
     shop = Counter()
     question = Query(1, True, 0, asks.get_item("MUG").encode())
-    assert shop.front.denies_query(TILL, question)
+    assert shop.front.reads.denies_query(TILL, question)
     (denied,) = shop.said()
     assert isinstance(denied, QueryFailed)
     assert denied.reason == "permission_denied"
-    assert not shop.front.denies_query(BOSS, question)
+    assert not shop.front.reads.denies_query(BOSS, question)
     shop.connect(THIEF, make_claims("reader", "read"))
-    assert not shop.front.denies_query(THIEF, question)
+    assert not shop.front.reads.denies_query(THIEF, question)
 
 
 def test_a_credential_ends_by_the_time_in_the_log() -> None:
@@ -214,7 +215,7 @@ def test_nothing_of_a_revoked_name_is_behind_its_revocation() -> None:
         assert denied.detail.startswith("till-7 was revoked")
         shop.front.on_open(TILL, OpenSession(3, "till-7", 1))
         assert shop.said()[0].reason == "permission_denied"
-        assert shop.front.denies_query(TILL, Query(1, True, 0, asks.resolve("x").encode()))
+        assert shop.front.reads.denies_query(TILL, Query(1, True, 0, asks.resolve("x").encode()))
         assert shop.said()[0].reason == "permission_denied"
         shop.apply(revocation)
     assert [message for _, message in shop.admin.take_messages()] == [Answer(5, SEEN)]
@@ -263,7 +264,7 @@ def test_who_waits_for_news_is_told_nothing_once_it_is_revoked() -> None:
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.apply(shop.admin_request(BOSS, "revoke", "reader"))
     query = Query(1, False, 0, asks.history((0, 0), 9).encode(), 9)
-    shop.front.tell([(THIEF, query, shop.front.holders[THIEF])])
+    shop.front.reads.tell([(THIEF, query, shop.front.holders[THIEF])])
     (denied,) = shop.said()
     assert denied.reason == "permission_denied"
 
@@ -335,8 +336,8 @@ def ask_ahead(shop: Counter, *, linearizable: bool) -> None:
     """The thief asks for what is not there yet."""
     question = asks.get_item("MUG").encode()
     query = Query(1, linearizable, 0 if linearizable else shop.machine.seq + 1, question)
-    assert not shop.front.denies_query(THIEF, query)
-    shop.front.on_query(THIEF, query)
+    assert not shop.front.reads.denies_query(THIEF, query)
+    shop.front.reads.on_query(THIEF, query)
     assert shop.said() == []
 
 
@@ -346,7 +347,7 @@ def test_a_read_is_judged_when_it_is_answered(linearizable: bool) -> None:
     shop.connect(THIEF, make_claims("reader", "read"))
     ask_ahead(shop, linearizable=linearizable)
     shop.apply(Revocation("reader", True, ""), SessionCommand(shop.boss, 1, 1, SHIP))
-    shop.front.on_read_ready(shop.front.take_reads(), shop.machine.position.index)
+    shop.front.reads.on_ready(shop.front.reads.take_tickets(), shop.machine.position.index)
     assert [message.reason for message in shop.said()] == ["permission_denied"]
 
 
@@ -356,7 +357,7 @@ def test_so_is_one_of_an_expired_credential_whose_client_is_forgotten() -> None:
     ask_ahead(shop, linearizable=True)
     shop.front.forget_silent(1)
     shop.time_us = 10_000 * SECOND_US
-    shop.front.on_read_ready(shop.front.take_reads(), shop.machine.position.index)
+    shop.front.reads.on_ready(shop.front.reads.take_tickets(), shop.machine.position.index)
     assert [message.reason for message in shop.said()] == ["permission_denied"]
 
 

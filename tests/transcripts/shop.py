@@ -27,8 +27,8 @@ from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.fanout import fanout
 from distinv.runtime.snapshots import MemoryDepot
+from distinv.server.context import Settings
 from distinv.server.engine import Engine, Turn
-from distinv.server.settings import Settings
 from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
 from distinv.storage.memory import MemoryStorage
 from distinv.transport.api import Address

@@ -63,15 +63,15 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
         "opening": len(front._opening),
         "closing": len(front._closing),
         "in log": len(front.in_log),
-        "reads": len(front._reads),
-        "behind": len(front._behind),
+        "reads": len(front.reads.linearizable),
+        "behind": len(front.reads.behind),
         "watchers": len(engine._watchers.waiting),
         "jobs": engine._jobs._count,
         "seen servers": engine._presence.remembered[0],
         "told servers": engine._presence.server_list.told,
         "alarmed": engine._presence.remembered[1],
-        "duplicates asked": engine.duplicates.remembered[0],
-        "duplicates placed": engine.duplicates.remembered[1],
+        "duplicates asked": engine.neighbours.duplicates.remembered[0],
+        "duplicates placed": engine.neighbours.duplicates.remembered[1],
         "last heard": len(node.voters_heard),
         "clocks": len(node.clocks._offsets),
         "voter sets": len(node.log.voter_indexes),
@@ -79,7 +79,7 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
         "sessions": engine.machine.session_count,
         "admin requests": len(engine._admin._waiting),
         "takers": engine._upkeep.desk.takers,
-        "other clusters": len(engine._dissolving._others),
+        "other clusters": len(engine.neighbours.dissolving._others),
     }
     if node.birth is not None:
         sizes["blanks"] = len(node.birth._blanks)

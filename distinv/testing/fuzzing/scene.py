@@ -32,8 +32,8 @@ from distinv.multicast.fanout import fanout
 from distinv.runtime.reconcile import reconcile
 from distinv.runtime.snapshots import MemoryDepot
 from distinv.server.background_jobs import BackgroundJob
+from distinv.server.context import Settings
 from distinv.server.engine import Engine
-from distinv.server.settings import Settings
 from distinv.storage.memory import MemoryStorage
 from distinv.transport.api import Address
 from distinv.wire.endpoint import Endpoint, Incoming

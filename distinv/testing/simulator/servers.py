@@ -21,9 +21,9 @@ from distinv.multicast.group import GroupMulticast
 from distinv.runtime.reconcile import reconcile
 from distinv.runtime.snapshots import MemoryDepot
 from distinv.server.background_jobs import BackgroundJob
+from distinv.server.context import Settings
 from distinv.server.engine import Engine, Turn
 from distinv.server.roll_call import RollCall
-from distinv.server.settings import Settings
 from distinv.sharedlog.events import SnapshotDiffers
 from distinv.sharedlog.relay import LogSettings, Relay
 from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
@@ -370,7 +370,7 @@ class SimServer(Process):
         if engine is not None and keyring is not None:
             add = step == "add"
             what = make_box(keyring.offer(), key) if add else KeySeal(key).key_print
-            refusal = engine.keys.change(step, what)
+            refusal = engine.control.keys.change(step, what)
             self.world.note(self.name, f"is to {step} a key: {refusal or 'done'}")
             self.wake(self.world.now)
 
@@ -393,7 +393,7 @@ class SimServer(Process):
     @property
     def alarms(self) -> int:
         """How often it has said that another process has its identity, in this life."""
-        return 0 if self.engine is None else self.engine.duplicates.alarms
+        return 0 if self.engine is None else self.engine.neighbours.duplicates.alarms
 
     @property
     def leads(self) -> bool:
@@ -455,8 +455,8 @@ class SimServer(Process):
         self._carry_out(engine, engine.end_turn(now))
         if self.engine is None:
             return
-        if engine.duplicates.displaced is not None:
-            raise engine.duplicates.displaced
+        if engine.neighbours.duplicates.displaced is not None:
+            raise engine.neighbours.duplicates.displaced
         if engine.node.outdated:
             self._begin_anew()
             return

@@ -1,0 +1,188 @@
+"""Clients' queries: each is answered once this server has applied enough for it.
+
+A linearizable read waits for the index that the core names (`core/reads.py`), a local one for its
+`min_seq`. Rights are checked again when the answer leaves.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable
+
+from attrs import define
+
+from distinv.config import Limits
+from distinv.credentials import Claims
+from distinv.entry import NodeId
+from distinv.server.background_jobs import BackgroundJobs
+from distinv.server.context import Situation
+from distinv.server.machine import Machine
+from distinv.server.permissions import Permissions
+from distinv.wire.messages import (
+    Answer,
+    Message,
+    Query,
+    QueryFailed,
+)
+
+
+@define
+class _Read:
+    client: NodeId
+    query: Query
+    claims: Claims | None
+    """Of the client's credential: it may be revoked before the answer is there."""
+    index: int = -1
+    """-1 until the core says from which index on it may be served."""
+    then: Callable[[], None] | None = None
+    """Of a barrier: called instead of answering the query."""
+
+
+class ClientReads:
+    def __init__(
+        self,
+        machine: Machine,
+        limits: Limits,
+        jobs: BackgroundJobs,
+        permissions: Permissions,
+        situation: Callable[[], Situation],
+        send: Callable[[NodeId, Message], None],
+    ) -> None:
+        self._machine = machine
+        self._limits = limits
+        self._jobs = jobs
+        self._permissions = permissions
+        self._situation = situation
+        self._send = send
+        self._next_ticket = 1
+        self.linearizable: dict[int, _Read] = {}
+        """Those that wait, by ticket."""
+        self.behind: list[_Read] = []
+        """Local reads that wait for their min_seq."""
+        self.asked: list[int] = []
+        """Tickets that the core has not been given yet."""
+
+    @property
+    def waiting(self) -> int:
+        return len(self.linearizable) + len(self.behind)
+
+    def take_tickets(self) -> list[int]:
+        tickets, self.asked = self.asked, []
+        return tickets
+
+    def keep(self, clients: Container[NodeId]) -> None:
+        """The others have gone, and the seq that they wait for may never come."""
+        self.behind = [read for read in self.behind if read.client in clients]
+
+    def on_installed(self, machine: Machine) -> None:
+        self._machine = machine
+        self.serve()
+
+    def denies_query(self, client: NodeId, query: Query) -> bool:
+        """Whether the client may not ask that; then it is told."""
+        return self._denies(client, query, self._permissions.holders.get(client))
+
+    def _denies(self, client: NodeId, query: Query, claims: Claims | None) -> bool:
+        if claims is None:
+            return False
+        denied = self._permissions.why_not(claims.name, claims)
+        denied = denied or self._machine.why_not_ask(query.query, claims)
+        if denied:
+            self._send(client, QueryFailed(query.number, "permission_denied", denied, 0, None))
+        return bool(denied)
+
+    def on_query(self, client: NodeId, query: Query) -> None:
+        claims = self._permissions.holders.get(client)
+        if not query.linearizable:
+            read = _Read(client, query, claims, 0)
+            if query.min_seq > self._machine.seq:
+                if len(self.behind) < self._limits.pending_reads:
+                    self.behind.append(read)
+                else:
+                    self._fail(client, query, "overloaded")
+            else:
+                self._answer(read)
+            return
+        self._ask_core(_Read(client, query, claims))
+
+    def after_barrier(self, client: NodeId, number: int, then: Callable[[], None]) -> None:
+        """Call `then` when all is applied that any server has answered until now. If that fails,
+        so does the client's question `number`."""
+        self._ask_core(_Read(client, Query(number, True, 0, b""), None, then=then))
+
+    def _ask_core(self, read: _Read) -> None:
+        if len(self.linearizable) >= self._limits.pending_reads:
+            self._fail(read.client, read.query, "overloaded")
+            return
+        ticket, self._next_ticket = self._next_ticket, self._next_ticket + 1
+        self.linearizable[ticket] = read
+        self.asked.append(ticket)
+
+    def tell(self, watchers: Iterable[tuple[NodeId, Query, Claims | None]]) -> None:
+        """Answer those that have waited for news. Most of them ask the same: it is read once."""
+        answers: dict[bytes, bytes] = {}
+        for client, query, claims in watchers:
+            if self._denies(client, query, claims):
+                continue
+            question = query.query
+            if question not in answers:
+                answers[question] = self._machine.query(question)
+            self._send(client, Answer(query.number, answers[question]))
+
+    def on_ready(self, tickets: Iterable[int], index: int) -> None:
+        for ticket in tickets:
+            read = self.linearizable.get(ticket)
+            if read is not None:
+                read.index = index
+        self.serve(tickets)
+
+    def serve(self, tickets: Iterable[int] | None = None) -> None:
+        """Answer every read whose index is applied."""
+        position = self._machine.position.index
+        for ticket in list(self.linearizable) if tickets is None else tickets:
+            read = self.linearizable.get(ticket)
+            if read is not None and 0 <= read.index <= position:
+                del self.linearizable[ticket]
+                self._answer(read)
+        if self.behind:
+            seq = self._machine.seq
+            ready = [read for read in self.behind if read.query.min_seq <= seq]
+            self.behind = [read for read in self.behind if read.query.min_seq > seq]
+            for read in ready:
+                self._answer(read)
+
+    def on_failed(self, tickets: Iterable[int], reason: str) -> None:
+        for ticket in tickets:
+            read = self.linearizable.pop(ticket, None)
+            if read is not None:
+                self._fail(read.client, read.query, reason)
+
+    def _fail(self, client: NodeId, query: Query, reason: str) -> None:
+        situation = self._situation()
+        if reason == "no_leader" and situation.leader is None and not situation.quorum:
+            reason = "no_quorum"
+        message = QueryFailed(
+            query.number, reason, "", situation.leader or 0, situation.leader_address
+        )
+        self._send(client, message)
+
+    def _answer(self, read: _Read) -> None:
+        if read.then is not None:
+            read.then()
+            return
+        if self._denies(read.client, read.query, read.claims):
+            return
+        if self._machine.takes_long(read.query.query):
+            self._answer_later(read)
+            return
+        result = self._machine.query(read.query.query)
+        self._send(read.client, Answer(read.query.number, result))
+
+    def _answer_later(self, read: _Read) -> None:
+        client, number = read.client, read.query.number
+
+        def answer(result: bytes, now: int) -> None:
+            if not self._denies(client, read.query, read.claims):
+                self._send(client, Answer(number, result))
+
+        if not self._jobs.ask(read.query.query, answer):
+            self._fail(client, read.query, "overloaded")

@@ -1,0 +1,121 @@
+"""What clients ask about a server or the cluster: pings, status, admin requests, keys."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import msgspec
+
+from distinv.entry import NodeId
+from distinv.server.admin import AdminRequests
+from distinv.server.cluster_keys import ClusterKeys
+from distinv.server.context import Context
+from distinv.server.front import Front
+from distinv.server.machine import StoreDigest
+from distinv.server.presence import Presence
+from distinv.sharedlog.relay import Relay
+from distinv.wire.batch import Revocation
+from distinv.wire.keyring import Keyring
+from distinv.wire.messages import (
+    AdminRequest,
+    KeyRequest,
+    Ping,
+    Pong,
+    StatusRequest,
+)
+
+CONTROL_MESSAGES = (Ping, StatusRequest, AdminRequest, KeyRequest)
+
+_DIGEST = b""
+"""The kind of background job that computes the inventory digest."""
+
+
+class Control:
+    def __init__(
+        self,
+        context: Context,
+        front: Front,
+        presence: Presence,
+        keyring: Keyring | None,
+        update_situation: Callable[[], None],
+    ) -> None:
+        """`update_situation` brings `front.situation` up to date."""
+        self._node = context.node
+        self._step = context.step
+        self._send = context.send
+        self._front = front
+        self._permissions = front.permissions
+        self._presence = presence
+        self._update_situation = update_situation
+        self.admin = AdminRequests(context.limits, front.permissions)
+        self.keys = ClusterKeys(context, keyring, lambda: presence.announce_by(0))
+
+    def on_message(
+        self, client: NodeId, message: Ping | StatusRequest | AdminRequest | KeyRequest, now: int
+    ) -> None:
+        match message:
+            case Ping():
+                self._on_ping(client, message, now)
+            case StatusRequest():
+                self._on_status(client, message, now)
+            case AdminRequest():
+                self._on_admin_request(client, message, now)
+            case KeyRequest():
+                self._send(client, self.keys.on_request(message), now)
+
+    def _on_admin_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
+        if isinstance(self._node, Relay) and message.what != "whoami":
+            # Another server may just have revoked a name, or allowed it again.
+            relay, term = self._node, self._node.term
+
+            def decide() -> None:
+                if relay.term != term:  # its client may have gone on at another server
+                    self.admin.ask_again(client, message, self._front.situation)
+                elif client == relay.self_id or client in self._front.clients:
+                    # The rights of a client that has gone are not known any more.
+                    self._decide_admin_request(client, message, relay.now, term)
+
+            self._front.reads.after_barrier(client, message.number, decide)
+        else:
+            self._decide_admin_request(client, message, now)
+
+    def _decide_admin_request(
+        self, client: NodeId, message: AdminRequest, now: int, term: int | None = None
+    ) -> None:
+        self._update_situation()
+        request = self.admin.on_request(client, message, self._front.situation, term)
+        if isinstance(request, Revocation):
+            self._front.submitted.append(request)
+        elif request is not None:
+            self._step(request, now)
+
+    def _on_ping(self, client: NodeId, message: Ping, now: int) -> None:
+        self._update_situation()
+        situation = self._front.situation
+        pong = Pong(
+            message.number,
+            situation.leader or 0,
+            situation.leader_address,
+            self._presence.server_list.leaderless.lasts_us(now),
+        )
+        self._send(client, pong, now)
+
+    def _on_status(self, client: NodeId, message: StatusRequest, now: int) -> None:
+        """The inventory digest takes long: the answer waits for it, if it is wanted."""
+        claims = self._permissions.holders.get(client)
+
+        def may_read() -> bool:
+            return claims is None or (
+                claims.may("read") and not self._permissions.why_not(claims.name, claims)
+            )
+
+        def answer(digest: StoreDigest | None, now: int) -> None:
+            machine = self._permissions.machine  # a snapshot may have replaced it meanwhile
+            status = self._presence.status(machine, message.number, digest if may_read() else None)
+            if claims is not None:
+                status = msgspec.structs.replace(status, keys=())  # they name the other clients
+            self._send(client, status, now)
+
+        wanted = message.digest and may_read()
+        if not wanted or not self._front.jobs.ask(_DIGEST, answer):  # or too many want to know it
+            answer(None, now)

@@ -1,0 +1,109 @@
+"""Who else is on the network: beacons, searches, other clusters, and copies of this server.
+
+These messages need no link, so they may come from anybody who has the key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from distinv.core import events
+from distinv.server.agreeing import OtherLimits
+from distinv.server.context import Context
+from distinv.server.dissolving import Dissolved, Dissolving
+from distinv.server.duplicate_identity import DuplicateIdentity
+from distinv.server.front import Front
+from distinv.server.presence import Presence
+from distinv.sharedlog.relay import Relay
+from distinv.transport.api import Address
+from distinv.wire.codec import encode
+from distinv.wire.endpoint import DuplicateHeard, Incoming, Notice, PeerSeen
+from distinv.wire.messages import (
+    Beacon,
+    Claim,
+    Claimed,
+    ClusterDissolved,
+    Encounter,
+    Encountered,
+    Seek,
+)
+
+NEIGHBOUR_MESSAGES = (Beacon, Seek, Claim, Claimed, Encounter, Encountered, ClusterDissolved)
+
+
+class Neighbours:
+    def __init__(
+        self,
+        context: Context,
+        front: Front,
+        targets: Callable[[], Sequence[Address]],
+        remembered: Sequence[Dissolved],
+        now: int,
+    ) -> None:
+        """`targets`: where beacons go. `remembered`: see `Dissolving`."""
+        timing, limits = context.timing, context.limits
+        self._node = context.node
+        self._endpoint = context.endpoint
+        self._step = context.step
+        self.dissolving = Dissolving(context, remembered)
+        self.presence = Presence(context, front, self.dissolving, targets, now)
+        self.other_limits = OtherLimits(context.endpoint, limits, timing, context.tell)
+        self.duplicates = DuplicateIdentity(
+            node=context.node.self_id,
+            boot=context.endpoint.boot,
+            since=now,
+            random=context.random,
+            timing=timing,
+            limits=limits,
+            tell=context.tell,
+        )
+
+    def on_message(self, incoming: Incoming, message: Any, now: int) -> None:
+        """One of the `NEIGHBOUR_MESSAGES`."""
+        match message:
+            case Beacon():
+                self._on_beacon(incoming, message, now)
+            case Seek():
+                self.presence.answer_seek(incoming, message.cluster_name, now)
+            case Claim() | Claimed():
+                self._on_claim(incoming, message, now)
+            case _:
+                self._on_other_cluster(incoming, message, now)
+
+    def on_event(self, event: object, now: int) -> None:
+        """Something that the endpoint has noticed."""
+        if isinstance(event, PeerSeen):
+            self.presence.server_list.changed()
+        elif isinstance(event, DuplicateHeard):
+            question = self.duplicates.on_heard(event.address, now)
+            if question is not None:
+                self._endpoint.send_to(event.address, encode(question), now, event.seal)
+        elif isinstance(event, Notice):
+            self.presence.on_notice(event, now)
+
+    def _on_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
+        if self.presence.on_beacon(incoming, message, now):
+            if isinstance(self._node, Relay):
+                return  # all apply the limits that the log holds, however they are configured
+            self.other_limits.on_beacon(incoming, message, now)
+            self._step(events.BeaconSeen(incoming.peer, message, incoming.address), now)
+
+    def _on_other_cluster(self, incoming: Incoming, message: Any, now: int) -> None:
+        event: events.Event | None = None
+        if type(message) is Encounter:
+            self.dissolving.on_encounter(incoming, message, now)
+        elif type(message) is Encountered:
+            event = self.dissolving.on_encountered(message, now)
+        else:
+            event = self.dissolving.on_told(incoming, message)
+        if event is not None:
+            self._step(event, now)
+
+    def _on_claim(self, incoming: Incoming, message: Claim | Claimed, now: int) -> None:
+        address = incoming.address
+        if isinstance(message, Claimed):
+            self.duplicates.on_claimed(message, address, now)
+            return
+        for answer in self.duplicates.on_claim(message, address, now):
+            self._endpoint.send_to(address, encode(answer), now, incoming.seal)
