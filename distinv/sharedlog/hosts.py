@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Awaitable, Callable, Sequence
+from ipaddress import ip_address
 from typing import Generic, Protocol, TypeVar
 
 import anyio
@@ -28,10 +30,29 @@ class Hosts(Generic[Host]):
 
     def __init__(self, hosts: Sequence[Host]) -> None:
         self._hosts = [*hosts]
+        self._addresses: dict[Host, Hosts[str]] = {}
 
-    def try_last(self, host: Host) -> None:
+    def try_last(self, host: Host, address: str = "") -> None:
         """It accepts connections, but may be cut off from the other hosts."""
         self._hosts.sort(key=lambda each: each == host)
+        if host in self._addresses:
+            self._addresses[host].try_last(address)
+
+    async def connect_by_name(
+        self, host: Host, name: str, connect: Callable[[str], Awaitable[Connection]]
+    ) -> Connection:
+        """Like `connect`, among the addresses that the host's name has now."""
+        if _is_address(name):
+            return await connect(name)
+        try:
+            answers = await anyio.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+        except (OSError, UnicodeError) as error:
+            raise LogUnavailable(f"{host}: {error}") from None
+        found = dict.fromkeys(each[4][0] for each in answers)
+        addresses = self._addresses.setdefault(host, Hosts([]))
+        known = [each for each in addresses._hosts if each in found]
+        addresses._hosts = [each for each in found if each not in known] + known
+        return await addresses.connect(connect)
 
     async def connect(self, connect: Callable[[Host], Awaitable[Connection]]) -> Connection:
         """The first connection that succeeds. Raises a host's ConfigError, or LogUnavailable."""
@@ -70,4 +91,12 @@ class Hosts(Generic[Host]):
                 spare.close()
         if refusals:
             raise ConfigError(refusals[0])
-        raise LogUnavailable("; ".join(sorted(failures)))
+        raise LogUnavailable("; ".join(sorted(set(failures))))
+
+
+def _is_address(name: str) -> bool:
+    try:
+        ip_address(name)
+    except ValueError:
+        return False
+    return True

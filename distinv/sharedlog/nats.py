@@ -12,6 +12,7 @@ import logging
 import re
 from base64 import b64decode
 from collections.abc import Sequence
+from functools import partial
 
 import anyio
 
@@ -20,7 +21,7 @@ from distinv.sharedlog.api import Deliver, LogContext, SharedLog
 from distinv.sharedlog.hosts import Hosts
 from distinv.sharedlog.nats_connection import NO_RESPONDERS, Connection, Json, Refused
 from distinv.sharedlog.nats_follower import Follower
-from distinv.sharedlog.nats_settings import Settings, read_settings
+from distinv.sharedlog.nats_settings import Settings, read_settings, split_host
 from distinv.sharedlog.nats_warnings import stream_warnings, sync_warnings
 
 logger = logging.getLogger("distinv.sharedlog")
@@ -214,19 +215,24 @@ class NatsLog:
         if self._current is not None:
             if not self._current.closing:
                 return self._current
-            self._hosts.try_last(self._current.host)
+            self._hosts.try_last(self._current.host, self._current.address)
             self._current = None
-        connection = await self._hosts.connect(self._open)
+        connection = await self._hosts.connect(self._connect_to_host)
         if self._current is None or self._current.closing:
             self._current = connection
         else:
             connection.close()  # another call was faster
         return self._current
 
-    async def _open(self, host: str) -> Connection:
+    async def _connect_to_host(self, host: str) -> Connection:
+        return await self._hosts.connect_by_name(
+            host, split_host(host)[0], partial(self._open, host)
+        )
+
+    async def _open(self, host: str, address: str) -> Connection:
         if self._closed:
             raise LogUnavailable("the log is closed")
-        connection = Connection(host, self._problem)
+        connection = Connection(host, address, self._problem)
         self._connections = [c for c in self._connections if not (c.closing and c.closing.done())]
         self._connections.append(connection)
         await connection.open(self._settings.login)

@@ -18,7 +18,7 @@ from nats.errors import NoServersError
 
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.api import VALUE_BYTES_MAX
-from distinv.sharedlog.nats_settings import read_credentials
+from distinv.sharedlog.nats_settings import read_credentials, split_host
 
 ANSWER_S = 2.0
 """A request that reaches no leader is never answered, so this adds to the time of a failover."""
@@ -51,9 +51,10 @@ class _Client(Client):
 class Connection:
     """For any number of tasks. A request without an answer closes it."""
 
-    def __init__(self, host: str, problem: Callable[[str], Exception]) -> None:
+    def __init__(self, host: str, address: str, problem: Callable[[str], Exception]) -> None:
         """`problem` makes the error for what a change of settings would mend."""
         self.host = host
+        self.address = address
         self.closing: asyncio.Task[None] | None = None
         self.on_close: list[Callable[[], None]] = []
         self._problem = problem
@@ -93,11 +94,14 @@ class Connection:
     async def _log_in(self, login: dict[str, Any]) -> Exception | None:
         """Returns the error, so that the driver's is not chained: it may quote a secret."""
         where = f"NATS at {self.host}"
+        name, port = split_host(self.host)
+        address = f"[{self.address}]" if ":" in self.address else self.address
         try:
             if path := login.get("user_credentials"):  # the file may have been renewed
                 login = login | {"user_credentials": RawCredentials(read_credentials(path))}
             await self._client.connect(
-                [f"nats://{self.host}"],
+                [f"nats://{address}:{port}"],
+                tls_hostname=name,
                 name="distinv",
                 allow_reconnect=False,
                 max_reconnect_attempts=1,

@@ -87,6 +87,12 @@ def _login(in_url: str | None) -> dict[str, Any]:
     return {"token": os.environ.get("NATS_TOKEN") or user}
 
 
+def split_host(host: str) -> tuple[str, str]:
+    """The name or address of one of `Settings.hosts`, and its port."""
+    name, _, port = host.rpartition(":")
+    return name.strip("[]"), port
+
+
 def _tls() -> dict[str, Any]:
     authority, certificate, key = _file("NATS_CA"), _file("NATS_CERT"), _file("NATS_KEY")
     if not authority and not certificate:

@@ -8,7 +8,6 @@ sends one, and runs under trio as well.
 from __future__ import annotations
 
 import re
-import socket
 from collections import deque
 from contextlib import suppress
 from functools import partial
@@ -64,8 +63,9 @@ class Host:
 class Connection:
     """For one task at a time. It must be closed after any exception, also after cancellation."""
 
-    def __init__(self, raw: PGconn, host: Host) -> None:
+    def __init__(self, raw: PGconn, host: Host, address: str) -> None:
         self.host = host
+        self.address = address
         self.notifications: deque[bytes] = deque(maxlen=_NOTIFICATIONS_MAX)
         self._raw = raw
         self._prepared: dict[bytes, bytes] = {}
@@ -171,11 +171,8 @@ class Connector:
     async def _connect_to_host(self, host: Host) -> Connection:
         if host.address or not host.name or host.name.startswith(("/", "@")):
             return await self._log_in(host, host.address)
-        try:  # libpq's own lookup would block the event loop
-            found = await anyio.getaddrinfo(host.name, None, type=socket.SOCK_STREAM)
-        except (OSError, UnicodeError) as error:
-            raise LogUnavailable(f"{host}: {error}") from None
-        return await Hosts([each[4][0] for each in found]).connect(partial(self._log_in, host))
+        # libpq's own lookup would block the event loop.
+        return await self.hosts.connect_by_name(host, host.name, partial(self._log_in, host))
 
     async def _log_in(self, host: Host, address: str) -> Connection:
         raw = _start(
@@ -191,7 +188,7 @@ class Connector:
             state: int = pq.PollingStatus.WRITING
             while raw.status != pq.ConnStatus.BAD:
                 if state == pq.PollingStatus.OK:
-                    return Connection(raw, host)
+                    return Connection(raw, host, address)
                 reading = state == pq.PollingStatus.READING
                 await (anyio.wait_readable if reading else anyio.wait_writable)(raw.socket)
                 state = raw.connect_poll()

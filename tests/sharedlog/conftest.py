@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+import anyio
 import pytest
 from anyio.from_thread import start_blocking_portal
 
@@ -28,3 +29,17 @@ def postgresql() -> Iterator[LogService]:
 @pytest.fixture(scope="session")
 def nats() -> Iterator[LogService]:
     yield from running("nats")
+
+
+@pytest.fixture
+def dns(monkeypatch):
+    """The addresses of each name, for the test to fill in."""
+    names = {}
+
+    async def getaddrinfo(name, port, **_):
+        if name not in names:
+            raise OSError("unknown name")
+        return [(0, 0, 0, "", (address, 0)) for address in names[name]]
+
+    monkeypatch.setattr(anyio, "getaddrinfo", getaddrinfo)
+    return names

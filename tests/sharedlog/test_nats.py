@@ -9,9 +9,11 @@ import socket
 import sys
 from base64 import urlsafe_b64encode
 from contextlib import aclosing, asynccontextmanager, suppress
+from urllib.parse import urlsplit
 
 import anyio
 import pytest
+import trustme
 from nats import connect
 
 from distinv.errors import ConfigError, LogUnavailable
@@ -254,6 +256,34 @@ async def test_unsafe_settings_are_warned_of():
             assert expected in text
         async with opened(plain) as log:
             assert "sync_interval cannot be seen" in (await log.warnings())[-1]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs a second loopback address")
+async def test_a_silent_address_of_a_name_is_passed_over(nats, dns):
+    dns["nats.test"] = ["127.0.0.2", "127.0.0.1"]
+    port = urlsplit(nats.url).port
+    with socket.create_server(("127.0.0.2", port)):
+        async with opened(f"nats://nats.test:{port}") as log:
+            assert await log.get("header") is None
+
+
+async def test_tls_checks_the_name_in_the_url_and_sends_a_certificate(dns, tmp_path, monkeypatch):
+    authority = trustme.CA()
+    ca, server, client = (str(tmp_path / name) for name in ("ca", "server", "client"))
+    authority.cert_pem.write_to_path(ca)
+    for name, path in (("nats.test", server), ("shop.test", client)):
+        authority.issue_cert(name).private_key_and_cert_chain_pem.write_to_path(path)
+    monkeypatch.setenv("NATS_CA", ca)
+    monkeypatch.setenv("NATS_CERT", client)
+    dns["nats.test"] = dns["other.test"] = ["127.0.0.1"]
+    tls = {"ca_file": ca, "cert_file": server, "key_file": server, "verify": True}
+    async with NatsService(1, {"tls": tls}) as service:
+        port = urlsplit(service.url).port
+        async with opened(f"nats://nats.test:{port}") as log:
+            assert await log.get("header") is None
+        async with opened(f"nats://other.test:{port}") as log:
+            with pytest.raises(ConfigError, match="Hostname mismatch"):
+                await log.get("header")
 
 
 async def test_a_silent_host_is_passed_over(nats):

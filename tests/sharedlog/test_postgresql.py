@@ -135,6 +135,12 @@ async def test_servers_migrate_once_and_refuse_a_later_version(empty, caplog):
         await start()
 
 
+async def test_every_address_of_a_name_is_tried(empty, dns):
+    dns["db.test"] = ["127.0.0.2", "127.0.0.1"]
+    async with opened(empty.url.replace("127.0.0.1", "db.test")) as log:
+        assert await log.get("header") is None
+
+
 async def test_a_silent_host_is_passed_over(empty):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         async with opened(empty.url.replace("@", f"@127.0.0.1:{silent.getsockname()[1]},")) as log:

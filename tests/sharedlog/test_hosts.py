@@ -1,0 +1,41 @@
+"""Which address of a name is tried first."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from distinv.errors import LogUnavailable
+from distinv.sharedlog.hosts import Hosts
+from distinv.testing import jumping_clock
+
+pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+async def chosen(hosts):
+    async def connect(address):
+        return SimpleNamespace(address=address)
+
+    return (await hosts.connect_by_name("db:1", "db", connect)).address
+
+
+async def test_an_address_that_has_failed_is_tried_last(dns):
+    hosts, dns["db"] = Hosts(["db:1"]), ["a", "b", "c"]
+    for address in "abca":
+        assert [await chosen(hosts), await chosen(hosts)] == [address, address]
+        hosts.try_last("db:1", address)
+
+
+async def test_a_name_is_looked_up_each_time(dns):
+    hosts = Hosts(["db:1"])
+    with pytest.raises(LogUnavailable, match="db:1: unknown name"):
+        await chosen(hosts)
+    for address in "ab":
+        dns["db"] = [address]
+        assert await chosen(hosts) == address
