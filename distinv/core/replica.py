@@ -345,7 +345,7 @@ class Replica(LocalLog, ABC):
     def abstain(self, voters_index: int) -> None:
         """It was removed on request, and no voter set up to this index gives it a vote."""
         if not self.abstains:
-            self.tell("was removed by order: goes on as a replica, and takes no vote by itself")
+            self.tell("was removed on request: goes on as a replica, and takes no vote by itself")
         self._abstains_from = voters_index
         self._end_abstention()
 

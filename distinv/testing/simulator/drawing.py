@@ -12,6 +12,7 @@ from distinv.testing.simulator.faults import (
     Blank,
     Bridge,
     ChangeKey,
+    ChangeVote,
     ClientCrash,
     Clog,
     Crash,
@@ -22,7 +23,6 @@ from distinv.testing.simulator.faults import (
     HandOver,
     Jump,
     Move,
-    Order,
     Pause,
     PowerCut,
     Revoke,
@@ -252,7 +252,7 @@ class _Draw:
         return Jump(at_us, self._server(0.4), self._random.randrange(-30_000 * MS, 30_000 * MS))
 
     def _order(self, at_us: int) -> Fault:
-        return Order(at_us, self._server(0.2), self._random.random() < 0.4)
+        return ChangeVote(at_us, self._server(0.2), self._random.random() < 0.4)
 
     def _blank(self, at_us: int) -> Fault:
         return Blank(at_us, self._server(0.3), self._down_us())

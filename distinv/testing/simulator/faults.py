@@ -265,7 +265,7 @@ class Blank(Fault):
 
 
 @frozen
-class Order(Fault):
+class ChangeVote(Fault):
     """The leader is told that a server shall vote, or shall not: that only while enough disks are
     well for it."""
 
@@ -591,7 +591,7 @@ KINDS = tuple(
         Ahead,
         Arrive,
         Blank,
-        Order,
+        ChangeVote,
         Revoke,
         ChangeKey,
     )

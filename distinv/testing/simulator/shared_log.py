@@ -217,7 +217,7 @@ class LogSimulation(Simulation):
             case faults.Clog():
                 for server in self._relays(fault.source):
                     server.clogged_until = world.now + 3 * fault.for_us
-            case faults.Order():
+            case faults.ChangeVote():
                 for server in self._relays(fault.target):
                     world.note(server.name, "is told to stop")
                     server.on_log_event(SignOff())
