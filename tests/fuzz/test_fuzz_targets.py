@@ -177,7 +177,7 @@ def test_the_insider_reaches_what_lies_behind_the_seal() -> None:
         report = campaign.run_seed("insider", seed, 6_000)
         assert report.outcomes["taken"] > report.outcomes["dropped"]
         reached |= {table for table, size in report.sizes.items() if size}
-    assert reached >= {"sessions", "reads", "orders", "wishes", "takers", "snapshot bytes"}
+    assert reached >= {"sessions", "reads", "admin requests", "wishes", "takers", "snapshot bytes"}
 
 
 def test_what_an_outsider_sends_takes_up_no_memory() -> None:
