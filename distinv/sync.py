@@ -319,10 +319,14 @@ class InventoryClient(_Threaded[client.InventoryClient]):
         line = self._line()
         return line.portal.call(lambda: line.client.revoked(timeout=timeout))
 
-    def add_key(self, key: Key, *, timeout: float | None = None) -> tuple[str, ...]:
+    def add_key(
+        self, key: Key, *, confirmed: bool = False, timeout: float | None = None
+    ) -> tuple[str, ...]:
         """Let every server understand another cluster key as well; returns who lacks it."""
         line = self._line()
-        return line.portal.call(lambda: line.client.add_key(key, timeout=timeout))
+        return line.portal.call(
+            lambda: line.client.add_key(key, confirmed=confirmed, timeout=timeout)
+        )
 
     def use_key(self, key: Key, *, timeout: float | None = None) -> None:
         """Let every server speak under a key that all of them have."""

@@ -41,7 +41,11 @@ def add_to(commands: Commands) -> None:
     change.add_argument(
         "file", metavar="FILE", nargs="?", help="the key (use, drop: or its fingerprint)"
     )
-    change.add_argument("--yes", action="store_true", help="drop it although clients still use it")
+    change.add_argument(
+        "--yes",
+        action="store_true",
+        help="drop it although clients still use it; add it although another change is unfinished",
+    )
     add_client(change)
     change.set_defaults(run=_run_change)
 
@@ -101,7 +105,7 @@ async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[
         return {"keys": plain(keys)}
     lacking: tuple[str, ...] = ()
     if step == "add":
-        lacking = await client.add_key(file)
+        lacking = await client.add_key(file, confirmed=options.yes)
         said = "every server understands it: `distinv key use` is next"
         if lacking:
             said = f"{', '.join(lacking)} did not get it: add it again once they are there"

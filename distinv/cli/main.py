@@ -120,6 +120,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     _print_whatever_comes()
     if logging.lastResort is not None:  # warnings of the library, when no log is set up
         logging.lastResort.setFormatter(LogFormatter())
+        logging.lastResort.addFilter(_is_worth_a_line)
     given = sys.argv[1:] if arguments is None else arguments
     try:
         options = make_parser().parse_args(given)
@@ -143,6 +144,11 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return 128 + signal.SIGINT
     except OSError as error:
         return _output_failed(error)
+
+
+def _is_worth_a_line(record: logging.LogRecord) -> bool:
+    """A wrong key is logged for each address of each server. The command's error says it once."""
+    return getattr(record, "notice", None) != "wrong_key"
 
 
 def _output_failed(error: OSError) -> int:

@@ -370,16 +370,21 @@ class InventoryClient(AsyncInventory):
         return revoked_names(await self._admin_request("revoked", None, timeout))
 
     async def add_key(
-        self, key: bytes | str | os.PathLike[str], *, timeout: float | None = None
+        self,
+        key: bytes | str | os.PathLike[str],
+        *,
+        confirmed: bool = False,
+        timeout: float | None = None,
     ) -> tuple[str, ...]:
         """Let every server understand another cluster key as well: the first of three steps.
 
         Returns the servers that do not have it yet, as they were not reached: add it once more when
-        they are back. Raises InvalidRequest, PermissionDenied.
+        they are back. `confirmed`: also while another change of the key is unfinished. Raises
+        InvalidRequest, PermissionDenied.
         """
         new = load_key(key)
         assert new is not None
-        return await self._key_change(timeout).add(new)
+        return await self._key_change(timeout).add(new, confirmed=confirmed)
 
     async def use_key(
         self, key: bytes | str | os.PathLike[str], *, timeout: float | None = None

@@ -200,7 +200,9 @@ class ClientDriver:
         if notice in self.noticed:
             return
         host, port = notice.address
-        LOGGER.warning("%s:%s: %s", host, port, notice.detail or notice.kind)
+        LOGGER.warning(
+            "%s:%s: %s", host, port, notice.detail or notice.kind, extra={"notice": notice.kind}
+        )
         self.noticed[notice] = None
         if len(self.noticed) > NOTICED_MAX:
             del self.noticed[next(iter(self.noticed))]

@@ -2,8 +2,8 @@
 
 `add`: open with the new key as well. `use`: seal with it. `drop`: open nothing with the old one any
 more. A step that would cut somebody off is refused before any server is asked. Each step may be
-given again, and two people who change keys at the same time do no harm: servers that have any key
-in common understand each other.
+given again. A second change is refused while one is unfinished. Two that begin at the same moment
+do no harm: servers that have any key in common understand each other.
 """
 
 from __future__ import annotations
@@ -46,9 +46,11 @@ class KeyChange:
         self._look = look
         self._survey = survey
 
-    async def add(self, key: bytes) -> tuple[str, ...]:
+    async def add(self, key: bytes, *, confirmed: bool) -> tuple[str, ...]:
         """Returns who does not have it yet."""
-        check_releases(await self._whole_cluster(), sealed=self._sealed)
+        status = await self._whole_cluster()
+        check_releases(status, sealed=self._sealed)
+        check_add(status, key_print(key), confirmed=confirmed)
         offers = await self._ask_all(lambda node: ("offer", b""))
         check_answers([*offers.values()])
         publics = {node: answer.public for node, answer in offers.items()}
@@ -141,6 +143,16 @@ def check_releases(status: ClusterStatus, *, sealed: bool) -> None:
         )
 
 
+def check_add(status: ClusterStatus, key: str, *, confirmed: bool) -> None:
+    """Whether it would begin a second change. Raises InvalidRequest."""
+    if len(status.keys) > 1 and _find(status, key) is None and not confirmed:
+        having = " and ".join([each.fingerprint for each in status.keys])
+        raise InvalidRequest(
+            f"another change of the key is not finished: the servers have {having}. Finish it with "
+            "`distinv key use` and `drop`, or confirm that you want one more key (--yes)"
+        )
+
+
 def check_use(status: ClusterStatus, key: str) -> None:
     """Whether every server has it. Raises InvalidRequest."""
     away = [server.name for server in status.servers if server.role == UNREACHABLE]
@@ -168,6 +180,8 @@ def check_drop(status: ClusterStatus, key: str, own: str, *, confirmed: bool) ->
     if found is None:
         having = ", ".join([each.fingerprint for each in status.keys]) or "none"
         raise InvalidRequest(f"no server has the key {key}, or none any more: they have {having}")
+    if len(status.keys) == 1:
+        raise InvalidRequest(f"{key} is the only key: `distinv key add` and `use` another first")
     if own == key:
         raise InvalidRequest(f"you use the key {key} yourself: give the new one (--key)")
     away = [server.name for server in status.servers if server.role == UNREACHABLE]

@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 import pytest
 
-from distinv.client.key_change import check_done, check_drop, check_releases, check_use
+from distinv.client.key_change import check_add, check_done, check_drop, check_releases, check_use
 from distinv.client.status import ClusterStatus, KeyStatus, ServerStatus, keys_in_use
 from distinv.entry import Ballot
 from distinv.errors import DistinvError
 from distinv.wire.messages import KeyInUse, KeyUser, StatusReply
 
-OLD, NEW = "aaaaaaaa", "bbbbbbbb"
+OLD, NEW, THIRD = "aaaaaaaa", "bbbbbbbb", "cccccccc"
 ALL = ("east", "north", "west")
 
 
@@ -55,7 +55,12 @@ def key(
         ),
         (lambda: drop(cluster(key(OLD), key(NEW)), own=OLD), "you use the key aaaaaaaa yourself"),
         (lambda: drop(cluster(key(OLD), key(NEW), away=("west",))), "west cannot be reached"),
-        (lambda: drop(cluster(key(OLD))), "east, north, west has no other key"),
+        (lambda: drop(cluster(key(OLD)), own=OLD), "aaaaaaaa is the only key"),
+        (lambda: drop(cluster(key(OLD), key(NEW, ("east", "west")))), "north has no other key"),
+        (
+            lambda: check_add(cluster(key(OLD), key(NEW, ("east",))), THIRD, confirmed=False),
+            f"another change of the key is not finished: the servers have {OLD} and {NEW}",
+        ),
         (
             lambda: drop(cluster(key(OLD, sealed=("west",)), key(NEW))),
             "west still speaks under the key aaaaaaaa",
@@ -89,6 +94,9 @@ def drop(status: ClusterStatus, own: str = NEW, *, confirmed: bool = False) -> N
 
 
 def test_everything_else_is_done() -> None:
+    check_add(cluster(key(OLD)), NEW, confirmed=False)
+    check_add(cluster(key(OLD), key(NEW, ("east",))), NEW, confirmed=False)
+    check_add(cluster(key(OLD), key(NEW)), THIRD, confirmed=True)
     check_use(cluster(key(OLD, sealed=ALL), key(NEW)), NEW)
     drop(cluster(key(OLD, clients=1), key(NEW, sealed=ALL)), confirmed=True)
     drop(cluster(key(OLD), key(NEW, sealed=ALL)))

@@ -317,7 +317,7 @@ def test_on_a_network_of_its_own(capsys: pytest.CaptureFixture[str], tmp_path: P
             seller = [str(file) if word == known else word for word in boss]
 
             def type_in(*words: str) -> tuple[int, str]:
-                if words[0] == "serve":  # it sets up the log of its process
+                if words[0] in ("serve", "levels"):  # with the log of a process of their own
                     command = [sys.executable, "-m", "distinv", *words]
                     ran = subprocess.run(command, capture_output=True, text=True, check=False)
                     return ran.returncode, ran.stdout + ran.stderr
@@ -345,6 +345,20 @@ def test_on_a_network_of_its_own(capsys: pytest.CaptureFixture[str], tmp_path: P
                 status, said = await run(*words, *seller)
                 assert status != 0
                 assert answer in said
+
+            second, third = str(tmp_path / "second.key"), str(tmp_path / "third.key")
+            await run("keygen", second)
+            await run("keygen", third)
+            _, text = await run("credential", "till-7", "--may", "till", "--key", second)
+            file.write_text(text)
+            status, said = await run("levels", *seller)
+            assert (status, len(said.splitlines())) == (2, 1), said
+            assert "is this file for another cluster?" in said
+
+            assert "is the only key" in (await run("key", "drop", known, *boss))[1]
+            assert (await run("key", "add", second, *boss))[0] == 0
+            assert "another change of the key" in (await run("key", "add", third, *boss))[1]
+            assert (await run("key", "add", third, "--yes", *boss))[0] == 0
 
     with network, network.entered():
         anyio.run(work)
