@@ -172,7 +172,7 @@ class _Threaded(BlockingInventory, Generic[Client]):
         line = self._line()
         return line.portal.call(line.client._next_history, watch)
 
-    def _aside(self, work: Callable[[], T]) -> T:
+    def _run_blocking(self, work: Callable[[], T]) -> T:
         return work()
 
     def _give_back(self, reservation: Reservation) -> None:

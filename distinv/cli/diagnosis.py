@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 
 from attrs import frozen
 
-from distinv.cli.hearing import Heard, HeardServer
+from distinv.cli.beacon_listener import Heard, HeardServer
 from distinv.cli.status import describe_key
 from distinv.client.status import cluster_status, keys_in_use, other_limits, put_back
 from distinv.transport.api import Address

@@ -14,8 +14,8 @@ from distinv.cli.problems import DONE, REFUSED
 from distinv.errors import DistinvError
 
 if TYPE_CHECKING:
+    from distinv.cli.beacon_listener import BeaconListener, Heard
     from distinv.cli.diagnosis import Finding
-    from distinv.cli.hearing import Heard, Hearing
     from distinv.client.client import InventoryClient
     from distinv.wire.messages import StatusReply
 
@@ -58,25 +58,25 @@ def _run(options: argparse.Namespace) -> int:
 async def _examine(options: argparse.Namespace, client: InventoryClient) -> list[Finding]:
     import anyio
 
+    from distinv.cli.beacon_listener import BeaconListener
     from distinv.cli.diagnosis import diagnose
-    from distinv.cli.hearing import Hearing
     from distinv.cli.this_machine import look_around, names_not_found
     from distinv.client.client import KEY_VARIABLE
     from distinv.key_file import load_secret
 
     key = load_secret(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
-    hearing = Hearing(config_of(options), key, options.discovery)
+    listener = BeaconListener(config_of(options), key, options.discovery)
     async with anyio.create_task_group() as group:
         if options.servers is None:
-            group.start_soon(partial(hearing.listen, insecure=options.insecure))
+            group.start_soon(partial(listener.listen, insecure=options.insecure))
         replies = await _ask(client, min(LISTEN_S, options.timeout or LISTEN_S))
         if not replies and options.servers is None:
             rest_s = min(LISTEN_LONG_S, options.timeout or LISTEN_LONG_S) - LISTEN_S
             if rest_s > 0:
                 replies = await _ask(client, rest_s)
         group.cancel_scope.cancel()
-    heard = await _heard(options, client, hearing)
-    here = look_around(hearing.config.network.port, here_only=heard.here_only)
+    heard = await _heard(options, client, listener)
+    here = look_around(listener.config.network.port, here_only=heard.here_only)
     names = await names_not_found(heard.asked)
     return [*diagnose(options.cluster, replies, heard), *names, *here]
 
@@ -99,19 +99,21 @@ async def _ask(client: InventoryClient, seconds: float) -> list[StatusReply]:
     return list(found.values())
 
 
-async def _heard(options: argparse.Namespace, client: InventoryClient, hearing: Hearing) -> Heard:
-    from distinv.cli.hearing import Heard, refused_of
+async def _heard(
+    options: argparse.Namespace, client: InventoryClient, listener: BeaconListener
+) -> Heard:
+    from distinv.cli.beacon_listener import Heard, refused_of
     from distinv.runtime.settings import parse_addresses
 
-    network = hearing.config.network
+    network = listener.config.network
     asked = parse_addresses(servers_of(options) or (), network)
-    notices = {(each.kind, each.address): each for each in (*hearing.notices, *client.noticed)}
+    notices = {(each.kind, each.address): each for each in (*listener.notices, *client.noticed)}
     return Heard(
-        servers=hearing.servers,
+        servers=listener.servers,
         notices=tuple(notices.values()),
-        deaf=hearing.deaf,
+        deaf=listener.deaf,
         asked=asked,
-        refused=await refused_of((*asked, *hearing.doubled), network),
-        here_only=hearing.key is None and not options.insecure,
+        refused=await refused_of((*asked, *listener.doubled), network),
+        here_only=listener.key is None and not options.insecure,
         beacon_port=network.beacon_port,
     )

@@ -155,7 +155,7 @@ def config_of(options: argparse.Namespace) -> Config:
 
 
 def transport_of(options: argparse.Namespace) -> str:
-    """Faults come by the plugin door, like any other transport."""
+    """The faulty transport is a plugin like any other."""
     from distinv.transport.faulty import STEERING_VARIABLE
 
     return "faulty" if options.loss or os.environ.get(STEERING_VARIABLE) else "udp"
@@ -218,7 +218,7 @@ def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], A
 async def _with_client(
     options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]
 ) -> T:
-    from distinv.cli.elsewhere import naming_others
+    from distinv.cli.other_clusters import naming_others
 
     client = make_client(options, secret_of(options))
     try:

@@ -497,7 +497,7 @@ class InventoryClient(AsyncInventory):
             except Unavailable:
                 await anyio.sleep(RETRY_AFTER)  # it may have been refused at once
 
-    async def _aside(self, work: Callable[[], T]) -> T:
+    async def _run_blocking(self, work: Callable[[], T]) -> T:
         return await anyio.to_thread.run_sync(work)
 
     async def _give_back(self, reservation: Reservation) -> None:

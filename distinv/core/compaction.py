@@ -1,10 +1,10 @@
-"""How the log loses its beginning: what the store holds durably, or a snapshot brought."""
+"""Log compaction: drop the entries that are durable in the store, or that a snapshot covers."""
 
 from __future__ import annotations
 
-from distinv.core.belonging import settle_birth
 from distinv.core.candidate import Candidate
 from distinv.core.events import Installed, InvariantBroken, StoreDurable
+from distinv.core.joining import settle_birth
 from distinv.core.replica import Replica
 
 

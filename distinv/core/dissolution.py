@@ -11,7 +11,7 @@ begins anew. A leader goes last of those it reaches: they learn from it that the
 
 from __future__ import annotations
 
-from distinv.core import belonging
+from distinv.core import joining
 from distinv.core.events import ClusterGone, OtherClusterMet
 from distinv.core.leader import Leader
 from distinv.core.replica import Replica
@@ -65,4 +65,4 @@ def gives_way_to(node: Replica) -> Successor | None:
 
 def on_gone(node: Replica, event: ClusterGone) -> None:
     if node.birth is not None:
-        belonging.do_birth(node, node.birth.on_gone(event.cluster_id, node.now))
+        joining.do_birth(node, node.birth.on_gone(event.cluster_id, node.now))

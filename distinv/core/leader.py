@@ -1,4 +1,4 @@
-"""A server in office: it orders, replicates, commits, and knows when it must stop.
+"""The leader: it orders, replicates, commits, and knows when it must stop.
 
 Batches go to every follower that keeps up by one multicast; one that does not is brought back
 by itself (probe, then chunks) and never holds the others: the leader waits for a quorum, not

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Any
 
-from distinv.core import belonging, compaction, dissolution, votes
+from distinv.core import compaction, dissolution, joining, votes
 from distinv.core.candidate import Candidate
 from distinv.core.events import (
     BeaconSeen,
@@ -276,7 +276,7 @@ def _on_persisted(node: Node, event: Persisted) -> None:
     for effect in node.durability.persisted(event.ticket, node.now):
         node.emit(effect)
     if node.birth is not None and node.birth_ticket <= node.durability.durable_ticket:
-        belonging.do_birth(node, node.birth.on_durable())
+        joining.do_birth(node, node.birth.on_durable())
     node.role.on_persisted(node.durability.durable_index > before)
     if node.commit > node.commit_told:
         node.advance_commit(node.commit)
@@ -344,7 +344,7 @@ def _on_time(node: Node, event: TimeReached) -> None:
             node.campaigns.late_until = node.now + node.timing.heartbeat_us
         node.role.excuse(late_us)
     if node.birth is not None:
-        belonging.do_birth(node, node.birth.on_deadline(node.now))
+        joining.do_birth(node, node.birth.on_deadline(node.now))
     else:
         node.elector.on_deadline(node.now)
     node.role.on_time()
@@ -397,7 +397,7 @@ def _on_append(node: Node, source: NodeId, message: Append) -> None:
         if node.birth is not None and node.log.last_index:
             current = node.membership.current()
             assert current is not None
-            belonging.settle_birth(node, current.cluster_id)
+            joining.settle_birth(node, current.cluster_id)
 
 
 def _on_pull(node: Node, source: NodeId, message: Pull) -> None:
@@ -464,7 +464,7 @@ _ROUTINE = frozenset(
 
 _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     Received: _on_received,
-    BeaconSeen: belonging.on_beacon,
+    BeaconSeen: joining.on_beacon,
     OtherClusterMet: dissolution.on_met,
     ClusterGone: dissolution.on_gone,
     Persisted: _on_persisted,
@@ -483,8 +483,8 @@ _EVENTS: dict[type, Callable[[Node, Any], None]] = {
 }
 
 _MESSAGES: dict[type, Callable[[Node, NodeId, Any], None]] = {
-    BirthOffer: belonging.on_birth_offer,
-    BirthAnswer: belonging.on_birth_answer,
+    BirthOffer: joining.on_birth_offer,
+    BirthAnswer: joining.on_birth_answer,
     ElectionMessage: _on_election,
     NominateHint: _on_hint,
     PreVote: votes.on_pre_vote,

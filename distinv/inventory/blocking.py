@@ -113,8 +113,8 @@ class BlockingInventory(ABC):
         """The answer to what a watch asks next; it may take a second when there is none yet."""
 
     @abstractmethod
-    def _aside(self, work: Callable[[], T]) -> T:
-        """Do what takes long, where it keeps nobody waiting."""
+    def _run_blocking(self, work: Callable[[], T]) -> T:
+        """Run slow work without blocking an event loop."""
 
     @abstractmethod
     def _give_back(self, reservation: Reservation) -> None:

@@ -115,8 +115,8 @@ class AsyncInventory(ABC):
         """The answer to what a watch asks next; it may take a second when there is none yet."""
 
     @abstractmethod
-    async def _aside(self, work: Callable[[], T]) -> T:
-        """Do what takes long, where it keeps nobody waiting."""
+    async def _run_blocking(self, work: Callable[[], T]) -> T:
+        """Run slow work without blocking an event loop."""
 
     @abstractmethod
     async def _give_back(self, reservation: Reservation) -> None:

@@ -127,7 +127,7 @@ class InventoryStore(BlockingInventory):
         call, applied = begun
         return call.value(applied.result, session_key(applied.session, applied.number))
 
-    def _aside(self, work: Callable[[], T]) -> T:
+    def _run_blocking(self, work: Callable[[], T]) -> T:
         return work()
 
     def _ask(self, ask: Ask[T], options: ReadOptions) -> T:

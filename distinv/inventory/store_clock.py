@@ -9,9 +9,9 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from distinv.asleep import slept_us
 from distinv.config import Timing
 from distinv.core.clocks import LogTime, WallClock
+from distinv.suspend import slept_us
 
 _STEP_US = 24 * 3_600 * 1_000_000
 """A clock of the caller's that goes on by more between two looks was set, and not a day passed."""

@@ -181,7 +181,7 @@ class PartitionedClient(AsyncInventory):
             for client in self._clients:
                 await exchange.read_into(export, client)
             export.leave_out(routing.LAYOUT_SKU)
-            return await self._aside(lambda: export.write(NO_SEQ))
+            return await self._run_blocking(lambda: export.write(NO_SEQ))
 
     # --- commands -----------------------------------------------------------------------------
 
@@ -297,8 +297,8 @@ class PartitionedClient(AsyncInventory):
 
     # --- how ----------------------------------------------------------------------------------
 
-    async def _aside(self, work: Callable[[], T]) -> T:
-        return await self._clients[0]._aside(work)
+    async def _run_blocking(self, work: Callable[[], T]) -> T:
+        return await self._clients[0]._run_blocking(work)
 
     async def _check_all(self) -> TaskGroup:
         """Raises ConfigError unless it is open, and all partitions have its layout."""

@@ -1,4 +1,4 @@
-"""What distinv itself plugs in, by the door that is open to everybody.
+"""The built-in plugins. They are registered like any others.
 
 The memory transport is not here: it needs a network object that both sides share
 (`distinv.transport.memory.MemoryNetwork`), and is given as a factory.

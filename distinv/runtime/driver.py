@@ -20,7 +20,6 @@ import anyio
 import anyio.to_thread
 from anyio.abc import TaskGroup
 
-from distinv.asleep import slept_us
 from distinv.config import Config
 from distinv.core.events import InvariantBroken, LeaderChanged, LogEvent
 from distinv.core.leader import Leader
@@ -32,17 +31,18 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.runtime.measuring import Measurements, counters_of, tick_of
 from distinv.runtime.observers import LOGGER, Audience, Started, Stopped
 from distinv.runtime.resources import Resources
-from distinv.runtime.snapshots import Depot
+from distinv.runtime.snapshots import Snapshots
 from distinv.runtime.storage_thread import CommitSignal, Committer, StorageInline, StorageThread
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.dissolving import Dissolved, Past
 from distinv.server.engine import Engine, Turn
-from distinv.server.snapshot_desk import SnapshotSource
+from distinv.server.snapshot_sender import SnapshotSource
 from distinv.sharedlog.api import SharedLog
 from distinv.sharedlog.events import SignOff, SnapshotDiffers
 from distinv.sharedlog.relay import Relay
 from distinv.sharedlog.worker import LogWorker
 from distinv.storage.api import Storage
+from distinv.suspend import slept_us
 from distinv.transport.api import Address, Datagram, GroupListener, Transport
 from distinv.wire.messages import StatusReply
 
@@ -83,7 +83,7 @@ class Driver:
         storage: Storage,
         audience: Audience,
         config: Config,
-        depot: Depot,
+        snapshots: Snapshots,
         renew: Renew,
         in_memory: bool = False,
         group: GroupListener | None = None,
@@ -110,11 +110,11 @@ class Driver:
         self._in_memory = in_memory
         self._measurements = measurements
         self._storage = self._committer(storage)
-        self._depot = depot
+        self._snapshots = snapshots
         self._renew = renew
         self._log_worker: LogWorker | None = None
         if log is not None and isinstance(engine.node, Relay):
-            self._log_worker = LogWorker(log, engine.node, depot, self)
+            self._log_worker = LogWorker(log, engine.node, snapshots, self)
         self._tasks: TaskGroup | None = None
         self._status_before: StatusReply | None = None
         """The cluster has dissolved, and there is no other engine yet: no turns are taken."""
@@ -202,7 +202,7 @@ class Driver:
         return kind(storage if measured is None else measured.timed(storage), self._committed.put)
 
     async def _close(self) -> None:
-        await self._aside(self._storage.close)
+        await self._run_blocking(self._storage.close)
         for outcome in self._committed.outcomes:
             if isinstance(outcome, StorageError):
                 self._fail(outcome)
@@ -303,7 +303,7 @@ class Driver:
 
     async def _run_job(self, job: BackgroundJob) -> None:
         try:
-            result = await self._aside(job.run, abandon=True)
+            result = await self._run_blocking(job.run, abandon=True)
         except StorageError as error:
             if job.fatal:
                 raise
@@ -320,11 +320,11 @@ class Driver:
 
         The exchange itself takes milliseconds, and nothing else happens meanwhile.
         """
-        engine, depot = self.engine, self._depot
+        engine, snapshots = self.engine, self._snapshots
         try:
-            await self._aside(lambda: depot.look(head))
+            await self._run_blocking(lambda: snapshots.look(head))
         except StorageError as error:
-            depot.discard()
+            snapshots.discard()
             rest_s = engine.refused_snapshot(monotonic_us()) // _SECOND_US
             self._audience.say(
                 f"cannot use the snapshot that was received: {error} Asks again in {rest_s} s",
@@ -335,15 +335,15 @@ class Driver:
             while self._jobs:
                 await anyio.sleep(self._timing.tick_us / _SECOND_US)
             engine.exchanging = False
-            if self._log_worker is not None and not depot.continues(self._store):
-                depot.discard()
+            if self._log_worker is not None and not snapshots.continues(self._store):
+                snapshots.discard()
                 engine.on_log_event(SnapshotDiffers(), monotonic_us())
             elif engine.wants(head):
                 engine.machine.abandon()
                 self._unflushed, self._flush_at = 0, None
-                engine.installed(depot.install(head), head, monotonic_us())
+                engine.installed(snapshots.install(head), head, monotonic_us())
             else:
-                depot.discard()
+                snapshots.discard()
                 engine.not_installed()
         self._installing = False
         self._alarm.ring()
@@ -354,11 +354,11 @@ class Driver:
         with anyio.CancelScope(shield=True):
             while self._jobs:
                 await anyio.sleep(self._timing.tick_us / _SECOND_US)
-            await self._aside(self._storage.close)
+            await self._run_blocking(self._storage.close)
             self._process_commits(monotonic_us())
             resources = await self._renew(past)
             assert resources.engine is not None, "made for this"
-            self.engine, self._depot = resources.engine, resources.depot
+            self.engine, self._snapshots = resources.engine, resources.snapshots
             self._storage = self._committer(resources.storage)
         self._unflushed, self._flush_at = 0, None
         self._deadline, self._clock_read_at = 0, -_CLOCK_US
@@ -366,7 +366,7 @@ class Driver:
         self._tell_started()
         self._alarm.ring()
 
-    async def _aside(self, work: Callable[[], T], *, abandon: bool = False) -> T:
+    async def _run_blocking(self, work: Callable[[], T], *, abandon: bool = False) -> T:
         """What takes too long for the loop runs in a thread, unless all is in memory."""
         if self._in_memory:
             return work()
@@ -395,7 +395,7 @@ class Driver:
     async def copy_store(self) -> SnapshotSource:
         self._jobs += 1
         try:
-            return await self._aside(self._depot.maker(self._store), abandon=True)
+            return await self._run_blocking(self._snapshots.maker(self._store), abandon=True)
         finally:
             self._jobs -= 1
 
@@ -419,7 +419,7 @@ class Driver:
         if self._status_before is not None or self.failure is not None:
             return
         engine, now = self.engine, monotonic_us()
-        self._hear(now)
+        self._process_input(now)
         ended = not engine.apply_waiting or engine.has_output
         if ended:
             self._answer_and_write(now, group)
@@ -455,7 +455,7 @@ class Driver:
         else:
             self._alarm.set(max(0, self._deadline - monotonic_us()) / _SECOND_US)
 
-    def _hear(self, now: int) -> None:
+    def _process_input(self, now: int) -> None:
         engine = self.engine
         if now >= self._clock_read_at + _CLOCK_US:
             self._clock_read_at = now

@@ -187,8 +187,8 @@ def keep_owner(old: Path, made: Path) -> None:
     owner, store = old.stat(), old / STORE_FILE
     of_files = store.stat().st_mode if store.exists() else 0o777
     for path in (made, *sorted(made.rglob("*"))):
-        like, twin = owner.st_mode if path.is_dir() else of_files, old / path.relative_to(made)
-        mode = (twin if twin.exists() else path).stat().st_mode & like
+        like, former = owner.st_mode if path.is_dir() else of_files, old / path.relative_to(made)
+        mode = (former if former.exists() else path).stat().st_mode & like
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             if os.geteuid() == 0:

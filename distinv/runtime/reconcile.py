@@ -1,4 +1,4 @@
-"""Do a store and a journal tell one story? Looked at once, before a server says a word.
+"""Do a store and a journal agree? Checked once, before a server sends anything.
 
 Invariant: the store is never below the journal's base, nor above the journal's end, and both have
 the same entry where the store stands. One crash breaks that: between the exchange of the store by

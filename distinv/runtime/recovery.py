@@ -32,7 +32,7 @@ from distinv.runtime.founding import (
 )
 from distinv.runtime.keyring_file import KEYRING_FILE
 from distinv.runtime.reconcile import reconcile
-from distinv.runtime.snapshots import HEAD_FILE, STORE_FILE, FileDepot
+from distinv.runtime.snapshots import HEAD_FILE, STORE_FILE, FileSnapshots
 from distinv.storage.api import StorageContext
 from distinv.storage.files import Files
 from distinv.storage.index import JournalState
@@ -257,7 +257,7 @@ def _apply_everything(copy: Path, data_dir: Path) -> None:
     with closing(journal_storage(StorageContext(copy))) as storage:
         recovered = storage.recover()
         with closing(StateMachine(str(copy / STORE_FILE))) as machine:
-            installed = FileDepot(copy, Limits()).installed()
+            installed = FileSnapshots(copy, Limits()).installed()
             try:
                 recovered, _ = reconcile(machine, recovered, installed, data_dir)
             except StorageError as error:

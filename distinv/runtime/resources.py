@@ -1,4 +1,4 @@
-"""What a server stands on: its journal, its store, and the place where snapshots are put together.
+"""A server's resources: its journal, its store, and the place where snapshots are put together.
 
 Opened at the start, and again when the server's cluster has dissolved: then what there was is set
 aside, and the server is blank.
@@ -28,7 +28,7 @@ from distinv.runtime.observers import Audience
 from distinv.runtime.reconcile import reconcile
 from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.set_aside import finish, is_unfinished, put_back_us, remembered, set_aside
-from distinv.runtime.snapshots import STORE_FILE, Depot, FileDepot, MemoryDepot
+from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots, Snapshots
 from distinv.server.context import Settings
 from distinv.server.dissolving import Dissolved, Past
 from distinv.server.engine import Engine
@@ -69,15 +69,15 @@ class KeepsStore:
         """Raises StorageError when it is closed, or knows no voters yet."""
         self._store = machine.snapshot_writer(Path())()
 
-    def open_store(self, depot: Depot) -> StateMachine | None:
+    def open_store(self, snapshots: Snapshots) -> StateMachine | None:
         """Install what was kept, as if it had come from another server."""
         if self._store is None:
             return None
         head = self._store.head
-        depot.begin(head)
-        depot.write(0, self._store.read(0, head.size_bytes))
-        depot.look(head)
-        return depot.install(head)
+        snapshots.begin(head)
+        snapshots.write(0, self._store.read(0, head.size_bytes))
+        snapshots.look(head)
+        return snapshots.install(head)
 
 
 @define
@@ -88,7 +88,7 @@ class Resources:
     recovered: Recovered
     machine: StateMachine
     """As it was opened: a snapshot may have taken its place in the engine since."""
-    depot: Depot
+    snapshots: Snapshots
     remembered: tuple[Dissolved, ...]
     """The dissolved clusters that this server has belonged to."""
     keyring: Keyring | None
@@ -131,15 +131,15 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
     _check_directory(plan, recovered)
     machine = _open_store(plan, in_memory=inline)
     try:
-        depot: Depot
+        snapshots: Snapshots
         if machine.path == MEMORY:
-            depot = MemoryDepot(plan.config.limits)
+            snapshots = MemorySnapshots(plan.config.limits)
         else:
-            depot = FileDepot(plan.data_dir, plan.config.limits)
-        if isinstance(storage, KeepsStore) and (kept := storage.open_store(depot)) is not None:
+            snapshots = FileSnapshots(plan.data_dir, plan.config.limits)
+        if isinstance(storage, KeepsStore) and (kept := storage.open_store(snapshots)) is not None:
             machine.abandon()
             machine = kept
-        recovered, begun = reconcile(machine, recovered, depot.installed(), plan.data_dir)
+        recovered, begun = reconcile(machine, recovered, snapshots.installed(), plan.data_dir)
         if begun is not None:
             storage.commit([begun])
         _check_kind_of_log(plan, recovered)
@@ -155,10 +155,10 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         machine.abandon()
         raise
     if machine.path == MEMORY:
-        return Resources(storage, inline, recovered, machine, depot, (), keyring)
+        return Resources(storage, inline, recovered, machine, snapshots, (), keyring)
     plan.settings.put_back_us = put_back_us(plan.data_dir)
     gone = remembered(plan.data_dir)
-    return Resources(storage, inline, recovered, machine, depot, gone, keyring)
+    return Resources(storage, inline, recovered, machine, snapshots, gone, keyring)
 
 
 async def begin_anew(plan: Plan, resources: Resources, past: Past) -> Resources:

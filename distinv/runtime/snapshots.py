@@ -40,7 +40,7 @@ _MADE = re.compile(r"snapshot-\d+\.sqlite3(\.part)?(-\w+)?")
 _head_decoder = msgspec.msgpack.Decoder(SnapshotHead)
 
 
-class Depot(Protocol):
+class Snapshots(Protocol):
     """Where a server keeps the pieces that it receives, and makes a store of them."""
 
     def maker(self, machine: StateMachine) -> Callable[[], Snapshot]: ...
@@ -73,7 +73,7 @@ class Depot(Protocol):
         ...
 
 
-class FileDepot:
+class FileSnapshots:
     """In the data directory."""
 
     def __init__(self, data_dir: Path, limits: Limits) -> None:
@@ -162,7 +162,7 @@ def _nameless(snapshot: Snapshot) -> Snapshot:
     return snapshot
 
 
-class MemoryDepot:
+class MemorySnapshots:
     """For a server that keeps nothing on disk."""
 
     def __init__(

@@ -26,7 +26,7 @@ from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
 from distinv.errors import BadDatagram
 from distinv.multicast.api import MulticastContext, MulticastFactory
 from distinv.rate_limit import RateLimit
-from distinv.server.agreeing import Agreeing
+from distinv.server.agreement import AgreementProposer
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
 from distinv.server.context import Context, Settings, Situation
 from distinv.server.control import CONTROL_MESSAGES, Control
@@ -35,13 +35,13 @@ from distinv.server.front import CheckCommand, EarlierClients, Front
 from distinv.server.leaving import TICKET as LEAVING
 from distinv.server.leaving import Leaving
 from distinv.server.machine import Machine, StoreDigest
+from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import WRAPPING_BYTES, Multicaster
 from distinv.server.neighbours import NEIGHBOUR_MESSAGES, Neighbours
 from distinv.server.permissions import Permissions
-from distinv.server.snapshot_desk import SnapshotSource
 from distinv.server.snapshot_fetch import Pieces
+from distinv.server.snapshot_sender import SnapshotSource
 from distinv.server.ticks import Ticks
-from distinv.server.upkeep import Upkeep
 from distinv.server.watchers import Watchers
 from distinv.sharedlog.events import LOG_REQUESTS
 from distinv.sharedlog.relay import LogSettings, Relay
@@ -133,40 +133,11 @@ class Engine:
         self.front = Front(
             machine, check_command, limits, self._jobs, permissions, shared_log=bool(shared_log)
         )
-        self.node: Node | Relay
-        if shared_log is None:
-            self.node = Node(
-                self_id=self_id,
-                server_name=settings.server_name,
-                cluster_name=settings.cluster_name,
-                expect=settings.expect,
-                recovered=recovered,
-                applied=machine.position.index,
-                election_label=settings.election_label,
-                election=election(ElectionContext(self_id, _plugin_random(random), timing)),
-                timing=timing,
-                limits=limits,
-                random=random,
-                now=now,
-                preempt=settings.preempt,
-                protocol=endpoint.speaks[1],
-                has_client_data=machine.has_client_data,
-                joins=joins,
-            )
-        else:
-            self.node = Relay(
-                self_id=self_id,
-                server_name=settings.server_name,
-                cluster_name=settings.cluster_name,
-                settings=shared_log,
-                recovered=recovered,
-                applied=machine.position.index,
-                config=config,
-                boot=endpoint.boot,
-                speaks=endpoint.speaks,
-                random=random,
-                now=now,
-            )
+        self.node: Node | Relay = (
+            self._make_node(config, recovered, election, random, now, joins)
+            if shared_log is None
+            else self._make_relay(config, recovered, shared_log, random, now)
+        )
         self.log_requests: list[events.LogRequest] = []
         """For the shared log: the driver takes them at the end of each turn."""
         current = self.node.membership.current()
@@ -189,8 +160,8 @@ class Engine:
             self._send,
             self._tell,
         )
-        self._upkeep = Upkeep(context, lambda: make_snapshot(self.machine), pieces)
-        self._agreeing = Agreeing(self.node, limits)
+        self._maintenance = Maintenance(context, lambda: make_snapshot(self.machine), pieces)
+        self._proposer = AgreementProposer(self.node, limits)
         self._earlier_clients = EarlierClients(endpoint.protocol_of)
         self._ticks = Ticks(self.node, timing)
         self._watchers = Watchers(timing, limits)
@@ -207,6 +178,52 @@ class Engine:
         self._lines: list[events.Tell] = []
         self._malformed = RateLimit(timing.notice_us, 1)
         """Of the lines about malformed messages: a datagram holds thousands."""
+
+    def _make_node(
+        self,
+        config: Config,
+        recovered: Recovered,
+        election: ElectionFactory,
+        random: Random,
+        now: int,
+        joins: int,
+    ) -> Node:
+        settings = self.settings
+        return Node(
+            self_id=self.self_id,
+            server_name=settings.server_name,
+            cluster_name=settings.cluster_name,
+            expect=settings.expect,
+            recovered=recovered,
+            applied=self.machine.position.index,
+            election_label=settings.election_label,
+            election=election(ElectionContext(self.self_id, _plugin_random(random), config.timing)),
+            timing=config.timing,
+            limits=config.limits,
+            random=random,
+            now=now,
+            preempt=settings.preempt,
+            protocol=self.endpoint.speaks[1],
+            has_client_data=self.machine.has_client_data,
+            joins=joins,
+        )
+
+    def _make_relay(
+        self, config: Config, recovered: Recovered, log: LogSettings, random: Random, now: int
+    ) -> Relay:
+        return Relay(
+            self_id=self.self_id,
+            server_name=self.settings.server_name,
+            cluster_name=self.settings.cluster_name,
+            settings=log,
+            recovered=recovered,
+            applied=self.machine.position.index,
+            config=config,
+            boot=self.endpoint.boot,
+            speaks=self.endpoint.speaks,
+            random=random,
+            now=now,
+        )
 
     # --- events -------------------------------------------------------------------------------
 
@@ -312,7 +329,7 @@ class Engine:
             first = due
         if (due := self.endpoint.deadline()) is not None and due < first:
             first = due
-        multicaster, fetch = self.multicaster, self._upkeep.fetch
+        multicaster, fetch = self.multicaster, self._maintenance.fetch
         leaving, watchers = self.leaving, self._watchers
         if (
             multicaster.strategy is not None
@@ -344,7 +361,7 @@ class Engine:
             self._process_link_events(now)
         self.multicaster.on_deadline(now)
         self._presence.on_deadline(now)
-        self._upkeep.on_deadline(now)
+        self._maintenance.on_deadline(now)
         tick = self._ticks.on_deadline(self.machine.due_us, now)
         if tick is not None:
             self._step(tick, now)
@@ -363,8 +380,8 @@ class Engine:
         front, endpoint = self.front, self.endpoint
         if front.submitted:
             commands = front.take_submissions()
-            if self._agreeing.settled_in != self.node.leader_ballot:
-                commands = self._agreeing.before(commands, self.machine)
+            if self._proposer.settled_in != self.node.leader_ballot:
+                commands = self._proposer.before(commands, self.machine)
             self._step(events.Submit(commands), now)
         if front.reads.asked:
             for ticket in front.reads.take_tickets():
@@ -391,9 +408,9 @@ class Engine:
         if not self.exchanging:
             if self._jobs.waiting:
                 jobs += self._jobs.take(self._start_job)
-            if self._upkeep.has_work or now >= self._upkeep.look_at:
-                jobs += self._upkeep.take_jobs(self.machine, now)
-        received = self._upkeep.fetch.complete
+            if self._maintenance.has_work or now >= self._maintenance.look_at:
+                jobs += self._maintenance.take_jobs(self.machine, now)
+        received = self._maintenance.fetch.complete
         self._had_effects = False
         turn = Turn(write, endpoint.flush(now), self._probes, self._lines, jobs, received)
         self._probes, self._lines = [], []
@@ -418,17 +435,17 @@ class Engine:
         )
         self._step(events.Installed(base, machine.has_client_data), now)
         self.front.on_installed(machine)
-        self._watchers.stir()
-        self._upkeep.has_work = True
-        self._upkeep.fetch.installed()
+        self._watchers.on_applied()
+        self._maintenance.has_work = True
+        self._maintenance.fetch.installed()
 
     def not_installed(self) -> None:
         """The snapshot that was received is not used: it came too late."""
-        self._upkeep.fetch.stop()
+        self._maintenance.fetch.stop()
 
     def refused_snapshot(self, now: int) -> int:
         """The snapshot that was received is no good. Returns how long it asks for no other."""
-        return self._upkeep.fetch.refuse(now)
+        return self._maintenance.fetch.refuse(now)
 
     # --- apply --------------------------------------------------------------------------------
 
@@ -442,7 +459,7 @@ class Engine:
             or bool(self.node.durability.records)
             or bool(front.submitted or front.outbox or front.reads.asked)
             or (isinstance(role, Leader) and role.queued)
-            or self._upkeep.has_work
+            or self._maintenance.has_work
             or bool(self._admin.outbox)
         )
 
@@ -462,9 +479,9 @@ class Engine:
         self.apply_waiting = index < self.commit
         self._step(events.EntryApplied(index), now)
         if self._watchers.waiting:
-            self._watchers.stir()
+            self._watchers.on_applied()
         if self.machine.checkpoint_due:
-            self._upkeep.has_work = True
+            self._maintenance.has_work = True
         if front.reads.linearizable or front.reads.behind:
             front.reads.serve()
 
@@ -507,9 +524,9 @@ class Engine:
             return
         kind = type(message)
         if kind is SnapshotPull:
-            self._upkeep.on_pull(incoming.peer, message, self.machine.position.index, now)
+            self._maintenance.on_pull(incoming.peer, message, self.machine.position.index, now)
         elif kind is SnapshotPart:
-            self._upkeep.on_part(incoming.peer, message, now)
+            self._maintenance.on_part(incoming.peer, message, now)
         elif kind is messages.Servers:
             self._presence.server_list.on_servers(incoming.peer, message)
         elif kind is messages.NotTaken:
@@ -674,7 +691,7 @@ class Engine:
         self._send(effect.to, message, now)
 
     def _do_fetch(self, effect: events.FetchSnapshot, now: int) -> None:
-        self._upkeep.want(effect.source, now)
+        self._maintenance.want(effect.source, now)
 
     def _do_commit(self, effect: events.Committed, now: int) -> None:
         self.commit = max(self.commit, effect.index)
@@ -710,7 +727,7 @@ class Engine:
         if isinstance(self.node, Relay):
             # It may serve again within this turn: these must not be appended then.
             self.front.on_not_appended(self.front.take_submissions(), "no_leader")
-            self._agreeing.forget()
+            self._proposer.forget()
         self.front.on_leadership(effect.serving)
         self._admin.on_leadership(self.front.situation)
         self._presence.server_list.leaderless.on_leader(

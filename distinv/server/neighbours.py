@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from distinv.core import events
-from distinv.server.agreeing import OtherLimits
+from distinv.server.agreement import OtherLimits
 from distinv.server.context import Context
 from distinv.server.dissolving import Dissolved, Dissolving
 from distinv.server.duplicate_identity import DuplicateIdentity

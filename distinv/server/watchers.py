@@ -37,7 +37,7 @@ class Watchers:
         self.waiting: dict[tuple[NodeId, int], _Watcher] = {}
         self._until = 0
         """Before then nobody's patience ends."""
-        self._stirred = False
+        self._has_news = False
         """Something may have happened since they were looked at."""
         self._rests_until = 0
         """Nobody is told anything new before."""
@@ -49,31 +49,31 @@ class Watchers:
         until = now + min(query.patience_us, self._timing.watch_patience_us)
         self._until = min(self._until, until) if self.waiting else until
         self.waiting[client, query.number] = _Watcher(client, query, claims, until)
-        self._stirred = True
+        self._has_news = True
         return True
 
-    def stir(self) -> None:
+    def on_applied(self) -> None:
         """Something was applied."""
-        self._stirred = True
+        self._has_news = True
 
     def deadline(self) -> int | None:
         if not self.waiting:
             return None
-        return min(self._rests_until, self._until) if self._stirred else self._until
+        return min(self._rests_until, self._until) if self._has_news else self._until
 
     def take(self, machine: Machine, now: int) -> list[tuple[NodeId, Query, Claims | None]]:
         """Whom to answer now."""
         at = self.deadline()
         if at is None or at > now:
             return []
-        looks = self._stirred and now >= self._rests_until
+        looks = self._has_news and now >= self._rests_until
         ready = [
             watcher
             for watcher in self.waiting.values()
             if watcher.until <= now or (looks and not machine.has_nothing_new(watcher.query.query))
         ]
         if looks:
-            self._stirred = False
+            self._has_news = False
             if ready:
                 crowd = max(1, len(self.waiting) // AT_FULL_PACE)
                 self._rests_until = now + crowd * self._timing.watch_pace_us

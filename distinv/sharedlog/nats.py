@@ -19,8 +19,8 @@ import anyio
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.api import Deliver, LogContext, SharedLog
 from distinv.sharedlog.hosts import Hosts
-from distinv.sharedlog.nats_connection import NO_RESPONDERS, Connection, Json, Refused
-from distinv.sharedlog.nats_follower import Follower
+from distinv.sharedlog.nats_connection import NO_RESPONDERS, Connection, JetStreamError, Json
+from distinv.sharedlog.nats_reader import NatsReader
 from distinv.sharedlog.nats_settings import Settings, read_settings, split_host
 from distinv.sharedlog.nats_warnings import stream_warnings, sync_warnings
 
@@ -83,7 +83,7 @@ class NatsLog:
         return int(answer["seq"])
 
     async def follow(self, first: int, deliver: Deliver) -> None:
-        await Follower(await self._connect(), self._records, first).run(deliver)
+        await NatsReader(await self._connect(), self._records, first).run(deliver)
 
     async def last_index(self) -> int:
         info = await self._ask("INFO", self._records)
@@ -101,7 +101,7 @@ class NatsLog:
         only_first = {"Nats-Expected-Last-Subject-Sequence": "0"}
         try:
             await (await self._connect()).request(self._subject(name), data, only_first)
-        except Refused as error:
+        except JetStreamError as error:
             # The first writer's blob may not be committed yet.
             if error.number not in _SUBJECT_TAKEN or not await self._list(name):
                 raise
@@ -109,7 +109,7 @@ class NatsLog:
     async def get(self, name: str) -> bytes | None:
         try:
             answer = await self._ask("MSG.GET", self._blobs, last_by_subj=self._subject(name))
-        except Refused as error:
+        except JetStreamError as error:
             if error.number != _NO_MESSAGE:
                 raise
             if not await self._list(name):
@@ -161,7 +161,7 @@ class NatsLog:
         connection = await self._connect()
         try:
             answer = await connection.api(f"STREAM.{call}.{stream}", **arguments)
-        except Refused as error:
+        except JetStreamError as error:
             disabled = error.number in _NO_JETSTREAM and not connection.offers_jetstream
             if disabled or error.number == _ACCOUNT_WITHOUT_JETSTREAM:
                 connection.close()
@@ -197,7 +197,7 @@ class NatsLog:
                     deny_delete=True,
                     **config,
                 )
-            except Refused as error:
+            except JetStreamError as error:
                 if error.number == _NOT_CLUSTERED and not wanted:
                     continue
                 if error.number in _CANNOT_CREATE:

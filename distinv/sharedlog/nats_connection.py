@@ -29,7 +29,7 @@ _PAYLOAD_BYTES_MIN = VALUE_BYTES_MAX + 100
 Json = dict[str, Any]
 
 
-class Refused(LogUnavailable):
+class JetStreamError(LogUnavailable):
     """JetStream has answered with an error."""
 
     def __init__(self, number: int, description: str) -> None:
@@ -156,13 +156,13 @@ class Connection:
         if message is None:
             raise self.error()
         if not message.data:
-            raise Refused(NO_RESPONDERS, "the stream has no leader, or does not exist")
+            raise JetStreamError(NO_RESPONDERS, "the stream has no leader, or does not exist")
         try:
             answer: Json = msgspec.json.decode(message.data, type=dict)
         except msgspec.DecodeError:
             raise LogUnavailable(f"NATS: something else than JetStream answers {subject}") from None
         if error := answer.get("error"):
-            raise Refused(error.get("err_code", 0), error.get("description", ""))
+            raise JetStreamError(error.get("err_code", 0), error.get("description", ""))
         return answer
 
     async def publish(

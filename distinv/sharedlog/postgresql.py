@@ -3,9 +3,9 @@
 *Order.* An append locks the row that counts the log's records until it has committed.
 
 *Durability.* A visible row is not always replicated: a commit that waits for a standby becomes
-visible when its backend is terminated, or the primary restarts. So a follower delivers only
+visible when its backend is terminated, or the primary restarts. So a reader delivers only
 *confirmed* records. The writer confirms a record with NOTIFY, after its commit has succeeded. If
-that does not come, the follower commits a write of its own, which confirms all that is before it.
+that does not come, the reader commits a write of its own, which confirms all that is before it.
 A reader of blobs always does so. That also fails on a former primary, which lacks the newer blobs.
 
 *Missing standbys.* A backend that waits for a standby stays, even when its client has left. Every
@@ -24,7 +24,7 @@ from distinv.sharedlog.postgresql_connection import Connection, Connector, Row
 from distinv.sharedlog.postgresql_schema import LOCK_CLASS, LaterSchema, migrate
 
 _IDLE_S = 1.0
-"""A follower that hears nothing for so long asks."""
+"""A reader that hears nothing for so long asks."""
 _IDLE_CONNECTIONS_MAX = 2
 _INLINE_BYTES_MAX = 5_900
 """Up to this size a record fits into its notification (8,000 bytes), which saves a query."""
@@ -124,10 +124,10 @@ class PostgresqlLog:
     async def follow(self, first: int, deliver: Deliver) -> None:
         self._appended = 0
         with closing(await self._connect()) as connection:
-            follower = _Follower(connection, self._name, first)
+            reader = _Reader(connection, self._name, first)
             while not self._closed:
                 try:
-                    records = await follower.read(self._appended)
+                    records = await reader.read(self._appended)
                 except (ConfigError, LogUnavailable) as error:
                     raise self._failed(connection, error) from None
                 if records:
@@ -236,7 +236,7 @@ class PostgresqlLog:
             self._idle.pop().close()
 
 
-class _Follower:
+class _Reader:
     """Reads the confirmed records of one log on one connection."""
 
     def __init__(self, connection: Connection, name: bytes, first: int) -> None:

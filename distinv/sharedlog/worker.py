@@ -1,7 +1,7 @@
 """Carries out what a relay asks of its log.
 
-It awaits nothing but the log and its `Host`, so it needs no event loop: the simulator runs these
-very coroutines in virtual time.
+It awaits nothing but the log and its `WorkerHost`, so it needs no event loop: the simulator runs
+these very coroutines in virtual time.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from typing import Protocol, TypeVar
 from distinv.core.events import LogEvent, LogRequest
 from distinv.entry import SnapshotHead
 from distinv.errors import LogUnavailable, StorageError
-from distinv.server.snapshot_desk import SnapshotSource
 from distinv.server.snapshot_fetch import Pieces
+from distinv.server.snapshot_sender import SnapshotSource
 from distinv.sharedlog import events, records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord, SharedLog
 from distinv.sharedlog.relay import Relay
@@ -26,7 +26,7 @@ _TAIL_RECORDS = 256
 """Where a server without a snapshot looks for an alarm. Few records follow one: readers stop."""
 
 
-class Host(Protocol):
+class WorkerHost(Protocol):
     """What drives the server."""
 
     def on_log_event(self, event: LogEvent) -> None:
@@ -63,7 +63,7 @@ async def read_range(log: SharedLog, first: int, last: int) -> Sequence[LogRecor
 
 
 class LogWorker:
-    def __init__(self, log: SharedLog, relay: Relay, pieces: Pieces, host: Host) -> None:
+    def __init__(self, log: SharedLog, relay: Relay, pieces: Pieces, host: WorkerHost) -> None:
         self._log = log
         self._relay = relay
         self._pieces = pieces

@@ -10,8 +10,8 @@ from attrs import evolve
 from command_line import CommandLine
 from msgspec.structs import replace
 
+from distinv.cli.beacon_listener import Heard, HeardServer
 from distinv.cli.diagnosis import Finding, diagnose
-from distinv.cli.hearing import Heard, HeardServer
 from distinv.entry import Ballot, NodeId
 from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses

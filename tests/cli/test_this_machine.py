@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from distinv.cli import this_machine
-from distinv.cli.hearing import refused_of
+from distinv.cli.beacon_listener import refused_of
 from distinv.cli.this_machine import look_around, names_not_found
 from distinv.config import Network
 from distinv.discovery import reach

@@ -21,7 +21,7 @@ from distinv.errors import StorageError
 from distinv.plugins.observer import ObserverContext
 from distinv.runtime.driver import Driver, monotonic_us
 from distinv.runtime.observers import Audience
-from distinv.runtime.snapshots import MemoryDepot
+from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.dissolving import Dissolved
 from distinv.server.engine import Turn
@@ -195,7 +195,7 @@ class Bench:
             storage=self.storage,  # type: ignore[arg-type]
             audience=Audience([("bench", self._observer)], "shop", "node"),
             config=config or quick(),
-            depot=MemoryDepot(Limits()),
+            snapshots=MemorySnapshots(Limits()),
             renew=self.renew,  # type: ignore[arg-type]
             in_memory=in_memory,
         )
@@ -206,7 +206,7 @@ class Bench:
         self.renewed.append(dissolved)
         await self.may_renew.wait()
         self.engine, self.storage = StubEngine(), StubStorage()
-        return SimpleNamespace(engine=self.engine, storage=self.storage, depot=None)
+        return SimpleNamespace(engine=self.engine, storage=self.storage, snapshots=None)
 
     async def dissolve(self) -> StubEngine:
         """The engine is done with its cluster; returns it once it is about to be replaced."""
@@ -410,7 +410,7 @@ async def test_no_store_is_exchanged_under_a_job_that_has_yet_to_begin() -> None
     store, and the server stopped."""
     done: list[str] = []
 
-    class Depot:
+    class Snapshots:
         def look(self, head: SnapshotHead) -> None: ...
 
         def install(self, head: SnapshotHead) -> StubMachine:
@@ -419,7 +419,7 @@ async def test_no_store_is_exchanged_under_a_job_that_has_yet_to_begin() -> None
     async with Bench(in_memory=True) as bench:
         engine = bench.engine
         engine.machine.abandon = lambda: done.append("closed")
-        bench.driver._depot = Depot()  # type: ignore[assignment]
+        bench.driver._snapshots = Snapshots()  # type: ignore[assignment]
         await bench.until("turn")
         checkpoint = BackgroundJob(
             lambda: done.append("checkpoint"), lambda result, now: None, lambda: None, fatal=True

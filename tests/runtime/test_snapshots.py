@@ -11,7 +11,7 @@ from distinv.config import Limits
 from distinv.entry import Ballot, ClusterId, NodeId, Position, SnapshotHead, Voter, VoterSet
 from distinv.errors import StorageError
 from distinv.inventory.database.snapshot import DIGEST_BYTES
-from distinv.runtime.snapshots import FileDepot
+from distinv.runtime.snapshots import FileSnapshots
 
 PIECE = 100_000
 DATA = bytes(range(256)) * 1_000
@@ -27,10 +27,10 @@ HEAD = SnapshotHead(
 
 
 def test_pieces_are_gone_on_with_after_a_restart(tmp_path: Path) -> None:
-    depot = FileDepot(tmp_path, Limits())
-    depot.begin(HEAD)
-    depot.write(0, DATA[:PIECE])
-    later = FileDepot(tmp_path, Limits())
+    snapshots = FileSnapshots(tmp_path, Limits())
+    snapshots.begin(HEAD)
+    snapshots.write(0, DATA[:PIECE])
+    later = FileSnapshots(tmp_path, Limits())
     assert later.resume() == (HEAD, PIECE)
     for offset in range(PIECE, len(DATA), PIECE):
         later.write(offset, DATA[offset : offset + PIECE])
@@ -38,11 +38,11 @@ def test_pieces_are_gone_on_with_after_a_restart(tmp_path: Path) -> None:
 
 
 def test_another_snapshot_begins_anew(tmp_path: Path) -> None:
-    depot = FileDepot(tmp_path, Limits())
-    depot.begin(HEAD)
-    depot.write(0, DATA[:PIECE])
-    depot.begin(HEAD)
-    assert depot.resume() == (HEAD, 0)
+    snapshots = FileSnapshots(tmp_path, Limits())
+    snapshots.begin(HEAD)
+    snapshots.write(0, DATA[:PIECE])
+    snapshots.begin(HEAD)
+    assert snapshots.resume() == (HEAD, 0)
 
 
 def test_what_somebody_else_calls_a_snapshot_stays(tmp_path: Path) -> None:
@@ -50,25 +50,25 @@ def test_what_somebody_else_calls_a_snapshot_stays(tmp_path: Path) -> None:
     others = {"snapshot-monday.sqlite3", "snapshot-2026-11-23.sqlite3", "snapshot-1.sqlite3.gz"}
     for name in own | others:
         (tmp_path / name).touch()
-    FileDepot(tmp_path, Limits())
+    FileSnapshots(tmp_path, Limits())
     assert {path.name for path in tmp_path.iterdir()} == others
 
 
 def test_a_full_disk_is_told_at_the_piece_that_does_not_fit(tmp_path: Path) -> None:
     if not Path("/dev/full").exists():
         pytest.skip("there is no /dev/full, a disk that is always full")
-    depot = FileDepot(tmp_path, Limits())
-    depot.begin(HEAD)
+    snapshots = FileSnapshots(tmp_path, Limits())
+    snapshots.begin(HEAD)
     (tmp_path / "incoming.sqlite3").unlink()
     (tmp_path / "incoming.sqlite3").symlink_to("/dev/full")
     with pytest.raises(StorageError, match="the disk is full"):
-        depot.write(0, DATA[:PIECE])
+        snapshots.write(0, DATA[:PIECE])
 
 
 def test_pieces_whose_file_is_gone_are_not_written_elsewhere(tmp_path: Path) -> None:
-    depot = FileDepot(tmp_path, Limits())
-    depot.begin(HEAD)
+    snapshots = FileSnapshots(tmp_path, Limits())
+    snapshots.begin(HEAD)
     (tmp_path / "incoming.sqlite3").unlink()
     with pytest.raises(StorageError, match="the system refused"):
-        depot.write(PIECE, DATA[PIECE:])
-    assert depot.resume() is None
+        snapshots.write(PIECE, DATA[PIECE:])
+    assert snapshots.resume() is None

@@ -23,7 +23,7 @@ from distinv.entry import (
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.fanout import fanout
-from distinv.runtime.snapshots import MemoryDepot
+from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.context import Settings
 from distinv.server.dissolving import Dissolved
 from distinv.server.engine import Engine, Turn
@@ -89,7 +89,7 @@ class LoneServer:
         """Begin with what the disk holds; a store in memory applies it anew."""
         self.boots += 1
         timing, limits = self.settings.timing, self.settings.limits
-        random, depot = Random(f"{self.id} {self.boots}"), MemoryDepot(limits)
+        random, snapshots = Random(f"{self.id} {self.boots}"), MemorySnapshots(limits)
         self.engine = Engine(
             self_id=self.id,
             settings=Settings("shop", self.name, self.expect, "silent"),
@@ -112,8 +112,8 @@ class LoneServer:
             targets=lambda: [EVERYBODY],
             random=random,
             now=now,
-            make_snapshot=depot.maker,
-            pieces=depot,
+            make_snapshot=snapshots.maker,
+            pieces=snapshots,
             remembered=remembered,
             joins=joins,
         )

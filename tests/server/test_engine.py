@@ -32,7 +32,7 @@ from distinv.multicast.api import (
     MulticastFactory,
 )
 from distinv.multicast.fanout import fanout
-from distinv.runtime.snapshots import MemoryDepot
+from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
@@ -78,7 +78,7 @@ def engine(
         limits=settings.limits,
         payload_bytes=1_200,
     )
-    depot = MemoryDepot(settings.limits)
+    snapshots = MemorySnapshots(settings.limits)
     return Engine(
         self_id=ME,
         settings=Settings("shop", "s1", 1, "silent"),
@@ -93,8 +93,8 @@ def engine(
         targets=lambda: [EVERYBODY],
         random=random,
         now=0,
-        make_snapshot=depot.maker,
-        pieces=depot,
+        make_snapshot=snapshots.maker,
+        pieces=snapshots,
     )
 
 

@@ -16,7 +16,7 @@ from distinv.entry import make_entry as next_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.fanout import fanout
-from distinv.runtime.snapshots import MemoryDepot
+from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.server.roll_call import CALLS, RollCall
@@ -99,7 +99,7 @@ class Server:
         storage.recover()
         storage.commit([IdentityRecord(self.node, "shop"), EntryRecord(birth)])
         storage.crash()
-        depot = MemoryDepot(SETTINGS.limits)
+        snapshots = MemorySnapshots(SETTINGS.limits)
         self.engine = Engine(
             self_id=self.node,
             settings=Settings("shop", f"s{self.node}", 3, "silent"),
@@ -114,8 +114,8 @@ class Server:
             targets=lambda: [EVERYBODY],
             random=random,
             now=self.now,
-            make_snapshot=depot.maker,
-            pieces=depot,
+            make_snapshot=snapshots.maker,
+            pieces=snapshots,
         )
 
     def step(self, now: int, arrived: Sequence[tuple[bytes, Address]]) -> list[Sent]:

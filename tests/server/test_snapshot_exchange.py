@@ -7,8 +7,8 @@ from attrs import define, evolve, field
 
 from distinv import config
 from distinv.entry import Ballot, NodeId, Position, SnapshotHead, Voter, VoterSet
-from distinv.server.snapshot_desk import SnapshotDesk
 from distinv.server.snapshot_fetch import Fetch
+from distinv.server.snapshot_sender import SnapshotSender
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 TIMING = config.test().timing
@@ -49,14 +49,14 @@ class Copy:
 
 @define
 class Desk:
-    """A desk, and the copies that were made for it, each of ten entries more."""
+    """A sender, and the copies that were made for it, each of ten entries more."""
 
     made: list[Copy] = field(factory=list)
-    desk: SnapshotDesk = field(init=False)
+    sender: SnapshotSender = field(init=False)
     base: int = 0
 
     def __attrs_post_init__(self) -> None:
-        self.desk = SnapshotDesk(lambda: self._make, TIMING, LIMITS)
+        self.sender = SnapshotSender(lambda: self._make, TIMING, LIMITS)
 
     def _make(self) -> Copy:
         self.made.append(Copy(head(10 * (len(self.made) + 1))))
@@ -64,19 +64,19 @@ class Desk:
 
     def work(self, now: int) -> bool:
         """Do what is to be done in a thread; False when there is nothing."""
-        work = self.desk.take_work(7, now)
+        work = self.sender.take_work(7, now)
         if work is not None:
-            self.desk.made(work(), now)
+            self.sender.made(work(), now)
         return work is not None
 
     def pull(
         self, now: int, pull: SnapshotPull = ANY, taker: NodeId = ANNE, applied: int = 1_000
     ) -> SnapshotPart | None:
-        return self.desk.on_pull(taker, pull, base=self.base, applied=applied, now=now)
+        return self.sender.on_pull(taker, pull, base=self.base, applied=applied, now=now)
 
 
 @pytest.fixture
-def desk() -> Desk:
+def sender() -> Desk:
     """With a snapshot up to entry 10."""
     found = Desk()
     assert found.pull(0) == SnapshotPart(None, 0, b"")
@@ -84,129 +84,129 @@ def desk() -> Desk:
     return found
 
 
-def test_all_of_it_is_given_piece_by_piece(desk: Desk) -> None:
-    (copy,) = desk.made
+def test_all_of_it_is_given_piece_by_piece(sender: Desk) -> None:
+    (copy,) = sender.made
     taken = b""
     for turn in range(1, 4):
-        part = desk.pull(turn * LATER, SnapshotPull(copy.head.digest, len(taken), 5))
+        part = sender.pull(turn * LATER, SnapshotPull(copy.head.digest, len(taken), 5))
         assert part is not None
         assert (part.head, part.offset) == (copy.head, len(taken))
         taken += part.data
     assert taken == bytes(range(250))
 
 
-def test_another_snapshot_than_the_one_begun_begins_at_nothing(desk: Desk) -> None:
-    part = desk.pull(LATER, SnapshotPull(b"another", 200, 5))
+def test_another_snapshot_than_the_one_begun_begins_at_nothing(sender: Desk) -> None:
+    part = sender.pull(LATER, SnapshotPull(b"another", 200, 5))
     assert part is not None
     assert (part.offset, part.data) == (0, bytes(range(100)))
 
 
 @pytest.mark.parametrize("offset", [250, 251, 10**12, 2**63 - 1])
-def test_an_offset_beyond_the_end_gets_nothing(desk: Desk, offset: int) -> None:
-    part = desk.pull(LATER, SnapshotPull(b"d" * 16, offset, 5))
+def test_an_offset_beyond_the_end_gets_nothing(sender: Desk, offset: int) -> None:
+    part = sender.pull(LATER, SnapshotPull(b"d" * 16, offset, 5))
     assert part is not None
-    assert (part.head, part.data) == (desk.made[0].head, b"")
+    assert (part.head, part.data) == (sender.made[0].head, b"")
 
 
-def test_who_asks_without_pause_gets_one_piece_in_its_time(desk: Desk) -> None:
-    parts = [desk.pull(LATER) for _ in range(1_000)]
+def test_who_asks_without_pause_gets_one_piece_in_its_time(sender: Desk) -> None:
+    parts = [sender.pull(LATER) for _ in range(1_000)]
     assert [part is not None for part in parts] == [True] + 999 * [False]
-    assert desk.pull(LATER + TIMING.snapshot_pace_us) is not None
+    assert sender.pull(LATER + TIMING.snapshot_pace_us) is not None
 
 
-def test_few_are_given_at_the_same_time(desk: Desk) -> None:
+def test_few_are_given_at_the_same_time(sender: Desk) -> None:
     strangers = [NodeId(100 + number) for number in range(1_000)]
-    given = [taker for taker in strangers if desk.pull(LATER, taker=taker) is not None]
+    given = [taker for taker in strangers if sender.pull(LATER, taker=taker) is not None]
     assert given == strangers[:2]
-    assert desk.desk.takers == 2
-    assert desk.pull(LATER + TIMING.snapshot_pace_us, taker=CARL) is not None
-    assert desk.desk.takers == 1
+    assert sender.sender.takers == 2
+    assert sender.pull(LATER + TIMING.snapshot_pace_us, taker=CARL) is not None
+    assert sender.sender.takers == 1
 
 
 def test_a_snapshot_is_made_once_however_many_ask() -> None:
-    desk = Desk()
+    sender = Desk()
     for taker in (ANNE, BERT):
-        assert desk.pull(0, taker=taker) == SnapshotPart(None, 0, b"")
-    work = desk.desk.take_work(7, 0)
+        assert sender.pull(0, taker=taker) == SnapshotPart(None, 0, b"")
+    work = sender.sender.take_work(7, 0)
     assert work is not None
-    assert desk.pull(LATER) == SnapshotPart(None, 0, b"")
-    assert desk.desk.take_work(9, LATER) is None
+    assert sender.pull(LATER) == SnapshotPart(None, 0, b"")
+    assert sender.sender.take_work(9, LATER) is None
 
 
 def test_the_log_behind_a_snapshot_is_kept_from_the_first_moment() -> None:
     """What was compacted while the copy was made would have been missing behind it."""
-    desk = Desk()
-    desk.pull(0)
-    assert desk.desk.floor() is None
-    work = desk.desk.take_work(7, 0)
+    sender = Desk()
+    sender.pull(0)
+    assert sender.sender.floor() is None
+    work = sender.sender.take_work(7, 0)
     assert work is not None
-    assert desk.desk.floor() == 7
-    desk.desk.made(work(), 0)
-    assert desk.desk.floor() == 10
+    assert sender.sender.floor() == 7
+    sender.sender.made(work(), 0)
+    assert sender.sender.floor() == 10
 
 
-def test_nobody_makes_it_copy_the_store_again_and_again(desk: Desk) -> None:
+def test_nobody_makes_it_copy_the_store_again_and_again(sender: Desk) -> None:
     """Whoever says each time that it needs a newer one than there is."""
     for turn in range(1, 100):
-        above = desk.made[-1].head.position.index
-        desk.pull(turn * LATER, SnapshotPull(b"", 0, above))
-        desk.work(turn * LATER)
+        above = sender.made[-1].head.position.index
+        sender.pull(turn * LATER, SnapshotPull(b"", 0, above))
+        sender.work(turn * LATER)
     passed = 99 * LATER
-    assert len(desk.made) == 1 + passed // TIMING.snapshot_rest_us
-    assert [copy.closed for copy in desk.made] == [True] * (len(desk.made) - 1) + [False]
+    assert len(sender.made) == 1 + passed // TIMING.snapshot_rest_us
+    assert [copy.closed for copy in sender.made] == [True] * (len(sender.made) - 1) + [False]
 
 
-def test_a_snapshot_in_use_is_not_taken_away_by_who_wants_a_newer_one(desk: Desk) -> None:
-    assert desk.pull(LATER, SnapshotPull(b"", 0, 10), BERT) == SnapshotPart(None, 0, b"")
-    part = desk.pull(LATER, taker=ANNE)
+def test_a_snapshot_in_use_is_not_taken_away_by_who_wants_a_newer_one(sender: Desk) -> None:
+    assert sender.pull(LATER, SnapshotPull(b"", 0, 10), BERT) == SnapshotPart(None, 0, b"")
+    part = sender.pull(LATER, taker=ANNE)
     assert part is not None
-    assert part.head == desk.made[0].head
+    assert part.head == sender.made[0].head
 
 
-def test_who_is_ahead_of_the_store_makes_no_work(desk: Desk) -> None:
+def test_who_is_ahead_of_the_store_makes_no_work(sender: Desk) -> None:
     rested = TIMING.snapshot_rest_us
     for above in (1_000, 1_001, 2**63 - 1):
         rested += LATER
-        assert desk.pull(rested, SnapshotPull(b"", 0, above)) == SnapshotPart(None, 0, b"")
-        assert not desk.work(rested)
-    assert not desk.made[0].closed
+        assert sender.pull(rested, SnapshotPull(b"", 0, above)) == SnapshotPart(None, 0, b"")
+        assert not sender.work(rested)
+    assert not sender.made[0].closed
 
 
 def test_a_copy_that_fails_is_made_again_after_a_rest() -> None:
-    desk = Desk()
-    desk.pull(0)
-    assert desk.desk.take_work(7, 0) is not None
-    desk.desk.failed()
+    sender = Desk()
+    sender.pull(0)
+    assert sender.sender.take_work(7, 0) is not None
+    sender.sender.failed()
     tries = 0
     for turn in range(1, 100):
-        desk.pull(turn * LATER)
-        if desk.desk.take_work(9, turn * LATER) is not None:
-            desk.desk.failed()
+        sender.pull(turn * LATER)
+        if sender.sender.take_work(9, turn * LATER) is not None:
+            sender.sender.failed()
             tries += 1
     assert tries == 99 * LATER // TIMING.snapshot_rest_us
 
 
-def test_one_behind_the_log_is_replaced(desk: Desk) -> None:
-    desk.base = 11  # this server installed a snapshot itself
+def test_one_behind_the_log_is_replaced(sender: Desk) -> None:
+    sender.base = 11  # this server installed a snapshot itself
     at = TIMING.snapshot_rest_us
-    assert desk.pull(at) == SnapshotPart(None, 0, b"")
-    assert desk.made[0].closed
-    assert desk.work(at)
-    part = desk.pull(at + LATER)
+    assert sender.pull(at) == SnapshotPart(None, 0, b"")
+    assert sender.made[0].closed
+    assert sender.work(at)
+    part = sender.pull(at + LATER)
     assert part is not None
-    assert part.head == desk.made[1].head
+    assert part.head == sender.made[1].head
 
 
-def test_it_goes_when_nobody_asks_any_more(desk: Desk) -> None:
-    desk.pull(LATER)
-    assert desk.desk.floor() == 10
-    due = desk.desk.deadline()
+def test_it_goes_when_nobody_asks_any_more(sender: Desk) -> None:
+    sender.pull(LATER)
+    assert sender.sender.floor() == 10
+    due = sender.sender.deadline()
     assert due == LATER + TIMING.link_idle_us
-    desk.desk.on_deadline(due - 1)
-    assert not desk.made[0].closed
-    desk.desk.on_deadline(due)
-    assert desk.made[0].closed
-    assert (desk.desk.floor(), desk.desk.deadline()) == (None, None)
+    sender.sender.on_deadline(due - 1)
+    assert not sender.made[0].closed
+    sender.sender.on_deadline(due)
+    assert sender.made[0].closed
+    assert (sender.sender.floor(), sender.sender.deadline()) == (None, None)
 
 
 # --- the taker ----------------------------------------------------------------------------------

@@ -58,7 +58,7 @@ def test_who_has_missed_something_is_answered_at_once_and_the_others_when_it_hap
     assert answered(watchers, machine, 0) == [(ANN, 7)]
     assert watchers.deadline() == PATIENCE, "there is nothing to do until then"
     write(machine, 4)
-    watchers.stir()
+    watchers.on_applied()
     assert watchers.deadline() == PACE
     assert answered(watchers, machine, PACE) == [(BEN, 7)]
     assert watchers.deadline() is None
@@ -71,7 +71,7 @@ def test_what_happens_in_quick_succession_is_told_together() -> None:
     for number in range(1, 101):
         now = number * MS
         write(machine, number)
-        watchers.stir()
+        watchers.on_applied()
         if answered(watchers, machine, now):
             served, told = served + 1, machine.seq
             watchers.add(ANN, ask(number, after=told), now)

@@ -17,7 +17,7 @@ import trustme
 from nats import connect
 
 from distinv.errors import ConfigError, LogUnavailable
-from distinv.sharedlog import nats_connection, nats_follower
+from distinv.sharedlog import nats_connection, nats_reader
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext
 from distinv.sharedlog.nats import open_nats, stream_names
 from distinv.sharedlog.nats_settings import read_settings
@@ -229,7 +229,7 @@ async def test_closing_during_a_login_leaves_no_task(nats):
 
 
 async def test_follow_removes_its_consumer(nats, monkeypatch):
-    monkeypatch.setattr(nats_follower, "_CLEAN_UP_NS", 3_600 * 10**9)
+    monkeypatch.setattr(nats_reader, "_CLEAN_UP_NS", 3_600 * 10**9)
     name = secrets.token_hex(8)
     async with opened(nats.url, name) as log, await connect(nats.url.partition("?")[0]) as client:
         await log.put("header", b"h")

@@ -26,7 +26,7 @@ from distinv.errors import BadDatagram
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.fanout import fanout
-from distinv.runtime.snapshots import MemoryDepot
+from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.context import Settings
 from distinv.server.engine import Engine, Turn
 from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
@@ -112,7 +112,7 @@ class ShopServer:
         machine = WatchedMachine(":memory:", shop.config.limits)
         machine.on_number = self._on_number
         self.machine = machine
-        depot = MemoryDepot(shop.config.limits)
+        snapshots = MemorySnapshots(shop.config.limits)
         self.engine = Engine(
             self_id=self.id,
             settings=Settings("shop", f"s{self.id}", len(shop.ids), shop.label),
@@ -127,8 +127,8 @@ class ShopServer:
             targets=lambda: [EVERYBODY],
             random=random,
             now=shop.timeline.now,
-            make_snapshot=depot.maker,
-            pieces=depot,
+            make_snapshot=snapshots.maker,
+            pieces=snapshots,
         )
         shop.timeline.after(0, self._wake, self.boot, None)
 

@@ -89,7 +89,7 @@ def import_file(
     with closing(job):
         locations = inventory.list_locations()
         steps = job.read(locations)
-        while inventory._aside(partial(_goes_on, steps)):
+        while inventory._run_blocking(partial(_goes_on, steps)):
             show(0, job.lines)
         show(0, job.lines)
         strict = dry_run or on_error == "stop"
@@ -99,8 +99,8 @@ def import_file(
         if not dry_run and not (job.tally.refused and on_error == "stop"):
             _send(inventory, job, show, skip=on_error == "skip")
         if refused_to is not None:
-            inventory._aside(partial(job.write_refused, Path(refused_to)))
-        return inventory._aside(partial(job.report, changes, dry_run=dry_run))
+            inventory._run_blocking(partial(job.write_refused, Path(refused_to)))
+        return inventory._run_blocking(partial(job.report, changes, dry_run=dry_run))
 
 
 def _check_target(target: Path, source: Path) -> None:
@@ -141,12 +141,12 @@ def _look_ahead(
     for number in () if dry_run or not job.has_keys else (0, 1):
         job.again = job.again or _was_used(inventory, job.key_of(number))
     counted = () if stocktake is None else [line.sku for line in stocktake.lines]
-    inventory._aside(partial(job.judge, counted, rehearses=strict))
+    inventory._run_blocking(partial(job.judge, counted, rehearses=strict))
     parts = job.parts()
-    while part := inventory._aside(partial(next, parts, None)):
-        for keys in _parts(inventory._aside(partial(job.unknown_levels, part))):
+    while part := inventory._run_blocking(partial(next, parts, None)):
+        for keys in _parts(inventory._run_blocking(partial(job.unknown_levels, part))):
             job.preview.learn(inventory._ask(asks.level_rows(keys), {}))
-        inventory._aside(partial(job.weigh, part))
+        inventory._run_blocking(partial(job.weigh, part))
 
 
 def _was_used(inventory: BlockingInventory, key: str) -> bool:
@@ -161,13 +161,13 @@ def _show_items(inventory: BlockingInventory, look: Callable[[Sequence[ItemRow]]
     after: str | None = None
     while True:
         items, after = inventory._ask(asks.item_rows("", after, PAGE_ROWS), {})
-        inventory._aside(partial(look, items))
+        inventory._run_blocking(partial(look, items))
         if after is None:
             return
 
 
 def _send(inventory: BlockingInventory, job: Import, show: ShowProgress, *, skip: bool) -> None:
-    for part in _parts(inventory._aside(job.locations_to_create), 1_000):
+    for part in _parts(inventory._run_blocking(job.locations_to_create), 1_000):
         inventory.execute([calls.put_location(name) for name in part])
     under_way: deque[tuple[Batch, Any]] = deque()
     most = 1 if job.again else UNDER_WAY  # where another file turns up, nothing more may be sent
@@ -259,7 +259,7 @@ def export(
         ConsistentExport(path, what, format, for_excel=for_excel, separator=separator)
     ) as export:
         last = read_into(export, inventory)
-        return inventory._aside(lambda: export.write(last))
+        return inventory._run_blocking(lambda: export.write(last))
 
 
 def read_into(export: ConsistentExport, inventory: BlockingInventory) -> int:

@@ -90,7 +90,7 @@ async def import_file(
     with closing(job):
         locations = await inventory.list_locations()
         steps = job.read(locations)
-        while await inventory._aside(partial(_goes_on, steps)):
+        while await inventory._run_blocking(partial(_goes_on, steps)):
             show(0, job.lines)
         show(0, job.lines)
         strict = dry_run or on_error == "stop"
@@ -100,8 +100,8 @@ async def import_file(
         if not dry_run and not (job.tally.refused and on_error == "stop"):
             await _send(inventory, job, show, skip=on_error == "skip")
         if refused_to is not None:
-            await inventory._aside(partial(job.write_refused, Path(refused_to)))
-        return await inventory._aside(partial(job.report, changes, dry_run=dry_run))
+            await inventory._run_blocking(partial(job.write_refused, Path(refused_to)))
+        return await inventory._run_blocking(partial(job.report, changes, dry_run=dry_run))
 
 
 def _check_target(target: Path, source: Path) -> None:
@@ -142,12 +142,12 @@ async def _look_ahead(
     for number in () if dry_run or not job.has_keys else (0, 1):
         job.again = job.again or await _was_used(inventory, job.key_of(number))
     counted = () if stocktake is None else [line.sku for line in stocktake.lines]
-    await inventory._aside(partial(job.judge, counted, rehearses=strict))
+    await inventory._run_blocking(partial(job.judge, counted, rehearses=strict))
     parts = job.parts()
-    while part := await inventory._aside(partial(next, parts, None)):
-        for keys in _parts(await inventory._aside(partial(job.unknown_levels, part))):
+    while part := await inventory._run_blocking(partial(next, parts, None)):
+        for keys in _parts(await inventory._run_blocking(partial(job.unknown_levels, part))):
             job.preview.learn(await inventory._ask(asks.level_rows(keys), {}))
-        await inventory._aside(partial(job.weigh, part))
+        await inventory._run_blocking(partial(job.weigh, part))
 
 
 async def _was_used(inventory: AsyncInventory, key: str) -> bool:
@@ -162,13 +162,13 @@ async def _show_items(inventory: AsyncInventory, look: Callable[[Sequence[ItemRo
     after: str | None = None
     while True:
         items, after = await inventory._ask(asks.item_rows("", after, PAGE_ROWS), {})
-        await inventory._aside(partial(look, items))
+        await inventory._run_blocking(partial(look, items))
         if after is None:
             return
 
 
 async def _send(inventory: AsyncInventory, job: Import, show: ShowProgress, *, skip: bool) -> None:
-    for part in _parts(await inventory._aside(job.locations_to_create), 1_000):
+    for part in _parts(await inventory._run_blocking(job.locations_to_create), 1_000):
         await inventory.execute([calls.put_location(name) for name in part])
     under_way: deque[tuple[Batch, Any]] = deque()
     most = 1 if job.again else UNDER_WAY  # where another file turns up, nothing more may be sent
@@ -260,7 +260,7 @@ async def export(
         ConsistentExport(path, what, format, for_excel=for_excel, separator=separator)
     ) as export:
         last = await read_into(export, inventory)
-        return await inventory._aside(lambda: export.write(last))
+        return await inventory._run_blocking(lambda: export.write(last))
 
 
 async def read_into(export: ConsistentExport, inventory: AsyncInventory) -> int:

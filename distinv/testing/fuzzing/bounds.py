@@ -78,7 +78,7 @@ def engine_sizes(engine: Engine) -> dict[str, int]:
         "held": len(node.durability._held),
         "sessions": engine.machine.session_count,
         "admin requests": len(engine._admin._waiting),
-        "takers": engine._upkeep.desk.takers,
+        "takers": engine._maintenance.sender.takers,
         "other clusters": len(engine.neighbours.dissolving._others),
     }
     if node.birth is not None:

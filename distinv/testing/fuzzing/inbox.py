@@ -143,7 +143,7 @@ class Siege:
         bounds.check(self.sizes(), bounds.engine_bounds(self.net.config.limits))
 
     def sizes(self) -> dict[str, int]:
-        kept = len(self.victim.depot._data)
+        kept = len(self.victim.snapshots._data)
         return {**bounds.engine_sizes(self.victim.engine), "snapshot bytes": kept}
 
 
@@ -355,11 +355,11 @@ class Insider(Siege):
         }
 
     def _of_snapshots(self) -> dict[str, list[Any]]:
-        """What its desk gives, what it fetches itself, and what it might be told to fetch."""
+        """What its sender gives, what it fetches itself, and what it might be told to fetch."""
         engine, node, copy = self.victim.engine, self.victim.engine.consensus, self._copy
-        desk, fetch = engine._upkeep.desk._snapshot, engine._upkeep.fetch
+        sender, fetch = engine._maintenance.sender._snapshot, engine._maintenance.fetch
         begun, offset = fetch._head, fetch._offset
-        given = None if desk is None else desk.head
+        given = None if sender is None else sender.head
         heads = [each for each in (copy.head, begun, given) if each is not None]
         lies = [
             replace(copy.head, size_bytes=self._mutator.pick((0, 1, 999, 1 << 20, 2**63 - 1))),

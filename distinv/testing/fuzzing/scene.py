@@ -30,7 +30,7 @@ from distinv.inventory.database.snapshot import Snapshot
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.fanout import fanout
 from distinv.runtime.reconcile import reconcile
-from distinv.runtime.snapshots import MemoryDepot
+from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
@@ -215,7 +215,7 @@ class Server(Host):
         self.election = election
         disk = disk or Disk()
         self.storage = disk.storage
-        self.depot = MemoryDepot(net.config.limits)
+        self.snapshots = MemorySnapshots(net.config.limits)
         machine = self._open(disk.store)
         recovered, _ = reconcile(machine, self.storage.recover(), None, "memory")
         self.id = recovered.node if recovered.node is not None else net.new_id()
@@ -239,8 +239,8 @@ class Server(Host):
             targets=lambda: [BROADCAST],
             random=random,
             now=net.now,
-            make_snapshot=self.depot.maker,
-            pieces=self.depot,
+            make_snapshot=self.snapshots.maker,
+            pieces=self.snapshots,
             keyring=None if net.key is None else Keyring([net.key]),
         )
         self.lines = 0
@@ -315,18 +315,18 @@ class Server(Host):
 
     def _install(self, head: SnapshotHead) -> None:
         """As the driver does."""
-        engine, depot = self.engine, self.depot
+        engine, snapshots = self.engine, self.snapshots
         try:
-            depot.look(head)
+            snapshots.look(head)
         except StorageError:
-            depot.discard()
+            snapshots.discard()
             engine.refused_snapshot(self.net.now)
             return
         if engine.wants(head):
             engine.machine.close()
-            engine.installed(depot.install(head), head, self.net.now)
+            engine.installed(snapshots.install(head), head, self.net.now)
         else:
-            depot.discard()
+            snapshots.discard()
             engine.not_installed()
 
     def _synced(self) -> None:

@@ -142,7 +142,7 @@ class LogService(ABC):
         await anyio.to_thread.run_sync(shutil.rmtree, directory, True)
 
     def _take_port(self) -> int:
-        """A TCP port. Holding its UDP twin keeps other services and `ReservedPorts` from it."""
+        """A TCP port. Holding it for UDP too keeps other services and `ReservedPorts` from it."""
         for _ in PORTS:
             port = secrets.choice(PORTS)
             with suppress(OSError), ExitStack() as stack, socket.socket() as probe:

@@ -19,7 +19,7 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.group import GroupMulticast
 from distinv.runtime.reconcile import reconcile
-from distinv.runtime.snapshots import MemoryDepot
+from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Settings
 from distinv.server.engine import Engine, Turn
@@ -89,7 +89,7 @@ class SimServer(Process):
         self.disk = Disk(world, self.name, plan.sync_us * slow)
         self._store: Snapshot | None = None
         """What the store's file holds after a crash."""
-        self._depot = MemoryDepot(world.config.limits, self._open_copy)
+        self._snapshots = MemorySnapshots(world.config.limits, self._open_copy)
         self._installing = False
         self._last_log: Log | None = None
         """Of the engine that ran last."""
@@ -140,7 +140,7 @@ class SimServer(Process):
             world.note(self.name, f"does not start: {problem}")
             return
         machine = self._open_store()
-        recovered, begun = reconcile(machine, recovered, self._depot.installed(), self.name)
+        recovered, begun = reconcile(machine, recovered, self._snapshots.installed(), self.name)
         if begun is not None:
             world.note(self.name, f"begins its journal anew after {begun.position.index}")
             self.disk.commit([begun])
@@ -217,8 +217,8 @@ class SimServer(Process):
             targets=lambda: [BROADCAST],
             random=random,
             now=self.now,
-            make_snapshot=self._depot.maker,
-            pieces=self._depot,
+            make_snapshot=self._snapshots.maker,
+            pieces=self._snapshots,
             group=BROADCAST,
             keyring=self._keyring,
             shared_log=self.log_settings(),
@@ -251,13 +251,13 @@ class SimServer(Process):
         self.stop()
         self.disk.crash(self.random.randrange(writing + 1) if kept is None else kept)
         if self.random.random() < 0.5:
-            self._depot.discard()
+            self._snapshots.discard()
 
     def lose_disk(self) -> None:
         """What starts here from now on is a new server under an old address."""
         self.crash(0)
         self.disk.wipe()
-        self._depot.discard()
+        self._snapshots.discard()
         self._store, self._last_log, self.broken, self.keys = None, None, "", []
         self._put_back = False
         self.node_id = NodeId(0)
@@ -318,30 +318,30 @@ class SimServer(Process):
 
     def _install(self, life: int, head: SnapshotHead) -> None:
         """As the driver does."""
-        engine, depot = self.engine, self._depot
+        engine, snapshots = self.engine, self._snapshots
         if life != self._life or engine is None:
             return
         self._installing = False
         try:
-            depot.look(head)
+            snapshots.look(head)
         except StorageError as problem:
             self.world.note(self.name, f"drops a snapshot: {problem}")
-            depot.discard()
+            snapshots.discard()
             engine.refused_snapshot(self.now)
         else:
             assert isinstance(engine.machine, StateMachine)
-            if self.world.plan.shared_log and not depot.continues(engine.machine):
-                depot.discard()
+            if self.world.plan.shared_log and not snapshots.continues(engine.machine):
+                snapshots.discard()
                 engine.on_log_event(SnapshotDiffers(), self.now)
             elif engine.wants(head):
                 self.world.history.on_installed(self.name, head.position)
                 self.world.note(self.name, f"installs a snapshot of entry {head.position.index}")
                 engine.machine.abandon()
-                machine = depot.install(head)
+                machine = snapshots.install(head)
                 self._store = machine.snapshot_writer(Path())()
                 engine.installed(machine, head, self.now)
             else:
-                depot.discard()
+                snapshots.discard()
                 engine.not_installed()
         self.wake(self.world.now)
 

@@ -19,7 +19,7 @@ from distinv.entry import SnapshotHead
 from distinv.errors import LogLost, LogUnavailable
 from distinv.inventory.apply.machine import StateMachine
 from distinv.server.engine import Engine, Turn
-from distinv.server.snapshot_desk import SnapshotSource
+from distinv.server.snapshot_sender import SnapshotSource
 from distinv.sharedlog.api import LogRecord
 from distinv.sharedlog.events import SignOff
 from distinv.sharedlog.memory import MemoryLog, MemoryLogService
@@ -99,7 +99,7 @@ class SimLog(MemoryLog):
 
 
 class RelayServer(SimServer):
-    """The `Host` of its worker, too."""
+    """The `WorkerHost` of its worker, too."""
 
     service: SimService
     clogged_until = 0
@@ -110,7 +110,7 @@ class RelayServer(SimServer):
     def _carry_out(self, engine: Engine, turn: Turn) -> None:
         assert isinstance(engine.node, Relay)
         while engine.log_requests:
-            worker = LogWorker(SimLog(self), engine.node, self._depot, self)
+            worker = LogWorker(SimLog(self), engine.node, self._snapshots, self)
             self._go_on(engine, worker.run(engine.log_requests.pop(0)))
         super()._carry_out(engine, turn)
 
@@ -150,7 +150,7 @@ class RelayServer(SimServer):
     async def copy_store(self) -> SnapshotSource:
         assert self.engine is not None
         assert isinstance(self.engine.machine, StateMachine)
-        return self._depot.maker(self.engine.machine)()
+        return self._snapshots.maker(self.engine.machine)()
 
     async def install(self, head: SnapshotHead) -> None:
         await self.sleep(self.random.randrange(5_000))

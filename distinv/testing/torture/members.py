@@ -75,7 +75,7 @@ class Members:
 
     async def restart(self, server: ServerProcess) -> None:
         """SIGTERM, and again; it comes as far as the leader was when it was stopped."""
-        await server.wait_ready()  # before that nothing in it heeds a signal
+        await server.wait_ready()  # before that it handles no signal
         leader = await self._leader()
         self._stopping = server
         status = await server.stop()

@@ -8,10 +8,10 @@ from typing import NoReturn
 
 import anyio
 import pytest
-from test_hearing import beacon, datagrams
+from test_beacon_listener import beacon, datagrams
 
-from distinv.cli import elsewhere
-from distinv.cli.elsewhere import naming_others
+from distinv.cli import other_clusters
+from distinv.cli.other_clusters import naming_others
 from distinv.cli.problems import describe
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
 from distinv.errors import NoServer, Rejected
@@ -43,7 +43,7 @@ async def nobody() -> NoReturn:
 
 @pytest.fixture(autouse=True)
 def _at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(elsewhere, "SOON_S", 0.0)
+    monkeypatch.setattr(other_clusters, "SOON_S", 0.0)
 
 
 async def test_other_clusters_are_named() -> None:
@@ -79,7 +79,7 @@ async def test_when_nobody_is_heard_doctor_is_named(monkeypatch: pytest.MonkeyPa
         await anyio.wait_all_tasks_blocked()
         await nobody()
 
-    monkeypatch.setattr(elsewhere, "LISTEN_S", 0.0)
+    monkeypatch.setattr(other_clusters, "LISTEN_S", 0.0)
     with pytest.raises(NoServer) as raised:
         await naming_others(options(free_port()), nobody_for_a_while)
     assert "`distinv doctor` says more" in describe(raised.value)["message"]

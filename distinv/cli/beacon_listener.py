@@ -77,7 +77,7 @@ class Heard:
 
 
 @define(eq=False)
-class Hearing:
+class BeaconListener:
     """An ear at the beacon port, or where else a discovery hears; it says nothing."""
 
     config: Config

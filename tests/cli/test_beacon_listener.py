@@ -11,7 +11,7 @@ import anyio
 import pytest
 from attrs import evolve
 
-from distinv.cli.hearing import Hearing, refused_of
+from distinv.cli.beacon_listener import BeaconListener, refused_of
 from distinv.config import Config, lan
 from distinv.discovery.api import DiscoveryContext
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
@@ -60,16 +60,16 @@ def datagrams(
     return [data for _, data in endpoint.flush(0)]
 
 
-def heard(*sent: bytes, key: bytes | None = None) -> Hearing:
-    hearing = Hearing(lan(), key)
+def heard(*sent: bytes, key: bytes | None = None) -> BeaconListener:
+    listener = BeaconListener(lan(), key)
     for data in sent:
-        hearing.hear((data, ADDRESS))
-    return hearing
+        listener.hear((data, ADDRESS))
+    return listener
 
 
 def test_who_announces_itself_is_kept() -> None:
-    hearing = heard(*datagrams(encode(beacon())), *datagrams(encode(beacon("depot")), node=9))
-    first, second = hearing.servers
+    listener = heard(*datagrams(encode(beacon())), *datagrams(encode(beacon("depot")), node=9))
+    first, second = listener.servers
     assert (first.node, first.boot, first.address) == (5, 6, ADDRESS)
     assert (first.name, first.cluster, first.cluster_id) == ("north", "shop", 7)
     assert (first.expect, first.speaks) == (3, (2, 4))
@@ -88,33 +88,33 @@ def test_what_is_no_announcement_says_nothing() -> None:
 
 
 def test_another_key_is_noticed() -> None:
-    hearing = heard(*datagrams(encode(beacon()), seal=KeySeal(bytes(32))) * 2)
-    assert hearing.servers == ()
-    (notice,) = hearing.notices
+    listener = heard(*datagrams(encode(beacon()), seal=KeySeal(bytes(32))) * 2)
+    assert listener.servers == ()
+    (notice,) = listener.notices
     assert (notice.kind, notice.address) == ("wrong_key", ADDRESS)
     assert "this process has no key" in notice.detail
 
 
 def test_two_runs_of_one_id_are_asked_whether_they_are_there() -> None:
-    hearing = heard(*datagrams(encode(beacon())), *datagrams(encode(beacon()), boot=7))
-    assert len(hearing.servers) == 2
-    assert hearing.doubled == [], "at one place there is one process at a time"
+    listener = heard(*datagrams(encode(beacon())), *datagrams(encode(beacon()), boot=7))
+    assert len(listener.servers) == 2
+    assert listener.doubled == [], "at one place there is one process at a time"
     (other,) = datagrams(encode(beacon()), boot=8)
-    hearing.hear((other, ("10.0.0.8", 4747)))
-    assert set(hearing.doubled) == {ADDRESS, ("10.0.0.8", 4747)}
+    listener.hear((other, ("10.0.0.8", 4747)))
+    assert set(listener.doubled) == {ADDRESS, ("10.0.0.8", 4747)}
 
 
 def test_a_flood_of_announcements_is_bounded() -> None:
-    hearing = Hearing(lan(), None)
+    listener = BeaconListener(lan(), None)
     for node in range(1, 200):
         (data,) = datagrams(encode(beacon()), node=node)
-        hearing.hear((data, ADDRESS))
-    assert len(hearing.servers) == lan().limits.servers_max
-    assert hearing.servers[-1].node == 199
+        listener.hear((data, ADDRESS))
+    assert len(listener.servers) == lan().limits.servers_max
+    assert listener.servers[-1].node == 199
     sealed = datagrams(encode(beacon()), seal=KeySeal(bytes(32)))
     for port in range(1, 1_000):
-        hearing.hear((sealed[0], ("10.0.0.9", port)))
-    assert len(hearing.notices) == lan().limits.notices_max
+        listener.hear((sealed[0], ("10.0.0.9", port)))
+    assert len(listener.notices) == lan().limits.notices_max
 
 
 async def eventually(condition: Callable[[], bool]) -> None:
@@ -126,12 +126,12 @@ async def eventually(condition: Callable[[], bool]) -> None:
 async def test_it_shares_the_port_with_servers() -> None:
     """And with other doctors; each hears everything."""
     port = free_port()
-    one, other = Hearing(config_with(port), None), Hearing(config_with(port), None)
+    one, other = BeaconListener(config_with(port), None), BeaconListener(config_with(port), None)
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as server:
         server.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         async with anyio.create_task_group() as group:
-            for hearing in (one, other):
-                group.start_soon(lambda hearing=hearing: hearing.listen(insecure=False))
+            for listener in (one, other):
+                group.start_soon(lambda listener=listener: listener.listen(insecure=False))
             await anyio.wait_all_tasks_blocked()
             server.sendto(datagrams(encode(beacon()))[0], (LOOPBACK_BROADCAST, port))
             await eventually(lambda: bool(one.servers and other.servers))
@@ -143,10 +143,12 @@ async def test_a_port_that_somebody_keeps_to_himself_is_said() -> None:
     port = free_port()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as greedy:
         greedy.bind((LOOPBACK_BROADCAST, port))
-        hearing = Hearing(config_with(port), None)
+        listener = BeaconListener(config_with(port), None)
         with anyio.fail_after(DEADLINE_S):
-            await hearing.listen(insecure=False)
-    assert f"the beacon port {port}/udp is held by a program that does not share it" in hearing.deaf
+            await listener.listen(insecure=False)
+    assert (
+        f"the beacon port {port}/udp is held by a program that does not share it" in listener.deaf
+    )
 
 
 async def test_who_uses_another_discovery_is_heard_there(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -172,15 +174,15 @@ async def test_who_uses_another_discovery_is_heard_there(monkeypatch: pytest.Mon
     plugin.distinv_discoveries = hookimpl(  # type: ignore[attr-defined]
         lambda: {"elsewhere": open_elsewhere}, specname="distinv_discoveries"
     )
-    monkeypatch.setattr("distinv.cli.hearing.Plugins", lambda: Plugins([plugin]))
-    hearing = Hearing(lan(), None, "elsewhere:line 2")
+    monkeypatch.setattr("distinv.cli.beacon_listener.Plugins", lambda: Plugins([plugin]))
+    listener = BeaconListener(lan(), None, "elsewhere:line 2")
     async with anyio.create_task_group() as group:
-        group.start_soon(lambda: hearing.listen(insecure=False))
-        await eventually(lambda: bool(hearing.deaf))
+        group.start_soon(lambda: listener.listen(insecure=False))
+        await eventually(lambda: bool(listener.deaf))
         group.cancel_scope.cancel()
-    assert [server.cluster for server in hearing.servers] == ["shop"]
+    assert [server.cluster for server in listener.servers] == ["shop"]
     assert [context.argument for context in asked] == ["line 2"]
-    assert "the line is cut" in hearing.deaf
+    assert "the line is cut" in listener.deaf
 
 
 async def test_where_nobody_listens() -> None:

@@ -1,4 +1,4 @@
-"""Giving this server's store to others, piece by piece, without remembering who they are.
+"""Sending this server's store to others, piece by piece, without remembering who they are.
 
 A snapshot is made when somebody asks and there is none, beside the loop; it is kept while anybody
 asks for it, and the log behind it with it: else whoever has installed it would be behind again.
@@ -25,7 +25,7 @@ class SnapshotSource(Protocol):
     def close(self) -> None: ...
 
 
-class SnapshotDesk:
+class SnapshotSender:
     """At most one snapshot at a time."""
 
     def __init__(

@@ -14,7 +14,7 @@ from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Declined, Refused
 from distinv.inventory.protocol.queries import decode_answer
-from distinv.server.agreeing import Agreeing
+from distinv.server.agreement import AgreementProposer
 from distinv.server.front import EarlierClients
 from distinv.wire.batch import (
     Agreement,
@@ -34,7 +34,7 @@ FIRST = Agreement(1)
 
 @define
 class Leader:
-    """What `Agreeing` looks at."""
+    """What `AgreementProposer` looks at."""
 
     serving: bool = True
     cluster_protocol: int = 1
@@ -47,35 +47,35 @@ class Machine:
     agreement: Agreement = FIRST
 
 
-def ordered(agreeing: Agreeing, machine: Machine) -> list[LogCommand]:
-    return agreeing.before([OPEN], machine)  # type: ignore[arg-type]
+def ordered(proposer: AgreementProposer, machine: Machine) -> list[LogCommand]:
+    return proposer.before([OPEN], machine)  # type: ignore[arg-type]
 
 
 def test_a_leader_asks_once_in_each_leadership_until_it_is_applied() -> None:
     leader, machine = Leader(), Machine()
-    agreeing = Agreeing(leader, Limits())  # type: ignore[arg-type]
-    assert ordered(agreeing, machine) == [OPEN], "somebody does not speak it"
+    proposer = AgreementProposer(leader, Limits())  # type: ignore[arg-type]
+    assert ordered(proposer, machine) == [OPEN], "somebody does not speak it"
     leader.cluster_protocol = 2
-    assert ordered(agreeing, machine) == [Agreement(2), OPEN]
-    assert ordered(agreeing, machine) == [OPEN], "it is on its way"
+    assert ordered(proposer, machine) == [Agreement(2), OPEN]
+    assert ordered(proposer, machine) == [OPEN], "it is on its way"
     leader.leader_ballot = Ballot(2, 7)
-    assert ordered(agreeing, machine) == [Agreement(2), OPEN], "it may have been lost"
-    assert agreeing.settled_in == NO_BALLOT
+    assert ordered(proposer, machine) == [Agreement(2), OPEN], "it may have been lost"
+    assert proposer.settled_in == NO_BALLOT
     leader.leader_ballot, machine.agreement = Ballot(3, 7), Agreement(2)
-    assert ordered(agreeing, machine) == [OPEN]
-    assert agreeing.settled_in == Ballot(3, 7)
+    assert ordered(proposer, machine) == [OPEN]
+    assert proposer.settled_in == Ballot(3, 7)
 
 
 def test_nothing_is_settled_while_a_later_protocol_may_come() -> None:
     leader, machine = Leader(protocol=3, cluster_protocol=2), Machine(Agreement(2))
-    agreeing = Agreeing(leader, Limits())  # type: ignore[arg-type]
-    assert ordered(agreeing, machine) == [OPEN]
-    assert agreeing.settled_in == NO_BALLOT, "a server may be upgraded in this leadership"
+    proposer = AgreementProposer(leader, Limits())  # type: ignore[arg-type]
+    assert ordered(proposer, machine) == [OPEN]
+    assert proposer.settled_in == NO_BALLOT, "a server may be upgraded in this leadership"
 
 
 def test_who_does_not_serve_asks_for_nothing() -> None:
     leader = Leader(serving=False, cluster_protocol=2)
-    assert ordered(Agreeing(leader, Limits()), Machine()) == [OPEN]  # type: ignore[arg-type]
+    assert ordered(AgreementProposer(leader, Limits()), Machine()) == [OPEN]  # type: ignore[arg-type]
 
 
 def batches(server: LoneServer) -> list[Sequence[LogCommand]]:

@@ -1,5 +1,5 @@
-"""What a store asks for beside the loop: checkpoints, so that the log may lose its beginning;
-copies for servers that lack it; and pieces of another server's, when this one does.
+"""Background work on the store: checkpoints, so that the log can be compacted, and sending and
+fetching snapshots.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from distinv.entry import NodeId, Position
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Context
 from distinv.server.machine import Machine
-from distinv.server.snapshot_desk import SnapshotDesk, SnapshotSource
 from distinv.server.snapshot_fetch import Fetch, Pieces
+from distinv.server.snapshot_sender import SnapshotSender, SnapshotSource
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 
-class Upkeep:
+class Maintenance:
     """Of one server's store, for as long as it belongs to one cluster."""
 
     def __init__(
@@ -32,10 +32,10 @@ class Upkeep:
         self._limits = limits
         self._step = context.step
         self._send = context.send
-        self.desk = SnapshotDesk(make_copy, timing, limits)
+        self.sender = SnapshotSender(make_copy, timing, limits)
         self.fetch = Fetch(pieces, timing, limits)
         self.look_at = context.node.now + timing.compact_us
-        """When to look whether the log could lose its beginning."""
+        """When to look whether the log can be compacted."""
         self.has_work = True
         """There may be something for `take_jobs`."""
         self._checkpointing = False
@@ -43,19 +43,19 @@ class Upkeep:
     def take_jobs(self, machine: Machine, now: int) -> list[BackgroundJob]:
         """What is to be done in threads now."""
         jobs = []
-        copy = self.desk.take_work(machine.position.index, now)
+        copy = self.sender.take_work(machine.position.index, now)
         if copy is not None:
-            jobs.append(BackgroundJob(copy, self.desk.made, self.desk.failed))
+            jobs.append(BackgroundJob(copy, self.sender.made, self.sender.failed))
         if not self._checkpointing and self._checkpoint_due(machine, now):
             self._checkpointing = True
             jobs.append(
                 BackgroundJob(machine.checkpointer(), self._checkpointed, _nothing, fatal=True)
             )
-        self.has_work = self.desk.wanted or machine.checkpoint_due
+        self.has_work = self.sender.wanted or machine.checkpoint_due
         return jobs
 
     def _checkpoint_due(self, machine: Machine, now: int) -> bool:
-        """The store has written much since the last one, or the log could lose its beginning."""
+        """The store has written much since the last one, or the log can be compacted."""
         if now >= self.look_at:
             self.look_at = now + self._timing.compact_us
             if self._node.log.dispensable_now(self._limits):
@@ -64,7 +64,7 @@ class Upkeep:
 
     def _checkpointed(self, position: Position, now: int) -> None:
         self._checkpointing = False
-        floor = self.desk.floor()
+        floor = self.sender.floor()
         index = position.index if floor is None else min(position.index, floor)
         self._step(StoreDurable(index), now)
 
@@ -73,8 +73,8 @@ class Upkeep:
         if self._node.birth is not None:
             return
         base = self._node.log.base.index
-        part = self.desk.on_pull(taker, pull, base=base, applied=applied, now=now)
-        self.has_work = self.has_work or self.desk.wanted
+        part = self.sender.on_pull(taker, pull, base=base, applied=applied, now=now)
+        self.has_work = self.has_work or self.sender.wanted
         if part is not None:
             self._send(taker, part, now)
 
@@ -93,7 +93,7 @@ class Upkeep:
             self._node.tell(f"{self._node.name_of(source)} {problem}", "error")
 
     def on_deadline(self, now: int) -> None:
-        self.desk.on_deadline(now)
+        self.sender.on_deadline(now)
         asked = self.fetch.on_deadline(self._node.commit, now)
         if asked is not None:
             self._send(*asked, now)

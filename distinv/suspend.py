@@ -1,4 +1,4 @@
-"""For how long has this machine slept?
+"""For how long has this machine been suspended?
 
 The monotonic clock stands still meanwhile and the wall clock goes on: that is no jump.
 """

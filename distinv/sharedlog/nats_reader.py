@@ -22,7 +22,7 @@ _CLEAN_UP_NS = 30_000_000_000
 _BATCH_RECORDS = 256
 
 
-class Follower:
+class NatsReader:
     """One call of `follow`. JetStream's flow control bounds what is read ahead."""
 
     def __init__(self, connection: Connection, stream: str, first: int) -> None:

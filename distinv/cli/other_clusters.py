@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeVar
 from distinv.errors import NoServer
 
 if TYPE_CHECKING:
-    from distinv.cli.hearing import Hearing
+    from distinv.cli.beacon_listener import BeaconListener
 
 T = TypeVar("T")
 
@@ -28,22 +28,22 @@ async def naming_others(options: argparse.Namespace, work: Callable[[], Awaitabl
 
     if options.servers is not None:
         return await work()
-    hearings: list[Hearing] = []
+    listeners: list[BeaconListener] = []
     last = anyio.current_time() + SOON_S + LISTEN_S
     done: list[T] = []
     failure: Exception | None = None
     async with anyio.create_task_group() as group:
-        group.start_soon(_listen_soon, options, hearings)
+        group.start_soon(_listen_soon, options, listeners)
         try:
             done.append(await work())
         except NoServer as error:
             failure = error
-            while not _others(options.cluster, hearings) and anyio.current_time() < last:
+            while not _others(options.cluster, listeners) and anyio.current_time() < last:
                 if options.timeout is not None:
                     break  # that was all the time there is
                 await anyio.sleep(GLANCE_S)
-            if hearings:
-                error.add_note(_advice(_others(options.cluster, hearings)))
+            if listeners:
+                error.add_note(_advice(_others(options.cluster, listeners)))
         except Exception as error:  # it is told as it is, and in no group
             failure = error
         group.cancel_scope.cancel()
@@ -52,23 +52,23 @@ async def naming_others(options: argparse.Namespace, work: Callable[[], Awaitabl
     return done[0]
 
 
-async def _listen_soon(options: argparse.Namespace, hearings: list[Hearing]) -> None:
+async def _listen_soon(options: argparse.Namespace, listeners: list[BeaconListener]) -> None:
     import anyio
 
     await anyio.sleep(SOON_S)
-    from distinv.cli.hearing import Hearing
+    from distinv.cli.beacon_listener import BeaconListener
     from distinv.cli.options import config_of
     from distinv.client.client import KEY_VARIABLE
     from distinv.key_file import load_secret
 
     key = load_secret(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
-    hearings.append(Hearing(config_of(options), key, options.discovery))
+    listeners.append(BeaconListener(config_of(options), key, options.discovery))
     with anyio.move_on_after(LISTEN_S):  # a watch goes on for days
-        await hearings[0].listen(insecure=options.insecure)
+        await listeners[0].listen(insecure=options.insecure)
 
 
-def _others(cluster: str, hearings: list[Hearing]) -> list[str]:
-    names = {each.cluster for hearing in hearings for each in hearing.servers}
+def _others(cluster: str, listeners: list[BeaconListener]) -> list[str]:
+    names = {each.cluster for listener in listeners for each in listener.servers}
     return sorted(names - {cluster})
 
 

@@ -23,7 +23,7 @@ AGREEMENTS_SINCE = 2
 """The protocol since which a log may hold one."""
 
 
-class Agreeing:
+class AgreementProposer:
     def __init__(self, node: Node | Relay, limits: Limits) -> None:
         self._node = node
         self._limits = told(limits)
