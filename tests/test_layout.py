@@ -9,6 +9,7 @@ from __future__ import annotations
 import ast
 from collections.abc import Sequence
 from functools import cache
+from graphlib import TopologicalSorter
 from pathlib import Path
 
 import pytest
@@ -22,6 +23,9 @@ FILES = sorted(PACKAGE.rglob("*.py"))
 def module_of(path: Path) -> str:
     parts = path.relative_to(PACKAGE.parent).with_suffix("").parts
     return ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
+
+
+MODULES = frozenset(map(module_of, FILES))
 
 
 @cache
@@ -160,13 +164,28 @@ def test_every_module_and_public_name_says_what_it_is() -> None:
         assert not isinstance(thing, type) or thing.__doc__, name
 
 
-def test_no_file_is_imported_by_what_it_imports() -> None:
-    """Imports for type checkers aside; where these make a circle, a comment says why."""
-    paths = {module_of(path): path for path in FILES}
-    wanted = {
-        module: {name for name in imports_of(path, lazy=False) if name in paths} - {module}
-        for module, path in paths.items()
+def unexplained_imports(path: Path) -> set[str]:
+    """All modules that a file imports, but those deferred on a line that has a comment.
+
+    The comment of `if TYPE_CHECKING:` counts for its whole block."""
+    text = path.read_text("utf-8")
+    lines, tree = text.splitlines(), ast.parse(text)
+    explained = {
+        inner
+        for node in ast.walk(tree)
+        if isinstance(node, ast.If) or (isinstance(node, ast.ImportFrom) and node not in tree.body)
+        if "  # " in lines[node.lineno - 1]
+        for inner in ast.walk(node)
     }
-    while ready := {module for module, names in wanted.items() if not names}:
-        wanted = {module: names - ready for module, names in wanted.items() if module not in ready}
-    assert wanted == {}
+    return {
+        name if (name := f"{node.module}.{alias.name}") in MODULES else str(node.module)
+        for node in ast.walk(tree)
+        if isinstance(node, ast.ImportFrom) and node not in explained
+        for alias in node.names
+    } & MODULES
+
+
+def test_every_import_circle_has_a_comment_that_says_why() -> None:
+    """Also one that only a type checker follows, or an import inside a function."""
+    imports = {module_of(path): unexplained_imports(path) for path in FILES}
+    TopologicalSorter(imports).prepare()  # raises CycleError, which names the circle

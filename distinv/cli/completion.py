@@ -24,7 +24,7 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from distinv.cli.main import make_parser
+    from distinv.cli.main import make_parser  # it imports every command, this one too
 
     try:
         import shtab

@@ -208,7 +208,7 @@ def run_on(backend: str, main: Callable[[], Awaitable[T]]) -> T:
 def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]) -> T:
     """Find the cluster, do `work`, and close the client."""
     if getattr(options, "partitions", None) is not None:
-        from distinv.cli.partitions import with_partitions
+        from distinv.cli.partitions import with_partitions  # it uses this module
 
         # Commands that take the option use only the methods that both clients have.
         return with_partitions(options, lambda client: work(cast("InventoryClient", client)))
@@ -218,7 +218,7 @@ def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], A
 async def _with_client(
     options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]
 ) -> T:
-    from distinv.cli.other_clusters import naming_others
+    from distinv.cli.other_clusters import naming_others  # it uses this module
 
     client = make_client(options, secret_of(options))
     try:

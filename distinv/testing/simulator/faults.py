@@ -15,7 +15,7 @@ from attrs import frozen
 from distinv.entry import EntryKind
 from distinv.storage.api import BaseRecord, BirthRecord, EntryRecord, PromiseRecord, Record
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # a fault acts on the run whose plan holds it
     from distinv.testing.simulator.servers import SimServer
     from distinv.testing.simulator.simulation import Simulation
 

@@ -22,7 +22,7 @@ from distinv.testing.simulator.drawing import MS
 from distinv.testing.simulator.plan import ELECTIONS, Plan, draw_plan
 from distinv.testing.simulator.world import FOREVER_US
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # a schedule acts on the run that imports this
     from distinv.server.forwarding import Key
     from distinv.testing.simulator.clients import SimClient
     from distinv.testing.simulator.servers import SimServer

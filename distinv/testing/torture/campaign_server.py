@@ -15,7 +15,6 @@ from collections.abc import Sequence
 from attrs import evolve
 
 from distinv import config
-from distinv.cli.main import main
 from distinv.core.events import LogEvent
 from distinv.errors import ConfigError
 from distinv.sharedlog.worker import LogWorker
@@ -61,6 +60,8 @@ def _repeat_records() -> None:
 
 
 def _run(arguments: Sequence[str]) -> int:
+    from distinv.cli.main import main  # its command `torture` imports this module
+
     config.lan = in_a_hurry  # the command line takes it from there
     if arguments[0] == _TWICE:
         _repeat_records()

@@ -28,7 +28,7 @@ from distinv.testing.simulator.pictures.marks import Mark
 from distinv.testing.simulator.pictures.recording import Recording, State
 from distinv.testing.simulator.pictures.shapes import GREY, INK, RED
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # the diagram imports this to draw
     from distinv.testing.simulator.pictures.diagram import Window
 
 BAR = 6

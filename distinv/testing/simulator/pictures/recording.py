@@ -13,7 +13,7 @@ from attrs import define
 
 from distinv.entry import NodeId
 
-if TYPE_CHECKING:
+if TYPE_CHECKING:  # the world imports this to record itself
     from distinv.testing.simulator.servers import SimServer
     from distinv.testing.simulator.world import World
 
