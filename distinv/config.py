@@ -6,7 +6,10 @@ a time-out or a bound of its own but for what no user would ever set.
 
 from __future__ import annotations
 
-from attrs import evolve, frozen
+from attrs import evolve, fields, frozen
+
+from distinv.bounds import NUMBER_MAX
+from distinv.errors import ConfigError
 
 MILLISECOND = 1_000
 SECOND = 1_000_000
@@ -167,6 +170,17 @@ class SharedLimits:
     """What is held for longer is a mistake; what is promised for longer is committed."""
     counts_max: int = 1_000
     """Stocktakes that are open: some 500 kB each for 5,000 lines."""
+
+    def __attrs_post_init__(self) -> None:
+        """The log holds them as integers of 63 bits. Another value there stops every server."""
+        for field in fields(SharedLimits):
+            value, least = getattr(self, field.name), 1 if field.name == "sessions_max" else 0
+            if not isinstance(value, int | float) or not value >= least:
+                raise ConfigError(
+                    f"Limits.{field.name} must be a number from {least} on, not {value!r}: for no "
+                    "limit give math.inf"
+                )
+            object.__setattr__(self, field.name, int(min(value, NUMBER_MAX)))
 
 
 @frozen(kw_only=True, cache_hash=True)

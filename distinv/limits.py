@@ -47,6 +47,7 @@ def agreed(limits: Limits, shared: Sequence[Limit]) -> Limits:
     """A server's limits with these in place of its own shared ones: the same object if they are."""
     values: dict[str, Any] = {field.name: field.default for field in _FIELDS}
     values |= {_FIELDS[number].name: value for number, value in shared}
+    values["sessions_max"] = max(1, values["sessions_max"])  # whatever the log holds is applied
     found = evolve(limits, **values)
     return limits if found == limits else found
 

@@ -33,11 +33,14 @@ from distinv.inventory.protocol.commands import NOTHING
 from distinv.inventory.protocol.history import Effect
 from distinv.inventory.protocol.outcomes import Accepted, ReservationRow, encode_outcome
 from distinv.inventory.watching import Watch
+from distinv.limits import Limit
 from distinv.model import Change, Progress
 from distinv.testing.fuzzing.bounds import endpoint_sizes
 from distinv.testing.fuzzing.copies import forged, head_of, opened, worked_copy
 from distinv.testing.fuzzing.inbox import Insider
+from distinv.testing.fuzzing.registry import TARGETS
 from distinv.testing.fuzzing.scene import Server
+from distinv.wire.batch import Agreement, encode_batch
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.frame import encode_announce, encode_unordered
@@ -430,3 +433,11 @@ def test_two_servers_with_two_histories_do_not_argue_without_end() -> None:
     progress = node.role.progress_of(scene.voter.id)  # type: ignore[union-attr]
     assert progress is not None
     assert progress.mode is Mode.PROBE
+
+
+def test_the_targets_expect_what_the_product_promises() -> None:
+    """A key's box with one byte more, and an agreement on a limit of a later release."""
+    tickets = TARGETS["tickets"].make(0)
+    assert tickets.feed(tickets._examples[-1] + b"\0") == "BadDatagram"
+    later = encode_batch([Agreement(2, (Limit(500, 1),))])
+    assert TARGETS["entries"].make(0).feed(later) == "taken"

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import math
+
 import pytest
-from attrs import evolve
+from attrs import evolve, fields
 from inventory_kit import Log, outcome
 
 from distinv import InventoryStore
-from distinv.config import Limits
-from distinv.errors import TooManyKeys, UpgradeNeeded
+from distinv.config import Limits, SharedLimits
+from distinv.errors import ConfigError, TooManyKeys, UpgradeNeeded
 from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, Refused
@@ -82,3 +84,31 @@ def test_a_store_of_ones_own_is_configured_by_whoever_opens_it(tmp_path: object)
     with InventoryStore(path, limits=evolve(FEW, keys_max=2)) as store:
         store.put_item("B", idempotency_key="b")
         assert store.machine.problems() == []
+
+
+@pytest.mark.parametrize("name", [field.name for field in fields(SharedLimits)])
+@pytest.mark.parametrize("value", [1e9, 1e9 + 0.5, math.inf, 2**70])
+def test_a_limit_may_be_any_large_number(name: str, value: float) -> None:
+    """Such a value in the log was taken for a command of a later release."""
+    with InventoryStore(":memory:", limits=Limits(**{name: value})) as store:
+        store.put_item("MUG")
+        store.receive({"MUG": 3}, idempotency_key="first")
+        store.reserve({"MUG": 1}, ttl=60)
+        assert store.available("MUG") == 2
+
+
+@pytest.mark.parametrize(
+    ("name", "value"),
+    [("keys_max", -1), ("keys_max", None), ("keys_max", math.nan), ("sessions_max", 0)],
+)
+def test_a_limit_that_the_log_cannot_hold_is_refused(name: str, value: object) -> None:
+    with pytest.raises(ConfigError, match=f"Limits.{name} must be a number from"):
+        Limits(**{name: value})
+
+
+def test_a_log_that_allows_no_session_has_room_for_one() -> None:
+    """Found by fuzzing: the next session that was opened raised StopIteration."""
+    log = Log()
+    number = [field.name for field in fields(SharedLimits)].index("sessions_max")
+    log.append(Agreement(2, (Limit(number, 0),)))
+    assert code(log, log.open(), 1) == ""

@@ -120,7 +120,8 @@ def _make_tickets(seed: int) -> Fuzz:
         for number, each in enumerate(claims)
     ]
     examples = [seal.seal(7, 1, b"head", bytes(size)) for seal in seals for size in (0, 1, 60)]
-    examples.append(make_box(ring.offer(), b"k" * 32))
+    box = make_box(ring.offer(), b"k" * 32)
+    examples.append(box)
     heard_by: tuple[Seal, ...] = (
         *(ring.seals[0], ClientSeal(_KEY), seals[0]),
         *(KeySeal(_KEY), PlainSeal()),
@@ -128,7 +129,8 @@ def _make_tickets(seed: int) -> Fuzz:
     prints = (seals[0].fingerprint, ring.seals[0].fingerprint, bytes(4))
 
     def take(data: bytes) -> None:
-        assert ring.add_untrusted(data[:-1]), "what is not whole is no key"
+        refusal = ring.add_untrusted(data)
+        assert bool(refusal) == (data != box), "only the unchanged box holds a key"
         for each in heard_by:
             for fingerprint in prints:
                 with suppress(BadDatagram):

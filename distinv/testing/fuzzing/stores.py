@@ -21,6 +21,7 @@ from distinv.inventory.protocol.commands import (
     is_of_later_release,
 )
 from distinv.inventory.protocol.outcomes import decode_outcome
+from distinv.limits import are_known
 from distinv.testing.fuzzing.corpus import captured, work
 from distinv.testing.fuzzing.decoders import voter_payloads
 from distinv.testing.fuzzing.scene import EPOCH_US, tight
@@ -160,7 +161,8 @@ def _is_batch_of_later_release(data: bytes) -> bool:
         return True
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return False
-    if any(isinstance(each, Agreement) and each.protocol > SPEAKS[1] for each in batch):
+    agreements = [each for each in batch if isinstance(each, Agreement)]
+    if any(each.protocol > SPEAKS[1] or not are_known(each.limits) for each in agreements):
         return True
     commands = [each.command for each in batch if isinstance(each, SessionCommand)]
     return any(command and is_of_later_release(command) for command in commands)
