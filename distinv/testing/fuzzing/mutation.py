@@ -40,6 +40,9 @@ _RAW = (
     b"\xa3\xed\xa0\x80",  # half of a surrogate pair
 )
 _DEPTHS = (3, 40, 500, 1_500, 20_000)
+_COPIES_MAX = 40_000
+"""Of all repetitions in one input, multiplied. A thousand times a thousand take hundreds of
+megabytes before the input is cut, which a campaign reports as a leak."""
 
 
 class Mutator:
@@ -128,16 +131,19 @@ class Mutator:
             return self.spoilt(data)
         if not isinstance(tree, list) or not tree:
             return self.spoilt(data)
+        copies_max = _COPIES_MAX
         for _ in range(1 + self.below(3)):
-            self._change(tree)
+            copies_max //= self._change(tree, copies_max)
         try:
             return _pack(tree)[:BYTES_MAX]
         except (msgspec.MsgspecError, OverflowError, TypeError, ValueError):
             return self.spoilt(data)
 
-    def _change(self, tree: list[Any]) -> None:
-        """Replace, drop, repeat or move one part, near the root as often as deep inside."""
-        parent, at = tree, self.below(len(tree))
+    def _change(self, tree: list[Any], copies_max: int) -> int:
+        """Replace, drop, repeat or move one part, near the root as often as deep inside.
+
+        Returns how many times the part is there now, if it was repeated; else 1."""
+        parent, at, copies = tree, self.below(len(tree)), 1
         while isinstance(parent[at], list) and parent[at] and self._random.random() < 0.8:
             parent = parent[at]
             at = self.below(len(parent))
@@ -149,12 +155,14 @@ class Mutator:
         elif choice == 1:
             parent.insert(at, parent[at])
         elif choice == 2:
-            parent[at : at + 1] = [parent[at]] * self.pick((2, 40, 1_000))
+            copies = min(self.pick((2, 40, 1_000)), copies_max)
+            parent[at : at + 1] = [parent[at]] * copies
         elif choice == 3:
             other = self.below(len(parent))
             parent[at], parent[other] = parent[other], parent[at]
         else:
             parent[at] = self._instead(parent[at])
+        return copies
 
     def _instead(self, part: Any) -> Any:
         """Something near `part`, or something of another type."""
