@@ -164,6 +164,15 @@ def test_every_module_and_public_name_says_what_it_is() -> None:
         assert not isinstance(thing, type) or thing.__doc__, name
 
 
+def test_no_file_is_imported_by_what_it_imports() -> None:
+    """When it is loaded: no comment excuses that."""
+    imports = {
+        module_of(path): (MODULES & {*imports_of(path, lazy=False)}) - {module_of(path)}
+        for path in FILES
+    }
+    TopologicalSorter(imports).prepare()  # raises CycleError, which names the circle
+
+
 def unexplained_imports(path: Path) -> set[str]:
     """All modules that a file imports, but those deferred on a line that has a comment.
 
