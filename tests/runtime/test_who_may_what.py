@@ -188,18 +188,23 @@ async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
             await server.ready()
         await boss.put_item("MUG")
         await boss.receive({"MUG": 100_000})
-        sold, goes_on = [0, 0], [True, True]
+        sold, goes_on, callers = [0, 0], [True, True], [64, 64]
 
         async def sell(number: int, client: InventoryClient) -> None:
             while goes_on[number]:
                 await client.ship({"MUG": 1})
                 sold[number] += 1
+            callers[number] -= 1
+
+        async def stop_selling(number: int) -> None:
+            goes_on[number] = False
+            await eventually(lambda: callers[number] == 0)
 
         async def see_sales(number: int) -> None:
             before = sold[number]
             await eventually(lambda: sold[number] > before + 20)
 
-        for _ in range(64):
+        for _ in range(callers[0]):
             group.start_soon(sell, 0, boss)
         await see_sales(0)
         with pytest.raises(InvalidRequest, match=f"do not have the key {new} yet"):
@@ -215,7 +220,7 @@ async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
         await third.ready()
         assert await boss.add_key(NEW_KEY) == ()
         await boss.use_key(NEW_KEY)
-        for _ in range(64):
+        for _ in range(callers[1]):
             group.start_soon(sell, 1, seller)
         await see_sales(0)
         await see_sales(1)
@@ -223,10 +228,10 @@ async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
             await boss.drop_key(old)
         with pytest.raises(InvalidRequest, match="clients still use the key"):
             await chief.drop_key(old)
-        goes_on[0] = False
+        await stop_selling(0)  # a confirmed drop also cuts off the calls that are under way
         await chief.drop_key(KEY, confirmed=True)
         await see_sales(1)
-        goes_on[1] = False
+        await stop_selling(1)
         status = await chief.cluster()
         assert [key.fingerprint for key in status.keys] == [new]
         assert status.keys[0].sealed_by == ("node-0", "node-1", "node-2")
