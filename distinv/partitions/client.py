@@ -53,6 +53,7 @@ from distinv.model import (
     Reservation,
 )
 from distinv.partitions import reading, resolving, routing, updates
+from distinv.partitions.abandoned import AbandonedOrders
 from distinv.partitions.by_time import page_by_time
 from distinv.partitions.finishing import FinishReport, finish_all
 from distinv.partitions.layout import Layout
@@ -94,7 +95,9 @@ class PartitionedClient(AsyncInventory):
         self._claims = self._clients[0]._claims
         self._stack = AsyncExitStack()
         self._group: TaskGroup | None = None
-        """Runs the questions of watches."""
+        """Runs the questions of watches, and the search for abandoned orders."""
+        self._abandoned: AbandonedOrders | None = None
+        """From its first order over several partitions on: a reader changes nothing."""
         self._waiting: dict[anyio.Event, set[int]] = {}
         """The commands in `_check_before`, with their partitions."""
 
@@ -141,6 +144,9 @@ class PartitionedClient(AsyncInventory):
         One that was decided is completed; any other is aborted, and its units are available again.
         It is safe at any time: a caller that is still at work starts over. `timeout` holds for each
         order. While a partition is down it finishes what it can, and then raises Unavailable.
+
+        A client that has sent an order over several partitions does this by itself, for orders that
+        are out of time.
         """
         requests = self._requests(timeout)
         return await finish_all(
@@ -198,6 +204,7 @@ class PartitionedClient(AsyncInventory):
         call.encode()  # raises TooManyLines, before any share is sent
         ships = [each for each in operations if isinstance(each, Ship)]
         if len(ships) == len(operations):
+            self._look_for_abandoned_orders()
             accepted, key = await Order(self._requests(timeout), ships, key).sell()
         else:
             updates.check_can_be_split(operations)
@@ -248,6 +255,13 @@ class PartitionedClient(AsyncInventory):
             if parse_session_key(error.idempotency_key or "") is not None:
                 error.idempotency_key = resolving.session_key_in(number, error.idempotency_key)
             raise
+
+    def _look_for_abandoned_orders(self) -> None:
+        if self._abandoned is None:
+            self._clients[0]._require_driver()
+            assert self._group is not None
+            self._abandoned = AbandonedOrders(lambda: self._requests(None), self._layout)
+            self._group.start_soon(self._abandoned.run)
 
     async def _begin(self, call: Call[T], timeout: float | None) -> T | DistinvError:
         """It runs to its end: the next command must not overtake any of its steps."""

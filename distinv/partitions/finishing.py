@@ -41,7 +41,7 @@ from distinv.inventory.protocol.history import KeyUse, Record, accepted_again
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.watching import effects_of
-from distinv.model import Reservation
+from distinv.model import Cursor, Reservation
 from distinv.partitions.requests import Requests, gather, raise_first, try_each
 from distinv.partitions.results import merged
 from distinv.partitions.routing import RESERVED
@@ -178,8 +178,7 @@ async def finish_all(
 
     async def scan(number: int) -> list[Reservation]:
         await check(number)
-        # Held ones first: one that is committed meanwhile is in the second list.
-        return [each for state in OPEN for each in await find(requests, number, state)]
+        return await open_reservations(requests, number)
 
     found, errors = await try_each(requests.numbers, scan)
     down, count = frozenset(errors), len(requests.numbers)
@@ -188,24 +187,40 @@ async def finish_all(
     for attempt in dict.fromkeys(attempts):
         if attempt is None or attempt.numbers[0] in down:
             continue
-        up = tuple(number for number in attempt.numbers if number not in down)
+        first = attempt.numbers[0]
         try:
-            reachable = Attempt(attempt.order, up, attempt.primary)
-            sold.append(await finish(requests.within(timeout_s), reachable) is not None)
+            sold.append(await finish_reachable(requests.within(timeout_s), attempt, down))
         except OutcomeUnknown:
-            errors.setdefault(up[0], Unavailable("A partition stopped answering: try again."))
+            errors.setdefault(first, Unavailable("A partition stopped answering: try again."))
         except DistinvError as error:
-            errors.setdefault(up[0], error)
+            errors.setdefault(first, error)
     raise_first(errors)
     return FinishReport(sold.count(True), sold.count(False))
 
 
+async def finish_reachable(requests: Requests, attempt: Attempt, down: frozenset[int]) -> bool:
+    """Finish it in the partitions that are up, as its primary's must be. True: it is sold."""
+    up = tuple(number for number in attempt.numbers if number not in down)
+    return await finish(requests, Attempt(attempt.order, up, attempt.primary)) is not None
+
+
+async def open_reservations(
+    requests: Requests, number: int, after: int | None = None
+) -> list[Reservation]:
+    # Held ones first: one that is committed meanwhile is in the second list.
+    return [each for state in OPEN for each in await find(requests, number, state, after=after)]
+
+
 async def find(
-    requests: Requests, number: int, state: str | None = None, *, reference: str | None = None
+    requests: Requests,
+    number: int,
+    state: str | None = None,
+    *,
+    reference: str | None = None,
+    after: Cursor | None = None,
 ) -> list[Reservation]:
     """All such reservations of a partition, oldest first."""
     found: list[Reservation] = []
-    after = None
     while True:
         ask = asks.list_reservations(
             state, reference=reference, after=after, limit=LIMITS.page_rows

@@ -189,7 +189,7 @@ class Order:
                     sold = await finishing.carry_out(requests, attempt, sold_at)
                 assert sold is not None
                 return replace(sold, replayed=not in_doubt)
-            with suppress(DistinvError):  # what is left is for `finish_orders`
+            with suppress(DistinvError):  # what is left is finished later
                 await finishing.carry_out(requests, attempt, None)
             if self._key is not None and isinstance(error, InsufficientStock):
                 # The units may have gone to this very order, in another call's later attempt.
