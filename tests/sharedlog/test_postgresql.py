@@ -56,7 +56,10 @@ async def empty(postgresql):
 @pytest.fixture
 async def role(empty):
     name = f"role_{secrets.token_hex(4)}"
-    await empty.sql(f"CREATE ROLE {name} LOGIN PASSWORD 'hunter2'")
+    await empty.sql(
+        "SET password_encryption = 'scram-sha-256'",  # PostgreSQL 13 would use MD5
+        f"CREATE ROLE {name} LOGIN PASSWORD 'hunter2'",
+    )
     return name
 
 
