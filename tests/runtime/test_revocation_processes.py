@@ -1,0 +1,92 @@
+"""A revocation while the leader's process is killed, judged by what the servers' journals hold."""
+
+from __future__ import annotations
+
+from contextlib import closing, suppress
+from pathlib import Path
+
+import anyio
+import pytest
+
+from distinv import InventoryClient, OutcomeUnknown, PermissionDenied, new_key
+from distinv.credentials import make_claims
+from distinv.entry import EntryKind
+from distinv.storage.journal import Journal
+from distinv.testing.processes import ServerProcesses
+from distinv.testing.server_process import PATIENCE_S
+from distinv.wire.batch import OpenCommand, Revocation, SessionCommand, decode_batch, session_id
+from distinv.wire.keyring import make_credential
+
+pytestmark = pytest.mark.anyio
+
+TILL = "till-7"
+
+
+def story_of_the_till(data_dir: Path) -> list[str]:
+    """What a server's log holds of it, in order: "opens", "sells" and "is revoked"."""
+    story: list[str] = []
+    sessions: set[int] = set()
+    with closing(Journal(data_dir)) as journal:
+        batches = [each for each in journal.recover().entries if each.kind == EntryKind.COMMANDS]
+    for entry in batches:
+        for offset, each in enumerate(decode_batch(entry.payload)):
+            if isinstance(each, OpenCommand) and each.name == TILL:
+                sessions.add(session_id(entry.index, offset))
+                story.append("opens")
+            elif isinstance(each, SessionCommand) and each.session in sessions and each.command:
+                story.append("sells")
+            elif isinstance(each, Revocation):
+                story.append("is revoked")
+    return story
+
+
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+async def test_nothing_of_a_till_is_logged_behind_its_revocation(tmp_path: Path) -> None:
+    """The till is denied as soon as the leader has taken the revocation. The leader dies then:
+    whether the others have it already or not, the till goes on trying."""
+    key = new_key()
+    credential = make_credential(key, make_claims(TILL, "till"))
+    sold, denied, revoked = anyio.Event(), anyio.Event(), anyio.Event()
+
+    async def sell(till: InventoryClient) -> None:
+        while True:
+            is_last = revoked.is_set()
+            try:
+                with suppress(OutcomeUnknown):  # it was under way, or sent to the dead leader
+                    await till.ship({"MUG": 1})
+                    sold.set()
+                    assert not is_last
+            except PermissionDenied:
+                denied.set()
+                if is_last:
+                    return
+
+    async def revoke(boss: InventoryClient) -> None:
+        await boss.revoke_credentials(TILL)
+        revoked.set()
+
+    async with (
+        ServerProcesses(3, key=key, directory=tmp_path) as servers,
+        servers.client("boss", timeout=PATIENCE_S) as boss,
+        InventoryClient(
+            servers.cluster, key=credential, config=servers.config, timeout=PATIENCE_S
+        ) as till,
+    ):
+        await boss.put_item("MUG")
+        await boss.receive({"MUG": 1_000_000})
+        async with anyio.create_task_group() as group:
+            for _ in range(8):
+                group.start_soon(sell, till)
+            await sold.wait()
+            leader = await servers.leader()
+            group.start_soon(revoke, boss)
+            await denied.wait()
+            await leader.kill()
+        assert [each.name for each in await boss.revoked()] == [TILL]  # says the next leader
+        await sell(till)
+        assert len({each.state_digest for each in await servers.wait_converged()}) == 1
+        survivors = servers.running
+    for server in survivors:
+        story = story_of_the_till(server.data_dir)
+        assert "sells" in story
+        assert story[story.index("is revoked") :] == ["is revoked"]
