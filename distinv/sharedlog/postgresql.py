@@ -216,7 +216,7 @@ class PostgresqlLog:
                 await connection.script(_SESSION)
                 await migrate(connection)
             except BaseException:
-                self._connector.hosts.try_last(connection.host, connection.address)
+                self._connector.failed(connection)
                 connection.close()
                 raise
         except ConfigError as error:
@@ -227,7 +227,7 @@ class PostgresqlLog:
         return connection
 
     def _failed(self, connection: Connection, error: Exception) -> LogUnavailable:
-        self._connector.hosts.try_last(connection.host, connection.address)
+        self._connector.failed(connection)
         self._close_idle()  # each would cost another timeout
         return LogUnavailable(str(error))
 

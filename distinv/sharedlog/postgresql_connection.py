@@ -8,8 +8,9 @@ sends one, and runs under trio as well.
 from __future__ import annotations
 
 import re
+import secrets
 from collections import deque
-from contextlib import suppress
+from contextlib import closing, suppress
 from functools import partial
 
 import anyio
@@ -24,6 +25,8 @@ from distinv.sharedlog.hosts import Hosts
 
 ANSWER_S = 3.0
 """A host that needs longer for a statement is given up."""
+_POOLER_S = 1.0
+"""Within this time a pooler has passed a notification on, or dropped it."""
 _NOTIFICATIONS_MAX = 256
 """Older ones are dropped. Each has less than 8 kB."""
 
@@ -34,6 +37,8 @@ _BAD_URL = (
 _ADVICE = {  # libpq gives no error code for a failed login
     r"authentication failed|no password supplied": "check the user, and PGPASSWORD or ~/.pgpass",
     r'database ".*" does not exist': "create the database, or correct the URL",
+    r"no such database": "name a database that the pooler knows",
+    r"unsupported startup parameter": "remove this option: the pooler does not pass it on",
     r'role ".*" (does not exist|is not permitted)': "name a role that may log in",
     r"pg_hba\.conf": "allow this host and user in pg_hba.conf",
     r"permission denied for database": "grant the role CONNECT on the database",
@@ -45,6 +50,7 @@ _ADVICE = {  # libpq gives no error code for a failed login
 }
 _INSUFFICIENT_PRIVILEGE = b"42501"
 _LOCK_NOT_AVAILABLE = b"55P03"
+_NO_SUCH_STATEMENT = b"26000"
 
 Row = list[bytes]
 """Values in PostgreSQL's binary format. NULL is empty."""
@@ -67,9 +73,12 @@ class Connection:
         self.host = host
         self.address = address
         self.notifications: deque[bytes] = deque(maxlen=_NOTIFICATIONS_MAX)
+        self.lost_session = False
+        """A pooler has given it another backend."""
         self._raw = raw
         self._prepared: dict[bytes, bytes] = {}
         self._unreplicated = False
+        self._has_answered = False
         raw.nonblocking = 1
         raw.notice_handler = self._on_notice
 
@@ -80,13 +89,22 @@ class Connection:
         except psycopg.Error as error:
             raise self._lost(error) from None
 
+    async def is_direct(self) -> bool:
+        """A pooler makes up the process id that it names at the login."""
+        try:
+            self._raw.send_query(b"SELECT pg_catalog.pg_backend_pid()")
+            return (await self._result()).get_value(0, 0) == b"%d" % self._raw.backend_pid
+        except psycopg.Error as error:
+            raise self._lost(error) from None
+
     async def query(self, statement: bytes, *values: bytes | int) -> list[Row]:
         """Run a statement, which is prepared once. An `int` is sent as a bigint."""
         binary = [v.to_bytes(8, signed=True) if isinstance(v, int) else v for v in values]
         try:
             name = self._prepared.get(statement)
             if name is None:
-                name = self._prepared[statement] = b"distinv_%d" % len(self._prepared)
+                # Random, so that it never means another statement in somebody else's session.
+                name = self._prepared[statement] = _random_name().encode()
                 self._raw.send_prepare(name, statement)
                 await self._result()
             self._raw.send_query_prepared(name, binary, [1] * len(binary), 1)
@@ -121,8 +139,13 @@ class Connection:
                     assert last is not None
                     self._take_notifications()
                     self._check(last)
+                    self._has_answered = True
                     return last
                 self._check(last := result)
+        if not self._has_answered:
+            raise LogUnavailable(
+                f"{self.host} does not answer after the login; a pooler may have no free connection"
+            )
         raise LogUnavailable(f"{self.host} does not answer, or waits for a synchronous standby")
 
     def _read(self) -> None:
@@ -150,6 +173,8 @@ class Connection:
                 f"{self.host}: {text}: let an administrator run CREATE SCHEMA distinv "
                 "AUTHORIZATION <role>, or grant the privileges listed in docs/log-services.md"
             )
+        if code == _NO_SUCH_STATEMENT:
+            self.lost_session, text = True, "a pooler has replaced the session"
         if code == _LOCK_NOT_AVAILABLE:
             text = "an earlier write has not finished; it may wait for a synchronous standby"
         raise LogUnavailable(f"{self.host}: {text}")
@@ -164,9 +189,42 @@ class Connector:
     def __init__(self, url: str) -> None:
         self._options = _parse(url)
         self.hosts = Hosts(_hosts_of(self._options))
+        self._keep_sessions: set[tuple[Host, str]] = set()
 
     async def connect(self) -> Connection:
-        return await self.hosts.connect(self._connect_to_host)
+        """Raises ConfigError for a pooler that shares sessions, before anything is set in one."""
+        connection = await self.hosts.connect(self._connect_to_host)
+        place = connection.host, connection.address
+        try:
+            if place not in self._keep_sessions and not await connection.is_direct():
+                await self._check_pooler(connection)
+        except BaseException:
+            self.failed(connection)
+            connection.close()
+            raise
+        self._keep_sessions.add(place)
+        return connection
+
+    def failed(self, connection: Connection) -> None:
+        self.hosts.try_last(connection.host, connection.address)
+        if connection.lost_session:
+            self._keep_sessions.discard((connection.host, connection.address))
+
+    async def _check_pooler(self, connection: Connection) -> None:
+        """Only a client that keeps its backend hears a notification between two statements."""
+        host, channel = connection.host, _random_name()
+        log_in = partial(self._log_in, address=connection.address)
+        with closing(await Hosts([host]).connect(log_in)) as other:
+            await connection.script(f"LISTEN {channel}")
+            await other.script(f"NOTIFY {channel}")
+        await connection.wait_for_notification(_POOLER_S)
+        await connection.script(f"UNLISTEN {channel}")  # one that is only late precedes the answer
+        if not connection.notifications:
+            raise ConfigError(
+                f"{host} is a pooler that shares sessions between clients: connect directly, or "
+                "use its session mode (in PgBouncer: pool_mode = session)"
+            )
+        connection.notifications.clear()
 
     async def _connect_to_host(self, host: Host) -> Connection:
         if host.address or not host.name or host.name.startswith(("/", "@")):
@@ -200,6 +258,10 @@ class Connector:
         except BaseException:
             raw.finish()
             raise
+
+
+def _random_name() -> str:
+    return f"distinv_{secrets.token_hex(8)}"
 
 
 def _start(options: dict[str, str], **overrides: str) -> PGconn:
