@@ -42,9 +42,12 @@ SELECT set_config(name, wanted, false) FROM pg_settings JOIN (VALUES
     ('lock_timeout', '2s'),
     ('default_transaction_isolation', 'read committed'),
     ('client_min_messages', 'warning'),
-    -- A listener that is gone must not fill the queue of notifications.
-    ('tcp_user_timeout', '60s'),
-    ('tcp_keepalives_idle', '60s'),
+    -- A client that is cut off must not fill the queue of notifications, or keep its place under
+    -- a connection limit: it needs that place when it comes back.
+    ('tcp_user_timeout', '10s'),
+    ('tcp_keepalives_idle', '5s'),
+    ('tcp_keepalives_interval', '1s'),
+    ('tcp_keepalives_count', '5'),
     -- Plans are kept, and may be made while the tables are empty.
     ('enable_seqscan', 'off'),
     ('enable_bitmapscan', 'off'),

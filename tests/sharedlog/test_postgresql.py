@@ -13,7 +13,7 @@ import pytest
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog import postgresql_connection
 from distinv.sharedlog.api import LogContext
-from distinv.sharedlog.postgresql import open_postgresql
+from distinv.sharedlog.postgresql import PostgresqlLog, open_postgresql
 from distinv.testing.conformance.shared_log import read_records
 from distinv.testing.log_services import is_installed, log_service
 
@@ -148,6 +148,14 @@ async def test_a_silent_host_is_passed_over(empty):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         async with opened(empty.url.replace("@", f"@127.0.0.1:{silent.getsockname()[1]},")) as log:
             assert await log.get("header") is None
+
+
+async def test_postgresql_is_told_to_drop_a_client_that_is_cut_off(empty):
+    log = PostgresqlLog(postgresql_connection.Connector(empty.url), "shop")
+    async with aclosing(log), log._connection() as connection:
+        rows = await connection.query(b"SELECT name, setting FROM pg_settings WHERE name ~ '^tcp_'")
+    tcp = {name.decode().rpartition("_")[2]: int(setting) for name, setting in rows}
+    assert tcp["idle"] + tcp["interval"] * tcp["count"] == tcp["timeout"] / 1000 == 10
 
 
 async def test_unsafe_settings_are_warned_of(empty):
