@@ -142,7 +142,7 @@ def make_claims(
     """Check what somebody is to be allowed.
 
     `may`: rights and sets of them, as a list or with commas between them. `expires`: a day, which
-    is included, a moment, or a span from now on. Raises ConfigError.
+    is included, a moment, or a span from now on; in UTC unless it names a zone. Raises ConfigError.
     """
     if not isinstance(name, str) or not name.strip() or not name.isprintable():
         raise ConfigError(f"a credential's name is printable text, and {name!r} is not")
@@ -205,8 +205,9 @@ def _seconds_of(expires: str | date | timedelta | None) -> int:
         expires = datetime.now(UTC) + expires
     elif not isinstance(expires, datetime):
         expires = datetime(expires.year, expires.month, expires.day) + timedelta(days=1)
-    if expires <= datetime.now(expires.tzinfo):
-        raise ConfigError(f"{expires:%Y-%m-%d %H:%M} is over already: give a later end")
+    expires = expires.replace(tzinfo=expires.tzinfo or UTC).astimezone(UTC)
+    if expires <= datetime.now(UTC):
+        raise ConfigError(f"{expires:%Y-%m-%d %H:%M} UTC is over already: give a later end")
     return int(expires.timestamp())
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from datetime import UTC, date, datetime, timedelta
 
 import pytest
@@ -62,6 +63,7 @@ def test_sets_name_rights() -> None:
         ("till-7", "till", {"expires": "9999999999d"}, "is no end"),
         ("till-7", "till", {"expires": "9999999d"}, "too far away"),
         ("till-7", "till", {"expires": "9999-12-31"}, "too far away"),
+        ("till-7", "till", {"expires": "9999-12-31T23:59-12:00"}, "too far away"),
     ],
 )
 def test_what_makes_no_sense_is_said(name: str, may: str, more: dict, words: str) -> None:  # type: ignore[type-arg]
@@ -74,12 +76,25 @@ def test_an_end_is_a_day_a_moment_or_a_span() -> None:
     for given_end in (day, day.isoformat()):
         end = make_claims("till-7", "till", expires=given_end).expires
         assert end is not None
-        assert end.astimezone().date() == day + timedelta(days=1), "the day is included"
+        assert end.date() == day + timedelta(days=1), "the day is included"
     moment = datetime(2999, 1, 31, 18, 0, tzinfo=UTC)
     assert make_claims("till-7", "till", expires=moment.isoformat()).expires == moment
     span = make_claims("till-7", "till", expires="90d").expires
     assert span is not None
     assert abs(span - datetime.now(UTC) - timedelta(days=90)) < timedelta(minutes=1)
+
+
+@pytest.mark.skipif(not hasattr(time, "tzset"), reason="the zone cannot be set")
+def test_an_end_is_in_utc_wherever_it_is_typed(monkeypatch: pytest.MonkeyPatch) -> None:
+    typed = "2999-01-31", "2999-02-01T00:00", "2999-02-01T01:00+01:00"
+    try:
+        with monkeypatch.context() as patch:
+            patch.setenv("TZ", "JST-9")
+            time.tzset()
+            ends = {make_claims("till-7", "till", expires=each).expires for each in typed}
+    finally:
+        time.tzset()
+    assert ends == {datetime(2999, 2, 1, tzinfo=UTC)}
 
 
 def test_people_can_read_it() -> None:
