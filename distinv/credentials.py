@@ -1,9 +1,10 @@
 """Credentials: what a till, a scanner or a web shop gets instead of the cluster key.
 
-    text = make_credential(load_key("shop.key"), "till-7", may="till", locations=["shop-1"])
+    claims = make_claims("till-7", may="till", locations=["shop-1"])
+    text = write_credential(make_credential(load_key("shop.key"), claims))
 
 A credential names its holder, what it may do and until when. Nothing of that is stored on a server:
-how the secret in it follows from the cluster key is told in `distinv.wire.seal`.
+how the secret in it follows from the cluster key is told in `distinv.wire.keyring`.
 """
 
 from __future__ import annotations
@@ -149,7 +150,7 @@ def make_claims(
     name = name.strip()
     if len(name.encode("utf-8", "replace")) > NAME_BYTES_MAX:
         raise ConfigError(f"a credential's name has at most {NAME_BYTES_MAX} bytes: {name!r}")
-    places = tuple(dict.fromkeys(locations))
+    places = (locations,) if isinstance(locations, str) else tuple(dict.fromkeys(locations))
     for place in places:
         if not place or not place.isprintable():
             raise ConfigError(f"a location's name is printable text here, and {place!r} is not")

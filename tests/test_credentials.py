@@ -42,6 +42,10 @@ def test_rights_are_a_shops_words(may: str | list[str], rights: tuple[str, ...])
     assert [right for right in RIGHTS if claims.may(right)] == list(rights)
 
 
+def test_one_location_is_not_taken_for_its_letters() -> None:
+    assert make_claims("till-7", "till", locations="A1").locations == ("A1",)
+
+
 def test_sets_name_rights() -> None:
     assert {right for rights in SETS.values() for right in rights} <= RIGHTS.keys()
 
