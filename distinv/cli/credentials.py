@@ -6,6 +6,7 @@ import argparse
 import os
 import stat
 import sys
+from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from distinv.cli.keys import write_secret
@@ -52,7 +53,12 @@ def _add_credential(commands: Commands) -> None:
         f"{rights}. Sets of them: {sets}.",
     )
     parser.add_argument("name", metavar="NAME", nargs="?", help="who it is for, in the ledger")
-    parser.add_argument("--may", metavar="RIGHT,…", help="what it allows: rights, or sets of them")
+    parser.add_argument(
+        "--may",
+        metavar="RIGHT,…",
+        action="append",
+        help="what it allows: rights, or sets of them (may be repeated)",
+    )
     parser.add_argument(
         "--location",
         metavar="NAME",
@@ -87,7 +93,7 @@ def _run_credential(options: argparse.Namespace) -> int:
             "say who it is for and what it allows: distinv credential till-7 --may till"
         )
     claims = make_claims(
-        options.name, options.may, locations=options.location, expires=options.expires
+        options.name, ",".join(options.may), locations=options.location, expires=options.expires
     )
     for place in options.location:
         if "," in place:
@@ -100,6 +106,7 @@ def _run_credential(options: argparse.Namespace) -> int:
         write_secret(options.out, text)
         said = {"file": options.out}
     else:
+        _keep_to_oneself()
         said = {"credential": text}
     if options.json:
         print_json({**said, **_described(claims)})
@@ -107,7 +114,6 @@ def _run_credential(options: argparse.Namespace) -> int:
     if options.out is not None:
         say(f"wrote {options.out}: {claims}", to=sys.stderr)
         return DONE
-    _keep_to_oneself()
     for line in text.splitlines():
         say(line)
     return DONE
@@ -134,6 +140,9 @@ def _show(secret: bytes | Credential | None, options: argparse.Namespace) -> int
     say(_ALL if claims is None else str(claims))
     if isinstance(secret, Credential):
         say(f"made with the cluster key {secret.key_print.hex()}")
+        end = secret.claims.expires
+        if end is not None and end <= datetime.now(UTC):
+            say("by this machine's clock it has expired: make another one")
     elif secret is not None:
         say(f"its fingerprint is {key_print(secret)}")
     return DONE

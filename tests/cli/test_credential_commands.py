@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from distinv.credentials import Credential
+from distinv.credentials import Claims, Credential, write_credential
 from distinv.key_file import fingerprint_of, load_secret
+from distinv.wire.keyring import make_credential
 
 if TYPE_CHECKING:
     from command_line import CommandLine
@@ -45,6 +46,21 @@ def test_a_credential_is_made_and_shown(distinv: CommandLine, key: str, tmp_path
     assert f"its fingerprint is {fingerprint_of(key)}" in shown
 
 
+def test_rights_that_are_given_one_by_one_all_count(distinv: CommandLine, key: str) -> None:
+    made = distinv("credential", "x", "--may", "read", "--may", "sell", "--key", key, "--json")
+    assert made.json["may"] == ["read", "sell"]
+
+
+@pytest.mark.parametrize(("end_s", "is_over"), [(60, True), (2**35, False), (0, False)])
+def test_a_file_that_has_expired_is_shown_so(
+    distinv: CommandLine, tmp_path: Path, end_s: int, is_over: bool
+) -> None:
+    path = tmp_path / "till-7.key"
+    path.touch(0o600)
+    path.write_text(write_credential(make_credential(bytes(32), Claims("till-7", 1, end_s))))
+    assert ("has expired" in distinv("credential", "--show", str(path)).out) is is_over
+
+
 def test_a_good_file_is_not_written_over(distinv: CommandLine, key: str, tmp_path: Path) -> None:
     path = tmp_path / "till-7.key"
     make = "credential", "till-7", "--may", "till", "--key", key, "--out", str(path)
@@ -57,14 +73,17 @@ def test_a_good_file_is_not_written_over(distinv: CommandLine, key: str, tmp_pat
     assert (other["file"], other["name"]) == (str(tmp_path / "other.key"), "till-7")
 
 
-def test_a_file_of_the_shell_is_for_oneself_alone(key: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize("more", [(), ("--json",)])
+def test_a_file_of_the_shell_is_for_oneself_alone(
+    key: str, tmp_path: Path, more: tuple[str, ...]
+) -> None:
     path = tmp_path / "till-7.key"
     with path.open("w") as file:
         path.chmod(0o644)
         command = [sys.executable, "-m", "distinv", "credential", "x", "--may", "read"]
-        subprocess.run([*command, "--key", key], stdout=file, check=True)
+        subprocess.run([*command, "--key", key, *more], stdout=file, check=True)
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
-    assert isinstance(load_secret(path), Credential)
+    assert more or isinstance(load_secret(path), Credential)
 
 
 @pytest.mark.parametrize(
