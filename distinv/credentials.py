@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import base64
 import binascii
+import re
 from collections.abc import Iterable
 from datetime import UTC, date, datetime, timedelta
 from typing import Annotated, NamedTuple
@@ -27,6 +28,7 @@ LOCATIONS_MAX = 16
 CLAIMS_BYTES_MAX = 200
 """Claims travel with every datagram of their holder."""
 CREDENTIAL_PREFIX = "distinv-credential:"
+_NOT_BASE64 = re.compile(r"[^\w-]")
 _NUMBERS = {name: number for number, name in enumerate(RIGHTS)}
 
 _Short = Annotated[str, Meta(min_length=1, max_length=CLAIMS_BYTES_MAX)]
@@ -241,13 +243,15 @@ def is_credential(content: bytes) -> bool:
 
 
 def read_credential(content: bytes, where: str) -> Credential:
-    """What a credential's file holds, also when a mail program has broken its lines.
+    """What a credential's file holds, also when its lines were broken or joined on the way.
 
     `where` names the file. Raises ConfigError.
     """
     lines = content.decode("ascii", "ignore").replace("\0", "").splitlines()
     text = "".join([line.strip() for line in lines if not line.lstrip().startswith("#")])
-    text = text.partition(CREDENTIAL_PREFIX)[2]
+    if CREDENTIAL_PREFIX not in text:  # it stands on one line with the comment
+        text = "".join(lines)
+    text = _NOT_BASE64.sub("", text.partition(CREDENTIAL_PREFIX)[2])
     try:
         data = base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
         body, checksum = data[:-4], data[-4:]

@@ -53,6 +53,8 @@ def load_secret(
         if len(value) != KEY_BYTES:
             raise ConfigError(f"a cluster key has {KEY_BYTES} bytes, not {len(value)}")
         return value
+    if value == "":
+        raise ConfigError("the name of the key file is empty: see to --key, or to DISTINV_KEY")
     path = Path(value)
     try:
         with path.open("rb") as file:
@@ -103,9 +105,8 @@ def fingerprint_of(key: bytes | str | os.PathLike[str]) -> str:
 def _decode_key(content: bytes) -> bytes | None:
     if len(content) == KEY_BYTES:
         return content
-    if content.startswith(BOM_UTF16_LE):  # PowerShell writes such files
-        content = content.replace(b"\0", b"").removeprefix(BOM_UTF16_LE)
-    text = content.removeprefix(BOM_UTF8).strip()
+    # PowerShell and Notepad write UTF-16 and byte order marks; cmd's `echo` keeps the quotes.
+    text = content.replace(b"\0", b"").lstrip(BOM_UTF8 + BOM_UTF16_LE).strip().strip(b"\"'")
     for decode in (bytes.fromhex, _from_base64):
         try:
             key = decode(text.decode("ascii"))

@@ -41,8 +41,10 @@ def test_new_keys_differ() -> None:
         base64.b64encode(KEY) + b"\n",
         f"{KEY.hex()}\r\n".encode("utf-8-sig"),
         f"{KEY.hex()}\r\n".encode("utf-16"),
+        f"\ufeff{KEY.hex()}\r\n\r\n".encode("utf-16-be"),
+        f'"{KEY.hex()}" \r\n'.encode(),
     ],
-    ids=["raw", "hex", "hex line", "base64", "Notepad", "PowerShell"],
+    ids=["raw", "hex", "hex line", "base64", "Notepad", "PowerShell", "big endian", "echo"],
 )
 def test_key_files(tmp_path: Path, content: bytes) -> None:
     path = written(tmp_path, content)
@@ -57,12 +59,20 @@ def test_key_files(tmp_path: Path, content: bytes) -> None:
         TEXT.encode("utf-16"),
         TEXT.splitlines()[1].encode(),
         "\n  ".join(wrap(TEXT.splitlines()[1], 70, break_on_hyphens=False)).encode(),
+        TEXT.replace("\n", " ").encode(),
     ],
-    ids=["as written", "Notepad", "PowerShell", "pasted", "by mail"],
+    ids=["as written", "Notepad", "PowerShell", "pasted", "by mail", "on one line"],
 )
 def test_credential_files(tmp_path: Path, content: bytes) -> None:
     assert load_secret(written(tmp_path, content)) == TILL
     assert load_secret(content) == TILL
+
+
+@pytest.mark.parametrize("name", ["a", "ab", "abc"])
+def test_quotes_do_no_harm_to_a_credential_of_any_length(name: str) -> None:
+    credential = make_credential(KEY, make_claims(name, "till"))
+    line = write_credential(credential).splitlines()[1]
+    assert load_secret(f'"{line}" \r\n'.encode()) == credential
 
 
 def test_what_is_no_file() -> None:
@@ -81,6 +91,7 @@ def test_what_is_no_file() -> None:
         (b"\xff" * 40, "holds no key"),
         (TEXT.encode()[:-20], "damaged: copy the file again"),
         (TEXT.replace("A", "B").encode(), "damaged: copy the file again"),
+        (TEXT.encode() * 2, "damaged: copy the file again"),
         (b"distinv-credential:", "damaged: copy the file again"),
     ],
 )
@@ -100,6 +111,8 @@ def test_other_bad_keys(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="the cluster key itself") as raised:
         load_key(KEY.hex())
     assert KEY.hex() not in str(raised.value), "errors are read by others"
+    with pytest.raises(ConfigError, match="the name of the key file is empty"):
+        load_key("")
     with pytest.raises(ConfigError, match="not 5"):
         load_key(b"short")
 
