@@ -24,6 +24,13 @@ CLAIMS_SINCE = 2
 _UNKNOWN_CLAIMS = Claims("?", 0, 0, ())
 """A later release may write them in another way: they allow nothing here."""
 
+_LAST_S = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp())
+
+
+def _in_words(time_us: int) -> str:
+    moment = datetime.fromtimestamp(min(time_us // SECOND_US, _LAST_S), UTC)
+    return f"{moment:%Y-%m-%d at %H:%M} UTC"
+
 
 class Permissions:
     def __init__(
@@ -66,11 +73,11 @@ class Permissions:
         if name in self.machine.revoked or name in self.revoking:
             return f"{name} was revoked: who has it now needs a credential of another name"
         end_us = 0 if claims is None else claims.expires_s * SECOND_US
-        if end_us and self._log_time_us() >= end_us:
-            end = datetime.fromtimestamp(end_us // SECOND_US, UTC)
+        if end_us and (now_us := self._log_time_us()) >= end_us:
             return (
-                f"the credential of {name} has expired, on {end:%Y-%m-%d at %H:%M} UTC: make "
-                "another one with `distinv credential`"
+                f"the credential of {name} has expired, on {_in_words(end_us)}, and by the "
+                f"servers' clocks it is {_in_words(now_us)}: make another one with `distinv "
+                "credential`"
             )
         return ""
 

@@ -198,6 +198,7 @@ def test_a_credential_ends_by_the_time_in_the_log() -> None:
     shop.time_us += 1
     denied = shop.ask(THIEF, session, 2, SHIP)
     assert "the credential of till-8 has expired, on 1970-01-01 at 00:01 UTC" in denied.detail
+    assert "by the servers' clocks it is 1970-01-01 at" in denied.detail
     assert len(shop.ask(THIEF, session, 2, b"")) == 1, "what it has begun may end"
 
 
