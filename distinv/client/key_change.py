@@ -3,12 +3,12 @@
 `add`: open with the new key as well. `use`: seal with it. `drop`: open nothing with the old one any
 more. A step that would cut somebody off is refused before any server is asked. Each step may be
 given again. A second change is refused while one is unfinished. Two that begin at the same moment
-do no harm: servers that have any key in common understand each other.
+do no harm, as servers that have any key in common understand each other; who ends last is told.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import TypeAlias
 
 from distinv.client.status import UNREACHABLE, ClusterStatus, KeyStatus
@@ -58,7 +58,10 @@ class KeyChange:
             lambda node: ("add", make_box(publics[node], key)) if node in publics else None
         )
         check_answers([*answers.values()])
-        return tuple(lacks(await self._whole_cluster(), key_print(key)))
+        after = await self._whole_cluster()
+        if not confirmed:
+            check_alone(status, after, key_print(key))
+        return tuple(lacks(after, key_print(key)))
 
     async def use(self, key: str) -> None:
         check_use(await self._whole_cluster(), key)
@@ -72,7 +75,7 @@ class KeyChange:
     async def _change(self, step: str, key: str) -> None:
         answers = await self._ask_all(lambda node: (step, bytes.fromhex(key)))
         check_answers([*answers.values()])
-        check_done(await self._whole_cluster(), step, key)
+        check_done(await self._whole_cluster(), step, key, answers)
 
     async def _whole_cluster(self) -> ClusterStatus:
         """With every server that is there: where one has moved to, the first answers may tell."""
@@ -114,17 +117,25 @@ class KeyChange:
 # --- what would cut somebody off --------------------------------------------------------------
 
 
-def check_done(status: ClusterStatus, step: str, key: str) -> None:
-    """Whether a server was away just then, and has not taken the step. Raises Unavailable."""
+def check_done(status: ClusterStatus, step: str, key: str, taken_by: Container[int] = ()) -> None:
+    """Whether a server was away just then, and has not taken the step. Raises Unavailable.
+
+    Raises InvalidRequest when it was `taken_by` a server, and somebody else has undone it since.
+    """
     found = _find(status, key)
     away = [server.name for server in status.servers if server.role == UNREACHABLE]
     having = frozenset[int]() if found is None else found.having
     sealing = frozenset[int]() if found is None else found.sealing
     if step == "drop":
-        left = [server.name for server in status.servers if server.node in having]
+        left = [server for server in status.servers if server.node in having]
     else:
-        left = [server.name for server in status.servers if server.node not in sealing]
-    names = ", ".join(dict.fromkeys([*away, *left]))
+        left = [server for server in status.servers if server.node not in sealing]
+    if any(server.node in taken_by and server.role != UNREACHABLE for server in left):
+        raise InvalidRequest(
+            "somebody else changes the key at the same time, and has undone this step: agree on "
+            "one key, and go on with that. `distinv key` lists them"
+        )
+    names = ", ".join(dict.fromkeys([*away, *[server.name for server in left]]))
     if names:
         raise Unavailable(
             f"{names} may not have done it, and all others have: give the command again when all "
@@ -150,6 +161,17 @@ def check_add(status: ClusterStatus, key: str, *, confirmed: bool) -> None:
         raise InvalidRequest(
             f"another change of the key is not finished: the servers have {having}. Finish it with "
             "`distinv key use` and `drop`, or confirm that you want one more key (--yes)"
+        )
+
+
+def check_alone(before: ClusterStatus, after: ClusterStatus, key: str) -> None:
+    """Whether somebody else has added a key while this one was added. Raises InvalidRequest."""
+    known = {key, *[each.fingerprint for each in before.keys]}
+    others = [each.fingerprint for each in after.keys if each.fingerprint not in known]
+    if others:
+        raise InvalidRequest(
+            f"somebody else has added the key {' and '.join(others)} at the same time as you "
+            f"{key}: agree on one, and `distinv key drop` the other"
         )
 
 

@@ -6,11 +6,21 @@ from collections.abc import Callable
 
 import pytest
 
-from distinv.client.key_change import check_add, check_done, check_drop, check_releases, check_use
+from distinv.client.key_change import (
+    Ask,
+    KeyChange,
+    check_add,
+    check_done,
+    check_drop,
+    check_releases,
+    check_use,
+)
 from distinv.client.status import ClusterStatus, KeyStatus, ServerStatus, keys_in_use
 from distinv.entry import Ballot
-from distinv.errors import DistinvError
-from distinv.wire.messages import KeyInUse, KeyUser, StatusReply
+from distinv.errors import DistinvError, InvalidRequest
+from distinv.key_file import key_print
+from distinv.wire.keyring import Keyring
+from distinv.wire.messages import KeyAnswer, KeyInUse, KeyUser, StatusReply
 
 OLD, NEW, THIRD = "aaaaaaaa", "bbbbbbbb", "cccccccc"
 ALL = ("east", "north", "west")
@@ -103,6 +113,38 @@ def test_everything_else_is_done() -> None:
     check_releases(cluster(), sealed=False)
     check_done(cluster(key(NEW, sealed=ALL)), "drop", OLD)
     check_done(cluster(key(OLD), key(NEW, sealed=ALL)), "use", NEW)
+
+
+def overtaken(before: ClusterStatus, after: ClusterStatus) -> KeyChange:
+    """Of servers that take every step, and tell `after` from the first one on."""
+    told = [before]
+
+    async def look() -> ClusterStatus:
+        return told[-1]
+
+    async def survey(ask: Ask) -> list[KeyAnswer]:
+        told.append(after)
+        public = Keyring([bytes(32)]).offer()
+        return [KeyAnswer(1, node, name, public, "") for node, name in enumerate(ALL)]
+
+    return KeyChange(look, survey, sealed=True)
+
+
+@pytest.mark.anyio
+async def test_who_adds_a_key_at_the_same_time_as_somebody_else_is_told() -> None:
+    mine, old = bytes(32), key(OLD, sealed=ALL)
+    before, after = cluster(old), cluster(old, key(key_print(mine)), key(THIRD))
+    with pytest.raises(InvalidRequest, match=f"somebody else has added the key {THIRD}"):
+        await overtaken(before, after).add(mine, confirmed=False)
+    assert await overtaken(before, after).add(mine, confirmed=True) == ()
+    assert await overtaken(after, after).add(mine, confirmed=False) == ()
+
+
+@pytest.mark.anyio
+async def test_a_step_that_somebody_else_has_undone_is_not_blamed_on_the_servers() -> None:
+    before, after = cluster(key(OLD, sealed=ALL), key(NEW)), cluster(key(NEW), key(THIRD, ALL, ALL))
+    with pytest.raises(InvalidRequest, match="somebody else changes the key at the same time"):
+        await overtaken(before, after).use(NEW)
 
 
 def test_servers_have_heard_a_client_at_different_times() -> None:
