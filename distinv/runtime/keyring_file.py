@@ -84,4 +84,11 @@ def open_keyring(data_dir: Path, given: bytes, say: Callable[[str], None]) -> Ke
         # Not written down: the right one may come with the next start.
         say(f"the cluster key is another one than before: {own.hex()}")
         kept.keys = [given]
+    if len(kept.keys) > 1:
+        having = ", ".join([KeySeal(key).key_print.hex() for key in kept.keys])
+        say(
+            f"a change of the cluster key is not finished: it opens with {having}, and seals with "
+            f"the first. Finish it with `distinv key`; or stop all servers, and delete {kept.path} "
+            "on each"
+        )
     return Keyring(kept.keys, kept.keep)

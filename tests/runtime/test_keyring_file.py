@@ -58,6 +58,13 @@ def test_whatever_key_it_is_started_with_it_goes_on(
     assert [text for text in said if "was dropped" in text] == (said if "drop" in steps else [])
 
 
+def test_it_says_when_the_new_file_does_not_end_the_old_key(tmp_path: Path) -> None:
+    changed(tmp_path, "add")
+    (said,) = started(tmp_path, NEW)[1]
+    assert "a change of the cluster key is not finished" in said
+    assert KeySeal(OLD).key_print.hex() in said
+
+
 def test_one_start_with_a_wrong_key_file_changes_nothing(tmp_path: Path) -> None:
     """The right key counted as dropped from then on, and the server was cut off."""
     changed(tmp_path, "add", "use", "drop")
