@@ -25,6 +25,8 @@ from distinv.sharedlog.hosts import Hosts
 
 ANSWER_S = 3.0
 """A host that needs longer for a statement is given up."""
+_GREETING_S = 2.0
+"""For the first statement. Less than `hosts.CONNECT_S`, which covers it too."""
 _POOLER_S = 1.0
 """Within this time a pooler has passed a notification on, or dropped it."""
 _NOTIFICATIONS_MAX = 256
@@ -48,6 +50,9 @@ _ADVICE = {  # libpq gives no error code for a failed login
     r"authentication method requirement": "check require_auth",
     r"invalid (\S+ )?value|unrecognized configuration parameter": "correct this option",
 }
+_GREETING = (
+    b"SELECT pg_catalog.current_setting('transaction_read_only'), pg_catalog.pg_backend_pid()"
+)
 _INSUFFICIENT_PRIVILEGE = b"42501"
 _LOCK_NOT_AVAILABLE = b"55P03"
 _NO_SUCH_STATEMENT = b"26000"
@@ -73,12 +78,12 @@ class Connection:
         self.host = host
         self.address = address
         self.notifications: deque[bytes] = deque(maxlen=_NOTIFICATIONS_MAX)
+        self.is_pooled = False
         self.lost_session = False
         """A pooler has given it another backend."""
         self._raw = raw
         self._prepared: dict[bytes, bytes] = {}
         self._unreplicated = False
-        self._has_answered = False
         raw.nonblocking = 1
         raw.notice_handler = self._on_notice
 
@@ -89,13 +94,25 @@ class Connection:
         except psycopg.Error as error:
             raise self._lost(error) from None
 
-    async def is_direct(self) -> bool:
-        """A pooler makes up the process id that it names at the login."""
+    async def greet(self) -> None:
+        """Raises LogUnavailable unless it accepts writes.
+
+        What a pooler says at the login does not count: it makes the process id up, and may call a
+        host a standby long after its promotion.
+        """
         try:
-            self._raw.send_query(b"SELECT pg_catalog.pg_backend_pid()")
-            return (await self._result()).get_value(0, 0) == b"%d" % self._raw.backend_pid
+            with anyio.fail_after(_GREETING_S):
+                self._raw.send_query(_GREETING)
+                result = await self._result()
         except psycopg.Error as error:
             raise self._lost(error) from None
+        except TimeoutError:
+            raise LogUnavailable(
+                f"{self.host} does not answer after the login; a pooler may have no free connection"
+            ) from None
+        if result.get_value(0, 0) != b"off":
+            raise LogUnavailable(f"{self.host}: session is read-only")
+        self.is_pooled = result.get_value(0, 1) != b"%d" % self._raw.backend_pid
 
     async def query(self, statement: bytes, *values: bytes | int) -> list[Row]:
         """Run a statement, which is prepared once. An `int` is sent as a bigint."""
@@ -139,13 +156,8 @@ class Connection:
                     assert last is not None
                     self._take_notifications()
                     self._check(last)
-                    self._has_answered = True
                     return last
                 self._check(last := result)
-        if not self._has_answered:
-            raise LogUnavailable(
-                f"{self.host} does not answer after the login; a pooler may have no free connection"
-            )
         raise LogUnavailable(f"{self.host} does not answer, or waits for a synchronous standby")
 
     def _read(self) -> None:
@@ -196,13 +208,13 @@ class Connector:
         connection = await self.hosts.connect(self._connect_to_host)
         place = connection.host, connection.address
         try:
-            if place not in self._keep_sessions and not await connection.is_direct():
+            if connection.is_pooled and place not in self._keep_sessions:
                 await self._check_pooler(connection)
+                self._keep_sessions.add(place)
         except BaseException:
             self.failed(connection)
             connection.close()
             raise
-        self._keep_sessions.add(place)
         return connection
 
     def failed(self, connection: Connection) -> None:
@@ -238,7 +250,7 @@ class Connector:
             host=host.name,
             hostaddr=address,
             port=host.port,
-            target_session_attrs="read-write",
+            target_session_attrs="any",
             client_encoding="UTF8",
             fallback_application_name="distinv",
         )
@@ -246,7 +258,9 @@ class Connector:
             state: int = pq.PollingStatus.WRITING
             while raw.status != pq.ConnStatus.BAD:
                 if state == pq.PollingStatus.OK:
-                    return Connection(raw, host, address)
+                    connection = Connection(raw, host, address)
+                    await connection.greet()
+                    return connection
                 reading = state == pq.PollingStatus.READING
                 await (anyio.wait_readable if reading else anyio.wait_writable)(raw.socket)
                 state = raw.connect_poll()

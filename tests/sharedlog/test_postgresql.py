@@ -150,6 +150,12 @@ async def test_a_silent_host_is_passed_over(empty):
             assert await log.get("header") is None
 
 
+async def test_a_host_that_accepts_no_writes_is_not_used(empty):
+    async with opened(empty.url + "?options=-cdefault_transaction_read_only%3Don") as log:
+        with pytest.raises(LogUnavailable, match="session is read-only"):
+            await log.last_index()
+
+
 async def test_postgresql_is_told_to_drop_a_client_that_is_cut_off(empty):
     log = PostgresqlLog(postgresql_connection.Connector(empty.url), "shop")
     async with aclosing(log), log._connection() as connection:

@@ -36,6 +36,7 @@ class Pooler:
         self.url = ""
         self.shares = False
         self.is_full = False
+        self.saw_standby = False
         self.sent = b""
 
     async def serve(self, client):
@@ -60,6 +61,9 @@ class Pooler:
                 body = await server.receive_exactly(int.from_bytes(head[1:]) - 4)
                 if head.startswith(b"K"):
                     body = b"\x7f" + body[1:]
+                if self.saw_standby and body == b"in_hot_standby\0off\0":
+                    body = b"in_hot_standby\0on\0"
+                    head = b"S" + (len(body) + 4).to_bytes(4)
                 if not (self.shares and head.startswith(b"A")):
                     await client.send(head + body)
 
@@ -88,6 +92,12 @@ async def test_a_pooler_in_session_mode_works(postgresql):
         await log.append(b"one")
         assert [record.payload for record in await read_records(log, 1, 1)] == [b"one"]
         await log.destroy()
+
+
+async def test_a_promoted_standby_is_used_whatever_the_pooler_remembers(postgresql):
+    async with pooled(postgresql) as (pooler, log):
+        pooler.saw_standby = True
+        assert await log.get("header") is None
 
 
 async def test_a_pooler_that_shares_sessions_is_refused_untouched(postgresql, monkeypatch):
@@ -125,7 +135,7 @@ async def test_connections_give_their_statements_different_names(postgresql):
 
 
 async def test_a_full_pooler_is_not_taken_for_a_missing_standby(postgresql, monkeypatch):
-    monkeypatch.setattr(postgresql_connection, "ANSWER_S", 0.01)
+    monkeypatch.setattr(postgresql_connection, "_GREETING_S", 0.01)
     async with pooled(postgresql) as (pooler, log):
         pooler.is_full = True
         with pytest.raises(LogUnavailable, match="no free connection"):
