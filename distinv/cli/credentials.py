@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import argparse
 import os
-import stat
 import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from distinv.cli.keys import write_secret
+from distinv.cli.keys import keep_to_oneself, write_secret
 from distinv.cli.options import Commands, add_client, add_json, with_client
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.problems import DONE
@@ -106,7 +105,7 @@ def _run_credential(options: argparse.Namespace) -> int:
         write_secret(options.out, text)
         said = {"file": options.out}
     else:
-        _keep_to_oneself()
+        keep_to_oneself()
         said = {"credential": text}
     if options.json:
         print_json({**said, **_described(claims)})
@@ -117,16 +116,6 @@ def _run_credential(options: argparse.Namespace) -> int:
     for line in text.splitlines():
         say(line)
     return DONE
-
-
-def _keep_to_oneself() -> None:
-    """A file that the shell has just made for the output may be read by everybody."""
-    try:
-        number = sys.stdout.fileno()
-        if sys.platform != "win32" and stat.S_ISREG(os.fstat(number).st_mode):
-            os.fchmod(number, 0o600)
-    except (OSError, ValueError):  # no file, or somebody else's
-        pass
 
 
 def _show(secret: bytes | Credential | None, options: argparse.Namespace) -> int:

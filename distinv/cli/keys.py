@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import stat
 import sys
 from typing import TYPE_CHECKING, Any
 
@@ -57,6 +58,7 @@ def run(options: argparse.Namespace) -> int:
     key = new_key()
     fingerprint = KeySeal(key).fingerprint.hex()
     if options.file is None:
+        keep_to_oneself()
         if options.json:
             print_json({"key": key.hex(), "fingerprint": fingerprint})
         else:
@@ -68,6 +70,16 @@ def run(options: argparse.Namespace) -> int:
     else:
         say(f"wrote the key {fingerprint} to {options.file}", to=sys.stderr)
     return DONE
+
+
+def keep_to_oneself() -> None:
+    """A file that the shell has just made for the output may be read by everybody."""
+    try:
+        number = sys.stdout.fileno()
+        if sys.platform != "win32" and stat.S_ISREG(os.fstat(number).st_mode):
+            os.fchmod(number, 0o600)
+    except (OSError, ValueError):  # no file, or somebody else's
+        pass
 
 
 def write_secret(path: str, text: str) -> None:

@@ -66,7 +66,10 @@ def describe(error: DistinvError) -> dict[str, Any]:
 
 
 def _message(error: DistinvError) -> str:
-    text = " ".join(" ".join([str(error), *getattr(error, "__notes__", ())]).split())
+    text = str(error)
+    for note in getattr(error, "__notes__", ()):
+        text += f". {note}" if text[-1:].isalnum() else f" {note}"
+    text = " ".join(text.split())
     for method, command in _TYPED.items():
         text = text.replace(method, command)
     if type(error) in _ADVICE:

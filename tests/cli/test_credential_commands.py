@@ -86,6 +86,15 @@ def test_a_file_of_the_shell_is_for_oneself_alone(
     assert more or isinstance(load_secret(path), Credential)
 
 
+def test_a_key_that_is_redirected_to_a_file_is_private(tmp_path: Path) -> None:
+    path = tmp_path / "shop.key"
+    with path.open("w") as file:
+        path.chmod(0o644)
+        subprocess.run([sys.executable, "-m", "distinv", "keygen"], stdout=file, check=True)
+    assert stat.S_IMODE(path.stat().st_mode) == 0o600
+    assert isinstance(load_secret(path), bytes)
+
+
 @pytest.mark.parametrize(
     ("words", "said"),
     [
