@@ -6,6 +6,10 @@ majority of the proposed set has accepted, the cluster exists, whoever notices f
 acceptor may finish the work of a proposer that died. An acceptance is dropped only when so many
 of its set have refused it for ever that it can never win.
 
+A server proposes only after it has listened for an existing cluster for a whole discovery window,
+unless all expected servers are there and others have to agree. Time counts only while it runs and
+announces itself: not before its id is durable, and not while its process is paused.
+
 The machine is pure; `Node` makes its records durable before its answers leave.
 """
 
@@ -26,6 +30,8 @@ from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer
 _PROMPT = 3
 """Proposals given up before the pauses grow: some are, when several servers propose at once."""
 _DOUBLINGS_MAX = 12
+_WINDOW_STEPS = 6
+"""The discovery window is counted in so many steps. A pause of any length uses up one of them."""
 
 
 @define
@@ -116,7 +122,10 @@ class Birth:
         self._existing = self._joins = 0 if record.accepted is not None else joins
         self._heard_at = now
         """When the cluster was heard that it waits for, or an answer about one to be founded."""
-        self._propose_at = now + timing.discovery_window_us
+        self._step_us = timing.discovery_window_us // _WINDOW_STEPS
+        self._steps_left = _WINDOW_STEPS
+        self._propose_at = now + self._step_us
+        """Or to count the next step of the discovery window."""
         self._given_up = 0
         """Proposals, since another server has begun to look for this one."""
         self._rests_until = now
@@ -162,15 +171,14 @@ class Birth:
             self._blanks[source] = _Blank(
                 beacon.server_name, beacon.expect, beacon.blank_peers, now, address
             )
+            if self._odd(self._expect) > 1 and len(self._blanks) + 1 >= self._expect:
+                # No reason to wait for the end of the window: who has heard of a cluster refuses.
+                self._steps_left = 0
+                self._propose_at = min(self._propose_at, max(now, self._rests_until))
             if before is None:
                 found = len(self._blanks) + 1
                 awaited = f" of {self._expect}" if self._expect else ""
-                # All expected are here: no reason to wait for the end of the window.
-                if self._expect and found >= self._expect:
-                    self._propose_at = min(self._propose_at, max(now, self._rests_until))
                 return [Say("info", f"found server {beacon.server_name} ({found}{awaited} so far)")]
-            if self._expect and len(self._blanks) + 1 >= self._expect:
-                self._propose_at = min(self._propose_at, max(now, self._rests_until))
         return []
 
     def _on_cluster(self, beacon: Beacon, now: int) -> list[BirthAction]:
@@ -256,7 +264,7 @@ class Birth:
             return self._give_up(self.accepted, now)
         if self._existing == cluster_id:
             self._existing = 0
-            self._propose_at = now + self._timing.discovery_window_us
+            self._steps_left, self._propose_at = _WINDOW_STEPS, now + self._step_us
             return [Say("info", f"cluster {cluster_id:016x} is dissolved: looking for another")]
         return []
 
@@ -267,7 +275,8 @@ class Birth:
         self._accepted_durable = True
         return self._maybe_exists()
 
-    def on_deadline(self, now: int) -> list[BirthAction]:
+    def on_deadline(self, now: int, *, announces: bool = True) -> list[BirthAction]:
+        """`announces`: this server sends beacons, which an existing cluster would answer."""
         if self.accepted is not None:
             if now < self._offer_at:
                 return []
@@ -282,6 +291,12 @@ class Birth:
             ]
             return [*offers, *self._complain(now)]
         if now < self._propose_at:
+            return []
+        if self._steps_left and announces:
+            self._steps_left -= 1
+        if self._steps_left:
+            on_time = now - self._propose_at < self._step_us // 2
+            self._propose_at = (self._propose_at if on_time else now) + self._step_us
             return []
         return self._maybe_propose(now)
 

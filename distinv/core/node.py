@@ -344,7 +344,7 @@ def _on_time(node: Node, event: TimeReached) -> None:
             node.campaigns.late_until = node.now + node.timing.heartbeat_us
         node.role.excuse(late_us)
     if node.birth is not None:
-        joining.do_birth(node, node.birth.on_deadline(node.now))
+        joining.do_birth(node, node.birth.on_deadline(node.now, announces=node.identified))
     else:
         node.elector.on_deadline(node.now)
     node.role.on_time()

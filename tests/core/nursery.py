@@ -102,6 +102,8 @@ class Nursery:
         }
         self.accepted: dict[int, set[NodeId]] = {}
         """By cluster id: who has ever accepted it durably."""
+        self.refused: set[tuple[NodeId, int]] = set()
+        """Who has told anybody that it refuses which cluster id."""
         self.born: dict[int, VoterSet] = {}
         self.proposals: list[NodeId] = []
         self.fallen_proposers = 0
@@ -234,6 +236,8 @@ class Nursery:
         ready = [each for each in server.held if each[0] <= server.durable]
         server.held = [each for each in server.held if each[0] > server.durable]
         for _, to, message in ready:
+            if isinstance(message, BirthAnswer) and not message.accepted:
+                self.refused.add((server.node, message.cluster_id))
             self._send(server.node, to, message)
 
     def _synced(self, server: Server, life: int, ticket: int) -> None:
@@ -251,6 +255,7 @@ class Nursery:
         server.disk.apply(records)
         accepted = server.disk.record.accepted
         if accepted is not None:
+            assert (server.node, accepted.cluster_id) not in self.refused, "accepts what it refused"
             self.accepted.setdefault(accepted.cluster_id, set()).add(server.node)
 
     # --- the network --------------------------------------------------------------------------

@@ -103,11 +103,14 @@ def test_who_expects_nobody_may_split_but_no_two_clusters_share_an_acceptor(seed
 def test_an_acceptance_counts_only_when_it_is_durable_itself() -> None:
     """The end of an earlier write once counted for it: a sole voter announced a cluster, lost
     its acceptance in a crash, and founded another one. Who had heard of the first never joined."""
-    scene = Scene(1, born=False, sync_us=1_800 * MS)
+    scene = Scene(1, born=False)
     server = scene[1]
+    scene.run(1)
+    server.sync_us = 1_800 * MS
+    server.turn(events.Received(NodeId(2), BirthOffer(voter_set([1, 2, 3]))))
     assert scene.run(1_700, lambda: server.writes_under_way == 2)
     scene.run(400)
-    assert server.writes_under_way == 1, "its identity is durable, its acceptance is not"
+    assert server.writes_under_way == 1, "its refusal is durable, its acceptance is not"
     assert server.cluster_id == 0
     server.crash()
     server.sync_us = 100
@@ -277,3 +280,15 @@ def test_an_id_is_unknown_until_it_is_durable() -> None:
     assert scene[1].node.identified
     scene[1].restart()
     assert scene[1].node.identified
+
+
+@pytest.mark.parametrize("expect", [0, 1])
+def test_a_slow_first_sync_does_not_use_up_the_discovery_window(expect: int) -> None:
+    """Until its id is durable it announces nothing, so no cluster answers."""
+    scene = Scene(1, born=False, expect=expect, sync_us=2_600 * MS)
+    node = scene[1].node
+    assert node.birth is not None
+    assert scene.run(3_000, lambda: node.identified)
+    scene.run(1_200)
+    assert node.birth.accepted is None
+    assert scene.run(400, lambda: node.birth.accepted is not None)

@@ -335,3 +335,23 @@ def test_what_nobody_would_propose_is_not_accepted() -> None:
 
 def test_voters_are_odd() -> None:
     assert [odd_voters(count, 5) for count in range(1, 9)] == [1, 1, 3, 3, 5, 5, 5, 5]
+
+
+@pytest.mark.parametrize("pause_us", [1_499_000, 60_000_000])
+def test_a_pause_of_the_process_does_not_use_up_the_discovery_window(pause_us: int) -> None:
+    machine, now = birth(1, expect=0), pause_us
+    while machine.accepted is None:
+        machine.on_deadline(now)
+        listened_us, now = now - pause_us, max(now, machine.deadline())
+    assert 1_000_000 <= listened_us <= Timing().discovery_window_us
+
+
+@pytest.mark.parametrize("expect", [1, 2])
+def test_a_sole_voter_listens_to_the_end_though_all_expected_are_there(expect: int) -> None:
+    """Nobody who has heard of a cluster could refuse its proposal."""
+    machine = birth(1, expect=expect)
+    machine.on_beacon(NodeId(2), beacon(2, expect=expect), 0)
+    while machine.accepted is None:
+        now = machine.deadline()
+        machine.on_deadline(now)
+    assert now == Timing().discovery_window_us

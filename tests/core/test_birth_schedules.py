@@ -3,7 +3,8 @@
 One to seven blank servers start in any order, some late; their messages are lost, repeated and
 overtaken; they crash in and after their writes, proposers more often than others; groups of them do
 not hear one another at first. `Nursery` asserts on the way that who is born has a durable majority
-of its own voters, that no two born clusters share an acceptor, and that nobody changes clusters.
+of its own voters, that no two born clusters share an acceptor, that nobody accepts what it has
+refused, and that nobody changes clusters.
 """
 
 from __future__ import annotations
@@ -212,7 +213,7 @@ def test_a_broken_birth_is_noticed(bug: str, monkeypatch: pytest.MonkeyPatch) ->
     owner, name, replacement = BROKEN[bug]
     monkeypatch.setattr(owner, name, replacement)
     with pytest.raises(AssertionError):
-        run_rivals(range(600))
+        run_rivals(range(3_000))
 
 
 def run_rivals(seeds: range) -> None:
