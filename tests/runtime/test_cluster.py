@@ -120,7 +120,8 @@ async def test_the_store_goes_on_where_it_was(tmp_path: Path) -> None:
 async def test_leadership_is_transferred_to_whom_it_is_asked_for(
     tmp_path: Path, multicast: str
 ) -> None:
-    shop = MemoryCluster(tmp_path, multicast=multicast)
+    # In memory: a hand-over is called off when its syncs take too long.
+    shop = MemoryCluster(tmp_path, multicast=multicast, storage="memory")
     async with running(*(shop.server(number) for number in range(3))) as servers:
         leader = leader_of(servers)
         target = next(followers_of(servers))

@@ -7,14 +7,17 @@ from pathlib import Path
 
 import anyio
 import pytest
-from cluster_kit import DEADLINE_S, MemoryCluster, running
+from cluster_kit import DEADLINE_S, MemoryCluster, running, with_timing
+
+from distinv.testing.cluster import quick
 
 pytestmark = pytest.mark.anyio
 
 
 async def test_a_server_returns_with_an_empty_disk_under_its_old_id(tmp_path: Path) -> None:
     """A blank directory means a new id, which gets the log and has no vote."""
-    shop = MemoryCluster(tmp_path)
+    never = 3_600_000_000  # else it soon gets the vote of its old id
+    shop = MemoryCluster(tmp_path, config=with_timing(quick(), autopilot_us=never))
     async with shop.server(0), shop.server(1), shop.client() as inventory:
         async with running(shop.server(2)) as (third,):
             old = third.node_id
