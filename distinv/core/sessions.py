@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterable
 from enum import Enum
-from typing import TypeAlias
+from typing import TypeAlias, final
 
 import msgspec
 from attrs import define, field
@@ -21,6 +21,7 @@ from attrs import define, field
 from distinv.config import Limits
 
 
+@final
 class Skip(Enum):
     """Why a command that stands in the log has no effect."""
 

@@ -365,7 +365,7 @@ class StateMachine:
         number, sessions = command.number, self._sessions
         time_us = self._execution.time_us
         session = sessions.admit(command.session, number, command.lowest, stamp, time_us)
-        if isinstance(session, Skip):
+        if type(session) is Skip:
             return self._skip(command, session, answers)
         outcome: Recorded = (
             self._apply_command(command.command, session.name)
