@@ -62,14 +62,23 @@ async def profile(callers: int) -> Mapping[Function, Any]:
         await inventory.put_item("MUG")
         await inventory.receive({"MUG": 10**6})
         await sell(inventory, callers, 20)
+        await applied_everywhere(cluster)
         gc.collect()  # or the finalizers of an earlier cluster might be counted
         with Profile() as profiled:
             await sell(inventory, callers, SALES // callers)
+            await applied_everywhere(cluster)  # what followers apply later belongs to these sales
     stats: Mapping[Function, Any] = Stats(profiled).stats  # type: ignore[attr-defined]
     return {
         function: (calls / SALES, {caller: told[1] / SALES for caller, told in by.items()})
         for function, (_, calls, _, _, by) in stats.items()
     }
+
+
+async def applied_everywhere(cluster: MemoryCluster) -> None:
+    """Unlike `converged` it computes no digest, whose calls would be counted."""
+    engines = [server.cluster._engine for server in cluster.servers]
+    while len({engine.machine.position.index for engine in engines}) > 1:
+        await anyio.sleep(0.01)
 
 
 async def sell(inventory: InventoryClient, callers: int, sales: int) -> None:

@@ -125,6 +125,9 @@ class Driver:
         self._unflushed = 0
         """Entries applied in the store's present transaction."""
         self._flush_at: int | None = None
+        self._apply_at = 0
+        """A follower for which nobody waits applies nothing before this: a heartbeat after the last
+        time. Entries cost less when many are applied together."""
         self._deadline = 0
         """When a turn is to be taken though nothing happens."""
         self._clock_read_at = -_CLOCK_US
@@ -420,12 +423,13 @@ class Driver:
             return
         engine, now = self.engine, monotonic_us()
         self._process_input(now)
-        ended = not engine.apply_waiting or engine.has_output
+        defers = now < self._apply_at and not self._stopping and engine.may_apply_later(now)
+        ended = defers or not engine.apply_waiting or engine.has_output
         if ended:
             self._answer_and_write(now, group)
         if engine.neighbours.duplicates.displaced is not None:
             raise engine.neighbours.duplicates.displaced
-        if engine.apply_waiting:
+        if engine.apply_waiting and not defers:
             until = now + self._timing.tick_us
             while engine.apply_waiting and now < until:
                 self._apply(monotonic_us())
@@ -433,6 +437,7 @@ class Driver:
                 if engine.has_output or not ended:
                     ended = True
                     self._carry_out(engine.end_turn(now), group)
+            self._apply_at = 0 if engine.apply_waiting else now + self._timing.heartbeat_us
         elif self._flush_at is not None and self._flush_at <= now:
             self._flush()
         if engine.leaving.done and not self._stopping:
@@ -446,14 +451,16 @@ class Driver:
         self._deadline = engine.deadline()
         if self._flush_at is not None and self._flush_at < self._deadline:
             self._deadline = self._flush_at
-        self._plan()
+        self._plan(defers=defers)
 
-    def _plan(self) -> None:
+    def _plan(self, *, defers: bool) -> None:
         """See to it that the next turn is not later than it has to be."""
-        if self._inbox or self._refused or self.engine.apply_waiting:
+        waiting = self.engine.apply_waiting
+        if self._inbox or self._refused or (waiting and not defers):
             self._alarm.ring()
         else:
-            self._alarm.set(max(0, self._deadline - monotonic_us()) / _SECOND_US)
+            due = min(self._deadline, self._apply_at) if waiting else self._deadline
+            self._alarm.set(max(0, due - monotonic_us()) / _SECOND_US)
 
     def _process_input(self, now: int) -> None:
         engine = self.engine

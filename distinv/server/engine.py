@@ -19,6 +19,7 @@ import msgspec
 
 from distinv.config import Config
 from distinv.core import events
+from distinv.core.follower import Follower
 from distinv.core.leader import Leader
 from distinv.core.node import Node
 from distinv.election.api import ElectionContext, ElectionFactory
@@ -149,6 +150,7 @@ class Engine:
         """Up to here entries may be applied: committed, and durable here."""
         self.apply_waiting = False
         """Committed entries wait to be applied."""
+        self._has_readers_until = 0
         context = Context(
             self.node,
             endpoint,
@@ -463,6 +465,17 @@ class Engine:
             or bool(self._admin.outbox)
         )
 
+    def may_apply_later(self, now: int) -> bool:
+        """It follows a leader, serves no client, and is not far behind with applying."""
+        node = self.node
+        return (
+            type(node.role) is Follower
+            and node.leader is not None
+            and now >= self._has_readers_until
+            and not self.front.pending
+            and self.commit - self.machine.position.index < self._limits.store_flush_entries
+        )
+
     def apply_more(self, now: int) -> None:
         """Apply the next committed entry. The driver calls this within its budget of time."""
         index = self.machine.position.index + 1
@@ -595,6 +608,7 @@ class Engine:
         self.front.on_end(client, message)
 
     def _on_client_query(self, client: NodeId, message: messages.Query, now: int) -> None:
+        self._has_readers_until = now + self._timing.client_read_us
         claims = self.front.permissions.holders.get(client)
         if claims is not None and self.front.reads.denies_query(client, message):
             return

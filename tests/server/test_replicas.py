@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from roster_stage import Shop, level_of, shown, status
 
+from distinv.config import Limits
 from distinv.errors import Unavailable
 from distinv.inventory import asks, calls
 from distinv.testing.simulator.servers import SimServer
@@ -81,3 +82,31 @@ def test_a_till_outlives_all_the_servers_it_knew() -> None:
     shop.run_for(100_000)
     names = {each.name for each in shop.till.session.servers}
     assert names == set(shown(shop.settle())) == {each.name for each in shop.servers[3:]}
+
+
+def test_only_a_follower_that_serves_nobody_may_apply_later() -> None:
+    shop = Shop(3)
+    leader = shop.settle()
+    shop.put_mugs()
+    home, other = (each for each in shop.servers if each is not leader)
+
+    def may(server: SimServer) -> bool:
+        return server.engine.may_apply_later(server.now)
+
+    assert [may(leader), may(home), may(other)] == [False, True, True]
+    keep_from_till(shop, [leader, other])
+    call = shop.till.submit(calls.ship({"mug": 1}))
+    shop.until(lambda: home.engine.front.pending > 0)
+    assert not may(home)
+    shop.ends(call)
+    assert may(home)
+    shop.ends(shop.till.ask(asks.level("mug"), linearizable=False))
+    assert not may(home)
+    shop.run_for(shop.timing.client_read_us)
+    assert may(home)
+    home.engine.commit += Limits().store_flush_entries
+    assert not may(home), "far behind"
+    home.engine.commit -= Limits().store_flush_entries
+    shop.part([other])
+    shop.until(lambda: other.engine.node.leader is None)
+    assert not may(other)
