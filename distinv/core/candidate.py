@@ -58,6 +58,8 @@ class Candidate:
         self._stage = Stage.PRE_VOTE
         self._give_up_at = node.now + node.timing.campaign_us
         self._retry_at = node.now + node.timing.retry_us
+        self._ask_again_us = node.timing.retry_us // 16
+        """After a denied pre-vote; it doubles. Who denied may be just about to miss the leader."""
         self._alive_at = node.now
         """While synchronising: when to say again that somebody is about to lead."""
         self._number = node.random.randrange(1 << 32)
@@ -100,8 +102,12 @@ class Candidate:
                 self._denied.remove(source)
             if is_quorum(self._node.sets, self._granted):
                 self._prepare()
-        elif source not in self._denied and source not in self._granted:
-            self._denied.append(source)
+        elif source not in self._granted:
+            if self._node.now + self._ask_again_us < self._retry_at:
+                self._retry_at = self._node.now + self._ask_again_us
+                self._ask_again_us *= 2
+            if source not in self._denied:
+                self._denied.append(source)
             if not can_win(self._node.sets, self._denied):
                 self._give_up(f"{self._node.name_of(source)} still hears a leader")
 

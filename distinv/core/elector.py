@@ -70,6 +70,8 @@ class Elector:
         return due if due > self._not_before else self._not_before
 
     def on_suspect(self, leader: NodeId | None, now: int) -> None:
+        if leader is not None:
+            self._next_nomination = now  # one that was made while it was heard had no effect
         self._call(lambda: self._election.on_suspect(leader, now), now)
 
     def on_message(self, source: NodeId, message: ElectionMessage, now: int) -> None:

@@ -26,6 +26,8 @@ ASKING    ANSWER to this election                               ANSWERED
 ANSWERED  COORDINATOR                                           WAITING
           none in time                                          ASKING, or IDLE *
 WAITING   no leader in time                                     ASKING, or IDLE *
+          suspicion, having won while it heard the leader:
+            wins again                                          WAITING
 any       a leader is in office, or no longer a voter           IDLE
 
 * IDLE when this server hears a leader: the election was another server's wish only.
@@ -129,12 +131,14 @@ class Bully:
     # --- the core's events --------------------------------------------------------------------
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Iterable[ElectionAction]:
-        self._leader = None
+        heard, self._leader = self._leader is not None, None
         self._suspected = leader
         if self.phase is Phase.IDLE:
             return self._start(now)
         if self.phase is Phase.ASKING and not self._higher():
             return self._win(now)  # it only waited for the one that is now suspected
+        if heard and self.phase is Phase.WAITING and self._nominee == self.self_id:
+            return self._win(now)  # the core ignored its nomination while it heard that leader
         return ()
 
     def on_leader(self, leader: NodeId, ballot: Ballot, now: int) -> Iterable[ElectionAction]:

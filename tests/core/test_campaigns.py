@@ -10,6 +10,7 @@ from scene import MS, Scene, Server, log_of
 from distinv.config import Limits
 from distinv.core import events
 from distinv.core.candidate import Candidate, Stage
+from distinv.election.bully import Bully
 from distinv.entry import NO_BALLOT, ORIGIN, TERM_JUMP_MAX, Ballot, NodeId, Position
 from distinv.wire.messages import (
     BallotRefused,
@@ -453,3 +454,48 @@ def test_a_second_time_it_pulls_whatever_the_size() -> None:
     assert not scene[1].campaigns
     campaign(scene, 1)
     assert scene.run(200, lambda: scene[1].serves)
+
+
+def test_a_pre_vote_that_came_a_moment_too_early_is_soon_repeated() -> None:
+    """Followers miss their leader within milliseconds of each other."""
+    scene = Scene(3)
+    scene.elect(1)
+    scene.run(200)
+    scene[1].crash()
+    scene.run(10)
+    scene[2].node.become_candidate("it has missed the leader first")
+    scene[2].turn()
+    scene.run(2)
+    assert [reply.granted for reply in scene.messages(PreVoteReply, 3, 2)] == [False]
+    scene[3].turn(events.PeerRefused(NodeId(1)))
+    assert scene.run(20, lambda: scene[2].serves)
+
+
+def test_a_voter_that_goes_on_hearing_a_leader_is_asked_less_and_less_often() -> None:
+    scene = Scene(3)
+    scene.elect(1)
+    scene.run(200)
+    scene.cut((1, 2), (2, 1))
+    scene.run(10)
+    scene[2].node.become_candidate("it alone misses the leader")
+    scene[2].turn()
+    scene.run(390)
+    assert 4 < len(scene.messages(PreVote, 2, 3)) <= 8
+
+
+@pytest.mark.parametrize("leader", THREE)
+@pytest.mark.parametrize("first", [0, 1])
+def test_bully_loses_no_time_whichever_follower_misses_the_leader_first(
+    leader: int, first: int
+) -> None:
+    scene = Scene(3, election=Bully)
+    scene.settle()
+    if not scene[leader].serves:
+        scene.elect(leader)
+    scene.run(1_000)
+    scene[leader].crash()
+    followers = [scene[each] for each in THREE if each != leader]
+    for follower in (followers[first], followers[1 - first]):
+        scene.run(2)
+        follower.turn(events.PeerRefused(NodeId(leader)))
+    assert scene.run(20, lambda: any(each.serves for each in followers))

@@ -208,3 +208,11 @@ def test_the_scene_of_the_paper() -> None:
         "4 > 3 Coordinator",
         "4 > 5 Coordinator",
     ]
+
+
+def test_a_victory_while_it_heard_the_leader_is_repeated_when_it_suspects_it() -> None:
+    """The core ignores a nomination while it hears a leader, and a lower id may miss that first."""
+    election = bully(5, leader=2)
+    assert Nominate(NodeId(5)) in hear(election, 1, ElectionCall(7), 0)
+    assert Nominate(NodeId(5)) in list(election.on_suspect(NodeId(2), 2_000))
+    assert list(election.on_suspect(None, 3_000)) == [], "this one counted"
