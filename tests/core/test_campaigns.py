@@ -499,3 +499,16 @@ def test_bully_loses_no_time_whichever_follower_misses_the_leader_first(
         scene.run(2)
         follower.turn(events.PeerRefused(NodeId(leader)))
     assert scene.run(20, lambda: any(each.serves for each in followers))
+
+
+def test_a_denial_that_was_overtaken_by_a_grant_does_not_count() -> None:
+    scene = Scene(5)
+    scene.isolate(1)
+    server = scene[1]
+    server.node.become_candidate("the test wants it")
+    server.turn()
+    number = scene.messages(PreVote, 1)[0].number
+    for source, granted in ((2, True), (2, False), (3, False), (4, False)):
+        reply = PreVoteReply(number, granted, NO_BALLOT, 0)
+        server.turn(events.Received(NodeId(source), reply))
+    assert server.campaigns, "with the servers 2 and 5 it can still win"
