@@ -23,12 +23,11 @@ from distinv.errors import BadDatagram
 MAGIC = b"dI"
 VERSION = 1
 """Of the layout in this module."""
-SPEAKS = (1, 2)
+SPEAKS = (1, 3)
 """The oldest and the newest protocol, of messages and log entries, that this process speaks. Two
 processes use the newest that both do; without one they have nothing to say to each other.
 
-2: a refusal has a reason and values instead of words, and every threshold that a location's
-`sellable` crosses is told of at once; see `distinv.wire.batch.Agreement`."""
+"Versions" in docs/protocol.md lists what each protocol added."""
 WRONG_KEY = 1
 """Flag of a datagram without a body, in clear: "I have the key with this fingerprint"."""
 DATAGRAM_BYTES_MAX = 65_535

@@ -158,14 +158,17 @@ def test_the_agreement_is_kept_and_tells_earlier_releases_to_stay_away(tmp_path:
     assert version_of(path) == TABLES_VERSION
     log.append(Agreement(2))
     log.machine.close()
-    assert version_of(path) == SCHEMA_VERSION
+    assert version_of(path) == 4
     reopened = StateMachine(str(path))
     assert reopened.agreement == Agreement(2)
     snapshot = reopened.snapshot_writer(tmp_path / "copy")()
     data = snapshot.read(0, snapshot.size_bytes)
     assert StateMachine.from_snapshot(data, snapshot.head).agreement == Agreement(2)
     snapshot.close()
+    log.machine = reopened
+    log.append(Agreement(3))
     reopened.close()
+    assert version_of(path) == SCHEMA_VERSION
 
 
 def version_of(path: Path) -> int:
@@ -179,5 +182,5 @@ def test_a_store_of_ones_own_needs_nobodys_consent(tmp_path: Path) -> None:
     with InventoryStore(tmp_path / "store.db") as store:
         with pytest.raises(Exception, match=r"There is no item 'A': create it"):
             store.ship({"A": 1})
-        assert store.machine.agreement.protocol == 2
+        assert store.machine.agreement.protocol == 3
     assert version_of(tmp_path / "store.db") == SCHEMA_VERSION

@@ -97,8 +97,8 @@ def test_the_agreement_stands_before_the_first_command() -> None:
     for nonce in (5, 6):
         server.engine._on_client_open(NodeId(99), OpenSession(nonce, "till", 1), air.now)
         air.run(100_000)
-    assert batches(server) == [(Agreement(2), OPEN), (OpenCommand(6, "till"),)]
-    assert server.engine.machine.agreement == Agreement(2)
+    assert batches(server) == [(Agreement(3), OPEN), (OpenCommand(6, "till"),)]
+    assert server.engine.machine.agreement == Agreement(3)
 
 
 def test_an_agreement_that_is_not_appended_is_nobodys_loss() -> None:

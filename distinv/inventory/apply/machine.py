@@ -45,7 +45,7 @@ from distinv.inventory.database.check import problems
 from distinv.inventory.database.file import StoreFile
 from distinv.inventory.database.schema import (
     MEMORY,
-    SCHEMA_VERSION,
+    SCHEMA_OF_PROTOCOL,
     StoreState,
     open_database,
     open_reader,
@@ -187,8 +187,8 @@ class StateMachine:
         self.revoked = dict(state.revoked)
         """The names that may sign nothing any more."""
         self._keys_told_from = state.keys_told_from
-        self._marked = state.protocol > 1
-        """The file says that earlier releases cannot read it."""
+        self._marked_protocol = state.protocol
+        """The protocol that the file's schema version stands for."""
         self._keys = KeyTable(self._tables, limits, state)
         self._execution = Execution(
             self._tables, self._keys, limits, state.seq, state.time_us, state.protocol
@@ -668,9 +668,9 @@ class StateMachine:
             keys.forgotten_to,
             tuple(self.revoked.items()),
         )
-        if self.agreement.protocol > 1 and not self._marked:
-            self._database.execute(f"PRAGMA user_version = {SCHEMA_VERSION}")
-            self._marked = True
+        if state.protocol != self._marked_protocol:
+            self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")
+            self._marked_protocol = state.protocol
         self._database.execute("REPLACE INTO state VALUES (1, ?)", (_encode(state),))
 
     @contextmanager

@@ -21,11 +21,14 @@ from distinv.wire.batch import Revoked
 
 MEMORY = ":memory:"
 APPLICATION_ID = 0x64496E76
-SCHEMA_VERSION = 4
+SCHEMA_VERSION = 5
 """2: the state's row remembers the voters. 3: reservations, stocktakes, thresholds, reversals. 4:
-the tables of 3, with refusals that earlier releases cannot read (`outcomes.Declined`)."""
+the tables of 3, with refusals that earlier releases cannot read (`outcomes.Declined`). 5: the
+same tables, written under protocol 3."""
 TABLES_VERSION = 3
 """Of a store until its log holds the first `Agreement`: until then earlier releases may take it."""
+SCHEMA_OF_PROTOCOL = {1: TABLES_VERSION, 2: 4, 3: SCHEMA_VERSION}
+"""A store is marked by its agreed protocol, so that releases that lack it refuse the file."""
 OLDEST_READ = 1
 """Opening a file of this version makes it one of `TABLES_VERSION`: its rows need no change."""
 OLDEST_SQLITE = (3, 26)
