@@ -122,7 +122,7 @@ class Timing:
     alarm_us: int = 60 * SECOND
     """What only a person can end is said again after this."""
     store_flush_us: int = 200 * MILLISECOND
-    """So long after the last entry applied the store ends its transaction: in a quiet moment."""
+    """The store commits at the latest this long after the first entry of a transaction."""
 
 
 @frozen(kw_only=True, cache_hash=True)

@@ -89,11 +89,13 @@ class Driver:
         group: GroupListener | None = None,
         measurements: Measurements | None = None,
         log: SharedLog | None = None,
+        on_applied: Callable[[], None] = lambda: None,
     ) -> None:
         """`renew` sets aside what the engine has and makes a blank one, when its cluster has
         dissolved. `in_memory`: the storage waits for nothing, so nothing is done in threads.
         `group`: what is heard besides, if the multicast uses one. `measurements`: only when
-        there are observers. `log`: for an engine with a relay."""
+        there are observers. `log`: for an engine with a relay. `on_applied` is called after entries
+        were applied, before any reply about them is sent."""
         self.engine = engine
         self._transport = transport
         self._discovery = discovery
@@ -112,6 +114,7 @@ class Driver:
         self._storage = self._committer(storage)
         self._snapshots = snapshots
         self._renew = renew
+        self._on_applied = on_applied
         self._log_worker: LogWorker | None = None
         if log is not None and isinstance(engine.node, Relay):
             self._log_worker = LogWorker(log, engine.node, snapshots, self)
@@ -438,7 +441,7 @@ class Driver:
                     ended = True
                     self._carry_out(engine.end_turn(now), group)
             self._apply_at = 0 if engine.apply_waiting else now + self._timing.heartbeat_us
-        elif self._flush_at is not None and self._flush_at <= now:
+        if self._flush_at is not None and self._flush_at <= now:
             self._flush()
         if engine.leaving.done and not self._stopping:
             self._audience.say("has left the cluster: its data directory is not needed any more")
@@ -514,7 +517,8 @@ class Driver:
             if self._unflushed >= most or engine.machine.flush_due:
                 self._flush()
             at = monotonic_us()
-        if self._unflushed:
+        self._on_applied()
+        if self._unflushed and self._flush_at is None:
             self._flush_at = now + self._timing.store_flush_us
 
     def _flush(self) -> None:

@@ -423,6 +423,20 @@ async def test_the_store_is_flushed_in_groups_and_when_it_is_quiet() -> None:
         assert before > 1
 
 
+async def test_a_steady_stream_of_entries_does_not_postpone_the_flush(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    now = [1]
+    monkeypatch.setattr("distinv.runtime.driver.monotonic_us", lambda: now[0])
+    async with Bench(with_timing(quick(), store_flush_us=1_000)) as bench:
+        for body in (b"first", b"second", b"third"):
+            now[0] += 600
+            bench.engine.to_apply += 1
+            bench.transport.arrive(body)
+            await bench.until("received", body)
+        assert bench.engine.machine.flushes == 1
+
+
 async def test_a_job_runs_beside_the_loop() -> None:
     async with Bench() as bench:
         results: list[Any] = []
