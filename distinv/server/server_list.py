@@ -16,7 +16,9 @@ from distinv.core.node import Node
 from distinv.entry import NodeId
 from distinv.server.context import Context
 from distinv.server.front import Front
+from distinv.sharedlog.records import Sender
 from distinv.sharedlog.relay import Relay
+from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.messages import Beacon, ServerInfo, Servers
 
@@ -190,20 +192,24 @@ class ServerList:
         return next((info for info in told if info.node == server), None)
 
     def _as_announced(self, relay: Relay) -> dict[int, ServerInfo]:
-        """What the shared log says. An address at which one was heard is better than its own."""
+        """What the shared log says."""
         members, time_us = relay.members, relay.time_us
         return {
             each.sender.node: ServerInfo(
                 each.sender.node,
                 each.sender.name,
-                self._endpoint.address_of(NodeId(each.sender.node))
-                or next(iter(each.sender.addresses), None),
+                self._address_of(each.sender),
                 "relay" if members.is_alive(each, time_us) else "unreachable",
                 each.read_index,
                 False,
             )
             for each in members.known(time_us)
         }
+
+    def _address_of(self, sender: Sender) -> Address | None:
+        """The advertised address, else the one it was heard from, else its first interface."""
+        heard = None if sender.advertised else self._endpoint.address_of(NodeId(sender.node))
+        return heard or next(iter(sender.addresses), None)
 
     def _as_leader(self, role: Leader) -> dict[int, ServerInfo]:
         """What the acknowledgements say."""

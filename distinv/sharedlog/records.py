@@ -67,6 +67,8 @@ class Sender(msgspec.Struct, frozen=True, array_like=True):
     oldest_protocol: Number
     newest_protocol: Number
     limits: tuple[Limit, ...]
+    advertised: bool = False
+    """The operator gave its address: clients are sent there, wherever servers hear it from."""
 
 
 class Envelope(msgspec.Struct, frozen=True, array_like=True):

@@ -67,6 +67,8 @@ class LogSettings:
     """Names the log for people: no password."""
     addresses: Callable[[], Sequence[Address]]
     """Where others may reach this server, the most likely first."""
+    advertised: bool = False
+    """The operator gave the address."""
 
 
 @define
@@ -128,7 +130,9 @@ class Relay(LocalLog):
         self.signed_off = False
         current = self.membership.current()
         self.cluster_id = 0 if current is None else current.cluster_id
-        self._sender = Sender(self_id, boot, server_name, (), *speaks, told(limits))
+        self._sender = Sender(
+            self_id, boot, server_name, (), *speaks, told(limits), settings.advertised
+        )
         self._addresses_at = now
         self._complaints = RateLimit(timing.alarm_us, limits.notices_max)
         self._ticks = RateLimit(timing.log_patience_us, limits.notices_max)
