@@ -48,16 +48,36 @@ def exported_traces(service: str) -> Iterator[Tracing]:
     """Spans leave by OTLP over HTTP, in a thread. The OTEL_* variables configure it."""
     require_extra("tracing", "opentelemetry.sdk", "opentelemetry.exporter.otlp.proto.http")
     from opentelemetry.exporter.otlp.proto.http.trace_exporter import OTLPSpanExporter
-    from opentelemetry.sdk.resources import Resource
+    from opentelemetry.sdk.resources import OTELResourceDetector, Resource
     from opentelemetry.sdk.trace import TracerProvider
     from opentelemetry.sdk.trace.export import BatchSpanProcessor
 
     from distinv.telemetry.tracing import Tracing
 
-    name = os.environ.get("OTEL_SERVICE_NAME", service)
+    name = OTELResourceDetector().detect().attributes.get("service.name") or service
     provider = TracerProvider(resource=Resource.create({"service.name": name}))
-    provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
+    if _setting("OTEL_TRACES_EXPORTER", supported=("otlp", "none")) == "otlp":
+        _setting(
+            "OTEL_EXPORTER_OTLP_TRACES_PROTOCOL",
+            "OTEL_EXPORTER_OTLP_PROTOCOL",
+            supported=("http/protobuf",),
+        )
+        provider.add_span_processor(BatchSpanProcessor(OTLPSpanExporter()))
     try:
         yield Tracing(provider)
     finally:
         provider.shutdown()
+
+
+def _setting(*variables: str, supported: tuple[str, ...]) -> str:
+    """The value of the first variable that is set; by default, the first supported value."""
+    for variable in variables:
+        value = os.environ.get(variable, "").strip().lower()
+        if value in supported:
+            return value
+        if value:
+            logging.getLogger("distinv").warning(
+                "%s=%s is not supported: --traces uses %s", variable, value, supported[0]
+            )
+            break
+    return supported[0]
