@@ -63,6 +63,7 @@ if TYPE_CHECKING:
         WatchCompacted,
         WrongEventLoop,
     )
+    from distinv.inventory.locations import LocationReopenedWarning
     from distinv.inventory.store import InventoryStore
     from distinv.key_file import new_key
     from distinv.model import (
@@ -151,6 +152,7 @@ _HOMES = {
     "WatchCompacted": "distinv.errors",
     "WrongEventLoop": "distinv.errors",
     "LiveStock": "distinv.client.live",
+    "LocationReopenedWarning": "distinv.inventory.locations",
     "InventoryStore": "distinv.inventory.store",
     "MAIN": "distinv.model",
     "AttributeValue": "distinv.model",
@@ -234,6 +236,7 @@ __all__ = [
     "Lines",
     "LiveStock",
     "Location",
+    "LocationReopenedWarning",
     "LogLost",
     "LogUnavailable",
     "LowStock",

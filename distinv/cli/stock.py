@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import sys
+import warnings
 from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
@@ -69,7 +71,13 @@ def _add_catalogue(commands: Commands) -> None:
     places = add_command(commands, "locations", _locations, "list locations, or put or delete one")
     places.add_argument("action", nargs="?", choices=("list", "put", "delete"), default="list")
     places.add_argument("name", nargs="?")
-    places.add_argument("--not-sellable", action="store_true", help="put: for quarantine and such")
+    sellable = places.add_mutually_exclusive_group()
+    for flag, text in (
+        ("--sellable", "put: on sale; the default, which warns if it reopens a location"),
+        ("--not-sellable", "put: for quarantine and such"),
+        ("--if-missing", "put: create it as sellable, and leave an existing one as it is"),
+    ):
+        sellable.add_argument(flag, action="store_true", help=text)
     add_about(places)
 
 
@@ -197,13 +205,29 @@ def _locations(options: argparse.Namespace) -> int:
             options,
             with_client(options, lambda client: client.delete_location(name, **about_of(options))),
         )
-    location = with_client(
-        options,
-        lambda client: client.put_location(
-            name, sellable=not options.not_sellable, **about_of(options)
-        ),
-    )
+    location = with_client(options, lambda client: _put_location(client, options, name))
     return show(options, plain(location), columns, [location])
+
+
+async def _put_location(
+    client: InventoryClient, options: argparse.Namespace, name: str
+) -> Location:
+    from distinv.inventory.locations import LocationReopenedWarning
+
+    if options.sellable or options.not_sellable or options.if_missing:
+        sellable = None if options.if_missing else options.sellable
+        return await client.put_location(name, sellable=sellable, **about_of(options))
+    with warnings.catch_warnings(
+        record=True, action="always", category=LocationReopenedWarning
+    ) as caught:
+        location = await client.put_location(name, **about_of(options))
+    if any(each.category is LocationReopenedWarning for each in caught):
+        say(
+            f"warning: {name} was not sellable, and is on sale now. --not-sellable closes it "
+            "again; --if-missing leaves an existing location as it is.",
+            to=sys.stderr,
+        )
+    return location
 
 
 def _level(options: argparse.Namespace) -> int:

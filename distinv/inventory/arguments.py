@@ -61,14 +61,18 @@ _OPTIONS = frozenset({"reason", "reference", "note", "occurred_at", "idempotency
 """Those of `calls.CommandOptions`."""
 
 
+def check_keywords(options: Mapping[str, Any], known: frozenset[str], what: str) -> None:
+    """Raises TypeError for a keyword that `**options` has collected and that is not `known`."""
+    if not options.keys() <= known:
+        unknown, names = min(options.keys() - known), ", ".join(sorted(known))
+        raise TypeError(f"there is no option {unknown!r}: {what} takes {names}")
+
+
 def about_of(options: Mapping[str, Any]) -> About:
     """What the options of a command say about it, its key aside. Raises TypeError for others."""
     if not options:
         return commands.NOTHING
-    if not options.keys() <= _OPTIONS:
-        (strange, *_) = sorted(options.keys() - _OPTIONS)
-        known = ", ".join(sorted(_OPTIONS))
-        raise TypeError(f"there is no option {strange!r}: a command takes {known}")
+    check_keywords(options, _OPTIONS, "a command")
     reason, reference, note = (options.get(name) for name in ("reason", "reference", "note"))
     at = options.get("occurred_at")
     if reason is None and reference is None and note is None and at is None:

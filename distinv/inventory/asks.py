@@ -14,6 +14,7 @@ from attrs import frozen
 
 from distinv.errors import InvalidRequest
 from distinv.inventory.arguments import (
+    check_keywords,
     ledger_cursor,
     level_cursor,
     number_of,
@@ -67,6 +68,12 @@ class ReadOptions(TypedDict, total=False):
     """Seconds."""
 
 
+def checked(options: ReadOptions) -> ReadOptions:
+    """Return the options of a query. Raises TypeError for a keyword that is not one of them."""
+    check_keywords(options, ReadOptions.__optional_keys__, "a query")
+    return options
+
+
 @frozen
 class Ask(Generic[T_co]):
     """A checked question, and how its answer becomes a value of type T."""
@@ -109,7 +116,13 @@ def _check_several(what: str, given: object) -> None:
         raise InvalidRequest(f"{what} are several: give a list, [{given!r:.60}].")
 
 
-def available(sku: str, *, locations: Sequence[str] | None = None) -> Ask[int]:
+def available(
+    sku: str, *, location: str | None = None, locations: Sequence[str] | None = None
+) -> Ask[int]:
+    if location is not None:
+        if locations is not None:
+            raise InvalidRequest("Give either location or locations, not both.")
+        locations = (location,)
     _check_several("locations", locations)
     names = None if locations is None else tuple(text(name) for name in locations)
     return _ask(queries.AskAvailable(text(sku), names), lambda answer: int(answer.value))

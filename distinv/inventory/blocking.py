@@ -16,11 +16,18 @@ from typing import Any, Generic, Literal, Self, TypeVar, Unpack
 from attrs import evolve
 
 from distinv.credentials import Claims
+from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.inventory import asks, calls
-from distinv.inventory.asks import Ask, ReadOptions
-from distinv.inventory.calls import Call, CommandOptions
+from distinv.inventory.asks import Ask, ReadOptions, checked
+from distinv.inventory.calls import IMPLICIT_TRUE, Call, CommandOptions
 from distinv.inventory.files import blocking_exchange as exchange
 from distinv.inventory.files.table import ReadingOptions
+from distinv.inventory.locations import (
+    needs_fallback,
+    warn_if_reopened,
+    with_outcome,
+    without_ensure,
+)
 from distinv.inventory.protocol.queries import History
 from distinv.inventory.values import Refusal, over, read_anew
 from distinv.inventory.watching import Watch
@@ -86,6 +93,19 @@ class BlockingInventory(ABC):
         """Have a command applied, once, after those of before."""
         value: T = self._end(self._begin(call, timeout))
         return value
+
+    def _compatible_command(self, call: Call[T], timeout: float | None) -> T:
+        """As `_command`, and also where a server is too old for `put_location(sellable=None)`.
+
+        There the locations are read first, so the command is no longer atomic.
+        """
+        try:
+            return self._command(call, timeout)
+        except (InvalidRequest, VersionMismatch) as error:
+            if not needs_fallback(call, error):
+                raise
+        existing = self.list_locations(timeout=timeout)
+        return self._command(without_ensure(call, existing), timeout)
 
     @abstractmethod
     def _begin(self, call: Call[Any], timeout: float | None) -> Any:
@@ -154,7 +174,7 @@ class BlockingInventory(ABC):
 
     def get_item(self, sku: str, **options: Unpack[ReadOptions]) -> Item:
         """The catalogue entry. Raises UnknownItem."""
-        return self._ask(asks.get_item(sku), options)
+        return self._ask(asks.get_item(sku), checked(options))
 
     def delete_item(
         self,
@@ -177,7 +197,7 @@ class BlockingInventory(ABC):
         **options: Unpack[ReadOptions],
     ) -> Page[Item]:
         """Items whose sku begins with `prefix`, in the order of their skus."""
-        return self._ask(asks.list_items(prefix, after, limit), options)
+        return self._ask(asks.list_items(prefix, after, limit), checked(options))
 
     def set_thresholds(
         self,
@@ -203,22 +223,30 @@ class BlockingInventory(ABC):
         **options: Unpack[ReadOptions],
     ) -> Page[LowStock]:
         """Items at or below their reorder point, in the order of their skus."""
-        return self._ask(asks.list_low_stock(prefix, after, limit), options)
+        return self._ask(asks.list_low_stock(prefix, after, limit), checked(options))
 
     def put_location(
         self,
         name: str,
         *,
-        sellable: bool = True,
+        sellable: bool | None = IMPLICIT_TRUE,
         timeout: float | None = None,
         **options: Unpack[CommandOptions],
     ) -> Location:
-        """Create or change a location; nothing is sold from one that is not `sellable`."""
-        return self._command(calls.put_location(name, sellable=sellable, **options), timeout)
+        """Create or change a location; nothing is sold from one that is not `sellable`.
+
+        `sellable=None` only makes sure that it exists: a new location is sellable, and an existing
+        one is left as it is. The default is True, and issues a LocationReopenedWarning when it puts
+        an existing location on sale.
+        """
+        call = calls.put_location(name, sellable=sellable, **options)
+        location, accepted = self._compatible_command(with_outcome(call), timeout)
+        warn_if_reopened(call, accepted)
+        return location
 
     def list_locations(self, **options: Unpack[ReadOptions]) -> tuple[Location, ...]:
         """All locations, in the order of their names."""
-        return self._ask(asks.list_locations(), options)
+        return self._ask(asks.list_locations(), checked(options))
 
     def delete_location(
         self, name: str, *, timeout: float | None = None, **options: Unpack[CommandOptions]
@@ -230,7 +258,7 @@ class BlockingInventory(ABC):
 
     def level(self, sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> Level:
         """The stock of one sku at one location. Raises UnknownItem, UnknownLocation."""
-        return self._ask(asks.level(sku, location), options)
+        return self._ask(asks.level(sku, location), checked(options))
 
     def levels(
         self, keys: Iterable[str | tuple[str, str]], **options: Unpack[ReadOptions]
@@ -239,17 +267,22 @@ class BlockingInventory(ABC):
 
         A key is a sku (at `main`) or (sku, location). Raises UnknownItem, UnknownLocation.
         """
-        return self._ask(asks.levels(keys), options)
+        return self._ask(asks.levels(keys), checked(options))
 
     def available(
         self,
         sku: str,
         *,
+        location: str | None = None,
         locations: Sequence[str] | None = None,
         **options: Unpack[ReadOptions],
     ) -> int:
-        """What may be sold, over all sellable locations or over those named of them."""
-        return self._ask(asks.available(sku, locations=locations), options)
+        """The units that may be sold: at `location`, over `locations`, or over all locations.
+
+        A location that is not sellable counts as 0. Raises UnknownItem, UnknownLocation.
+        """
+        ask = asks.available(sku, location=location, locations=locations)
+        return self._ask(ask, checked(options))
 
     def list_levels(
         self,
@@ -261,7 +294,9 @@ class BlockingInventory(ABC):
         **options: Unpack[ReadOptions],
     ) -> Page[Level]:
         """Levels by sku and location; with `below`, where less than that is available."""
-        return self._ask(asks.list_levels(prefix, location, below, after, limit), options)
+        return self._ask(
+            asks.list_levels(prefix, location, below, after, limit), checked(options)
+        )
 
     def iter_levels(
         self,
@@ -271,6 +306,7 @@ class BlockingInventory(ABC):
         **options: Unpack[ReadOptions],
     ) -> Iterator[Level]:
         """All pages of `list_levels`. Each page is a consistent cut, their sequence is not."""
+        checked(options)
         page: Page[Level] | None = None
 
         def more() -> Page[Level] | None:
@@ -386,7 +422,10 @@ class BlockingInventory(ABC):
 
         Raises the first refusal.
         """
-        return self._command(calls.execute(ops, **options), timeout)
+        call = calls.execute(ops, **options)
+        receipt, accepted = self._compatible_command(with_outcome(call), timeout)
+        warn_if_reopened(call, accepted)
+        return receipt
 
     def reverse(
         self, seq: int, *, timeout: float | None = None, **options: Unpack[CommandOptions]
@@ -514,7 +553,7 @@ class BlockingInventory(ABC):
         self, reservation: int | Reservation, **options: Unpack[ReadOptions]
     ) -> Reservation:
         """A reservation as it is now, or as it ended. Raises UnknownReservation."""
-        return self._ask(asks.get_reservation(reservation), options)
+        return self._ask(asks.get_reservation(reservation), checked(options))
 
     def list_reservations(
         self,
@@ -538,7 +577,7 @@ class BlockingInventory(ABC):
                 newest_first=newest_first,
             ),
             after,
-            options,
+            checked(options),
         )
 
     # --- stocktake ----------------------------------------------------------------------------
@@ -601,13 +640,13 @@ class BlockingInventory(ABC):
 
     def get_count(self, count: int | Count, **options: Unpack[ReadOptions]) -> Count:
         """A stocktake with all its lines. Raises UnknownCount."""
-        return self._ask(asks.get_count(count), options)
+        return self._ask(asks.get_count(count), checked(options))
 
     def list_counts(
         self, after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
     ) -> Page[Count]:
         """Stocktakes in the order in which they were opened, without their lines."""
-        return self._ask(asks.list_counts(after, limit), options)
+        return self._ask(asks.list_counts(after, limit), checked(options))
 
     # --- looking back -------------------------------------------------------------------------
 
@@ -635,12 +674,12 @@ class BlockingInventory(ABC):
                 newest_first=newest_first,
             ),
             after,
-            options,
+            checked(options),
         )
 
     def digest(self, **options: Unpack[ReadOptions]) -> Digest:
         """The fingerprint of all stock: equal wherever the stock is equal."""
-        return self._ask(asks.digest(), options)
+        return self._ask(asks.digest(), checked(options))
 
     @abstractmethod
     def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:

@@ -13,10 +13,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Generic, TypedDict, TypeVar, Unpack
+from typing import Any, Generic, TypedDict, TypeVar, Unpack, cast
 
 import msgspec
-from attrs import frozen
+from attrs import evolve, frozen
 
 from distinv.errors import InvalidRequest, TooManyLines
 from distinv.inventory.arguments import (
@@ -58,6 +58,15 @@ T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
 
+class _ImplicitTrue(int):
+    def __repr__(self) -> str:
+        return "True"
+
+
+IMPLICIT_TRUE = cast(bool, _ImplicitTrue(True))
+"""A default that equals True, and can be told from a True that the caller has passed."""
+
+
 class CommandOptions(TypedDict, total=False):
     """What every command takes besides its own arguments."""
 
@@ -79,6 +88,8 @@ class Call(Generic[T_co]):
     operations: tuple[Operation, ...]
     idempotency_key: str | None
     read: Callable[[Accepted, str | None], T_co]
+    sellable_by_default: tuple[str, ...] = ()
+    """The locations that it puts on sale only because the caller did not pass `sellable`."""
 
     def encode(self) -> bytes:
         """The command's bytes. Raises TooManyLines when they do not fit one log entry."""
@@ -142,12 +153,18 @@ def set_thresholds(
 
 
 def put_location(
-    name: str, *, sellable: bool = True, **options: Unpack[CommandOptions]
+    name: str, *, sellable: bool | None = IMPLICIT_TRUE, **options: Unpack[CommandOptions]
 ) -> Call[Location]:
+    """`sellable=None` creates a sellable location, and leaves an existing one as it is."""
+    name, about = text(name), about_of(options)
+    if sellable is None:
+        return _call(commands.EnsureLocation(name, about), options, last_location)
+    if sellable is IMPLICIT_TRUE:
+        call = _call(commands.PutLocation(name, True, about), options, last_location)
+        return evolve(call, sellable_by_default=(name,))
     if not isinstance(sellable, bool):
-        raise InvalidRequest("sellable must be a bool.")
-    operation = commands.PutLocation(text(name), sellable, about_of(options))
-    return _call(operation, options, last_location)
+        raise InvalidRequest("sellable must be a bool or None.")
+    return _call(commands.PutLocation(name, sellable, about), options, last_location)
 
 
 def delete_location(name: str, **options: Unpack[CommandOptions]) -> Call[Receipt]:
@@ -326,6 +343,7 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
     """
     common = about_of(options)
     operations: list[Operation] = []
+    by_default: list[str] = []
     for call in ops:
         if not isinstance(call, Call):
             raise InvalidRequest(f"execute takes calls such as receive(...), not {call!r:.60}.")
@@ -335,7 +353,9 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
             msgspec.structs.replace(operation, about=filled(operation.about, common))
             for operation in call.operations
         )
-    return _together(operations, options.get("idempotency_key"), receipt_of)
+        by_default += call.sellable_by_default
+    whole_call = _together(operations, options.get("idempotency_key"), receipt_of)
+    return evolve(whole_call, sellable_by_default=tuple(by_default)) if by_default else whole_call
 
 
 def together(operations: Sequence[Operation], idempotency_key: str | None) -> Call[Accepted]:

@@ -18,11 +18,18 @@ from typing import Any, Generic, Literal, Self, TypeVar, Unpack
 from attrs import evolve
 
 from distinv.credentials import Claims
+from distinv.errors import InvalidRequest, VersionMismatch
 from distinv.inventory import asks, calls
-from distinv.inventory.asks import Ask, ReadOptions
-from distinv.inventory.calls import Call, CommandOptions
+from distinv.inventory.asks import Ask, ReadOptions, checked
+from distinv.inventory.calls import IMPLICIT_TRUE, Call, CommandOptions
 from distinv.inventory.files import exchange
 from distinv.inventory.files.table import ReadingOptions
+from distinv.inventory.locations import (
+    needs_fallback,
+    warn_if_reopened,
+    with_outcome,
+    without_ensure,
+)
 from distinv.inventory.protocol.queries import History
 from distinv.inventory.values import Refusal, over, read_anew
 from distinv.inventory.watching import Watch
@@ -88,6 +95,19 @@ class AsyncInventory(ABC):
         """Have a command applied, once, after those of before."""
         value: T = await self._end(await self._begin(call, timeout))
         return value
+
+    async def _compatible_command(self, call: Call[T], timeout: float | None) -> T:
+        """As `_command`, and also where a server is too old for `put_location(sellable=None)`.
+
+        There the locations are read first, so the command is no longer atomic.
+        """
+        try:
+            return await self._command(call, timeout)
+        except (InvalidRequest, VersionMismatch) as error:
+            if not needs_fallback(call, error):
+                raise
+        existing = await self.list_locations(timeout=timeout)
+        return await self._command(without_ensure(call, existing), timeout)
 
     @abstractmethod
     async def _begin(self, call: Call[Any], timeout: float | None) -> Any:
@@ -156,7 +176,7 @@ class AsyncInventory(ABC):
 
     async def get_item(self, sku: str, **options: Unpack[ReadOptions]) -> Item:
         """The catalogue entry. Raises UnknownItem."""
-        return await self._ask(asks.get_item(sku), options)
+        return await self._ask(asks.get_item(sku), checked(options))
 
     async def delete_item(
         self,
@@ -179,7 +199,7 @@ class AsyncInventory(ABC):
         **options: Unpack[ReadOptions],
     ) -> Page[Item]:
         """Items whose sku begins with `prefix`, in the order of their skus."""
-        return await self._ask(asks.list_items(prefix, after, limit), options)
+        return await self._ask(asks.list_items(prefix, after, limit), checked(options))
 
     async def set_thresholds(
         self,
@@ -205,22 +225,30 @@ class AsyncInventory(ABC):
         **options: Unpack[ReadOptions],
     ) -> Page[LowStock]:
         """Items at or below their reorder point, in the order of their skus."""
-        return await self._ask(asks.list_low_stock(prefix, after, limit), options)
+        return await self._ask(asks.list_low_stock(prefix, after, limit), checked(options))
 
     async def put_location(
         self,
         name: str,
         *,
-        sellable: bool = True,
+        sellable: bool | None = IMPLICIT_TRUE,
         timeout: float | None = None,
         **options: Unpack[CommandOptions],
     ) -> Location:
-        """Create or change a location; nothing is sold from one that is not `sellable`."""
-        return await self._command(calls.put_location(name, sellable=sellable, **options), timeout)
+        """Create or change a location; nothing is sold from one that is not `sellable`.
+
+        `sellable=None` only makes sure that it exists: a new location is sellable, and an existing
+        one is left as it is. The default is True, and issues a LocationReopenedWarning when it puts
+        an existing location on sale.
+        """
+        call = calls.put_location(name, sellable=sellable, **options)
+        location, accepted = await self._compatible_command(with_outcome(call), timeout)
+        warn_if_reopened(call, accepted)
+        return location
 
     async def list_locations(self, **options: Unpack[ReadOptions]) -> tuple[Location, ...]:
         """All locations, in the order of their names."""
-        return await self._ask(asks.list_locations(), options)
+        return await self._ask(asks.list_locations(), checked(options))
 
     async def delete_location(
         self, name: str, *, timeout: float | None = None, **options: Unpack[CommandOptions]
@@ -232,7 +260,7 @@ class AsyncInventory(ABC):
 
     async def level(self, sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> Level:
         """The stock of one sku at one location. Raises UnknownItem, UnknownLocation."""
-        return await self._ask(asks.level(sku, location), options)
+        return await self._ask(asks.level(sku, location), checked(options))
 
     async def levels(
         self, keys: Iterable[str | tuple[str, str]], **options: Unpack[ReadOptions]
@@ -241,17 +269,22 @@ class AsyncInventory(ABC):
 
         A key is a sku (at `main`) or (sku, location). Raises UnknownItem, UnknownLocation.
         """
-        return await self._ask(asks.levels(keys), options)
+        return await self._ask(asks.levels(keys), checked(options))
 
     async def available(
         self,
         sku: str,
         *,
+        location: str | None = None,
         locations: Sequence[str] | None = None,
         **options: Unpack[ReadOptions],
     ) -> int:
-        """What may be sold, over all sellable locations or over those named of them."""
-        return await self._ask(asks.available(sku, locations=locations), options)
+        """The units that may be sold: at `location`, over `locations`, or over all locations.
+
+        A location that is not sellable counts as 0. Raises UnknownItem, UnknownLocation.
+        """
+        ask = asks.available(sku, location=location, locations=locations)
+        return await self._ask(ask, checked(options))
 
     async def list_levels(
         self,
@@ -263,7 +296,9 @@ class AsyncInventory(ABC):
         **options: Unpack[ReadOptions],
     ) -> Page[Level]:
         """Levels by sku and location; with `below`, where less than that is available."""
-        return await self._ask(asks.list_levels(prefix, location, below, after, limit), options)
+        return await self._ask(
+            asks.list_levels(prefix, location, below, after, limit), checked(options)
+        )
 
     def iter_levels(
         self,
@@ -273,6 +308,7 @@ class AsyncInventory(ABC):
         **options: Unpack[ReadOptions],
     ) -> AsyncIterator[Level]:
         """All pages of `list_levels`. Each page is a consistent cut, their sequence is not."""
+        checked(options)
         page: Page[Level] | None = None
 
         async def more() -> Page[Level] | None:
@@ -388,7 +424,10 @@ class AsyncInventory(ABC):
 
         Raises the first refusal.
         """
-        return await self._command(calls.execute(ops, **options), timeout)
+        call = calls.execute(ops, **options)
+        receipt, accepted = await self._compatible_command(with_outcome(call), timeout)
+        warn_if_reopened(call, accepted)
+        return receipt
 
     async def reverse(
         self, seq: int, *, timeout: float | None = None, **options: Unpack[CommandOptions]
@@ -516,7 +555,7 @@ class AsyncInventory(ABC):
         self, reservation: int | Reservation, **options: Unpack[ReadOptions]
     ) -> Reservation:
         """A reservation as it is now, or as it ended. Raises UnknownReservation."""
-        return await self._ask(asks.get_reservation(reservation), options)
+        return await self._ask(asks.get_reservation(reservation), checked(options))
 
     async def list_reservations(
         self,
@@ -540,7 +579,7 @@ class AsyncInventory(ABC):
                 newest_first=newest_first,
             ),
             after,
-            options,
+            checked(options),
         )
 
     # --- stocktake ----------------------------------------------------------------------------
@@ -603,13 +642,13 @@ class AsyncInventory(ABC):
 
     async def get_count(self, count: int | Count, **options: Unpack[ReadOptions]) -> Count:
         """A stocktake with all its lines. Raises UnknownCount."""
-        return await self._ask(asks.get_count(count), options)
+        return await self._ask(asks.get_count(count), checked(options))
 
     async def list_counts(
         self, after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
     ) -> Page[Count]:
         """Stocktakes in the order in which they were opened, without their lines."""
-        return await self._ask(asks.list_counts(after, limit), options)
+        return await self._ask(asks.list_counts(after, limit), checked(options))
 
     # --- looking back -------------------------------------------------------------------------
 
@@ -637,12 +676,12 @@ class AsyncInventory(ABC):
                 newest_first=newest_first,
             ),
             after,
-            options,
+            checked(options),
         )
 
     async def digest(self, **options: Unpack[ReadOptions]) -> Digest:
         """The fingerprint of all stock: equal wherever the stock is equal."""
-        return await self._ask(asks.digest(), options)
+        return await self._ask(asks.digest(), checked(options))
 
     @abstractmethod
     async def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:

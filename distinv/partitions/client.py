@@ -30,6 +30,7 @@ from distinv.inventory.files import exchange
 from distinv.inventory.files.exporting import ConsistentExport
 from distinv.inventory.methods import AsyncInventory, AsyncStream
 from distinv.inventory.protocol.commands import (
+    EnsureLocation,
     Operation,
     PutItem,
     PutLocation,
@@ -219,7 +220,9 @@ class PartitionedClient(AsyncInventory):
         Commands for the same partition leave here in the order in which they were called.
         """
         requests = self._requests(timeout)
-        create = any(isinstance(each, PutItem | PutLocation) for each in operations)
+        create = any(
+            isinstance(each, PutItem | PutLocation | EnsureLocation) for each in operations
+        )
         earlier = [done for done, others in self._waiting.items() if others & parts.keys()]
         done = anyio.Event()
         self._waiting[done] = set(parts)
@@ -250,7 +253,8 @@ class PartitionedClient(AsyncInventory):
             return call.read(accepted, key or resolving.session_key_in(number, own_key))
 
         try:
-            return await self._clients[number - 1]._command(Call(share, key, read), timeout)
+            client = self._clients[number - 1]
+            return await client._compatible_command(Call(share, key, read), timeout)
         except OutcomeUnknown as error:
             if parse_session_key(error.idempotency_key or "") is not None:
                 error.idempotency_key = resolving.session_key_in(number, error.idempotency_key)

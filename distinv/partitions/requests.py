@@ -47,7 +47,7 @@ class Requests:
         return evolve(self, deadline_s=anyio.current_time() + seconds)
 
     async def call(self, number: int, call: Call[T]) -> T:
-        return await self.clients[number - 1]._command(call, self.time_left_s())
+        return await self.clients[number - 1]._compatible_command(call, self.time_left_s())
 
     async def send(self, number: int, *operations: Operation, key: str | None = None) -> Accepted:
         return await self.call(number, calls.together(operations, key))

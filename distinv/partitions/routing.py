@@ -79,7 +79,7 @@ def _shares(operation: c.Operation, count: int) -> dict[int, c.Operation]:
             return {number: replace(operation, lines=tuple(own)) for number, own in lines.items()}
         case c.PutItem() | c.DeleteItem() | c.SetOnHand() | c.SetThresholds():
             return {partition_number(operation.sku, count): operation}
-        case c.PutLocation() | c.DeleteLocation():
+        case c.PutLocation() | c.EnsureLocation() | c.DeleteLocation():
             return dict.fromkeys(range(1, count + 1), operation)
         case c.Extend() | c.Commit() | c.Release() | c.Fulfill():
             number, local = local_id(operation.reservation, count)

@@ -29,7 +29,7 @@ def check_can_be_split(operations: Sequence[c.Operation]) -> None:
             "A reservation belongs to one partition, and these skus are in several: make one for "
             "each sku, or for each group of .split(lines)."
         )
-    if not all(type(each) is type(operations[0]) and _is_plain(each) for each in operations):
+    if c.kind_of(operations) == "execute" or not all(map(_is_plain, operations)):
         raise InvalidRequest(
             "These operations concern several partitions, and cannot be all or nothing: send "
             "them one by one, or use .partition(sku).execute(ops) for those of one partition."
@@ -40,7 +40,9 @@ def _is_plain(operation: c.Operation) -> bool:
     match operation:
         case c.PutItem(if_version=None) | c.SetOnHand(force=True) | c.SetThresholds():
             return True
-        case c.Receive() | c.Adjust() | c.Transfer() | c.PutLocation() | c.DeleteLocation():
+        case c.Receive() | c.Adjust() | c.Transfer():
+            return True
+        case c.PutLocation() | c.EnsureLocation() | c.DeleteLocation():
             return True
     return False
 

@@ -265,3 +265,16 @@ def test_a_quantity_is_a_whole_number(text: str) -> None:
         parse_line(text)
     with pytest.raises(InvalidRequest):
         parse_line("a")
+
+
+def test_locations_put_warns_only_when_its_default_reopens(shop: CommandLine) -> None:
+    for flags, sellable, warns in (
+        (["--if-missing"], True, False),
+        (["--not-sellable"], False, False),
+        (["--if-missing"], False, False),
+        ([], True, True),
+        (["--not-sellable"], False, False),
+        (["--sellable"], True, False),
+    ):
+        put = shop("locations", "put", "returns", *flags, "--json")
+        assert (put.json["sellable"], "is on sale now" in put.err) == (sellable, warns)

@@ -177,8 +177,10 @@ class PlainInventory:
         self.signals.pop(sku, None)
         self._note(self.items.pop(sku))
 
-    def put_location(self, name: str, sellable: bool) -> Row:
-        self.places[name] = {"name": name, "sellable": sellable, "version": self.seq}
+    def put_location(self, name: str, sellable: bool | None) -> Row:
+        if sellable is not None or name not in self.places:
+            row = {"name": name, "sellable": sellable is not False, "version": self.seq}
+            self.places[name] = row
         return self._note(self.places[name])
 
     def delete_location(self, name: str) -> None:

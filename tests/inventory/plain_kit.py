@@ -126,7 +126,7 @@ def _arguments(draw: st.DrawFn, name: str, board: PlainInventory) -> Row:
                 given["on_shortage"] = draw(st.sampled_from(["release_held", "reject"]))
             return given
         case "put_location":
-            return {"name": draw(PLACES), "sellable": draw(st.booleans())}
+            return {"name": draw(PLACES), "sellable": draw(st.none() | st.booleans())}
         case "delete_location":
             return {"name": draw(st.sampled_from([*_empty(board, 1), "back", "hidden", "main"]))}
         case "set_thresholds":

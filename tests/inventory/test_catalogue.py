@@ -108,7 +108,7 @@ def test_locations(store: CheckedStore) -> None:
     assert store.put_location("back", sellable=False) == Location("back", False, 1)
     store.put_item("A")
     store.receive({"A": 1}, location="back")
-    assert store.put_location("back") == Location("back", True, 4)
+    assert store.put_location("back", sellable=True) == Location("back", True, 4)
     with pytest.raises(ItemNotEmpty):
         store.delete_location("back")
     store.transfer({"A": 1}, "back", "main")

@@ -166,12 +166,13 @@ class Execution:
                 message = f"The store is damaged: a key leads to no ledger row {accepted.seq}."
                 raise StorageError(message)
             return accepted_again(record)
+        places = transaction.locations
         whole = Accepted(
             accepted.seq,
             accepted.time_us,
             tuple([cell.row() for cell in {shift[0]: None for shift in transaction.shifts}]),
             tuple([cell.row() for cell in transaction.items]) if transaction.items else (),
-            tuple([cell.row() for cell in transaction.locations]) if transaction.locations else (),
+            (*transaction.reopened, *[cell.row() for cell in places]) if places else (),
         )
         return with_subjects(whole, transaction.subjects) if transaction.subjects else whole
 

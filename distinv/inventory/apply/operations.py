@@ -21,6 +21,7 @@ from distinv.inventory.protocol.commands import (
     Adjust,
     DeleteItem,
     DeleteLocation,
+    EnsureLocation,
     PutItem,
     PutLocation,
     Receive,
@@ -174,8 +175,19 @@ def _put_location(transaction: Transaction, operation: PutLocation) -> None:
         transaction.remember(_restore_place, tables, cell, cell.sellable, cell.version)
         if cell.sellable != operation.sellable and cell.stocked:
             tables.thresholds.places_changed = True
+        if operation.sellable and not cell.sellable:
+            transaction.reopened.append(cell.row())
         cell.sellable, cell.version = operation.sellable, transaction.seq
         tables.change_place(cell)
+    transaction.locations.append(cell)
+    transaction.record(Kind.PUT_LOCATION, operation.about, place=cell.row())
+
+
+def _ensure_location(transaction: Transaction, operation: EnsureLocation) -> None:
+    cell = transaction.tables.find_place(operation.name)
+    if cell is None:
+        _put_location(transaction, PutLocation(operation.name, True, operation.about))
+        return
     transaction.locations.append(cell)
     transaction.record(Kind.PUT_LOCATION, operation.about, place=cell.row())
 
@@ -251,6 +263,7 @@ APPLY: dict[type, Callable[[Transaction, Any], None]] = {
     PutItem: _put_item,
     DeleteItem: _delete_item,
     PutLocation: _put_location,
+    EnsureLocation: _ensure_location,
     DeleteLocation: _delete_location,
     Receive: _receive,
     Ship: _ship,

@@ -55,6 +55,8 @@ class Transaction(msgspec.Struct):
     """Every change of a level."""
     items: list[ItemCell] = []
     locations: list[PlaceCell] = []
+    reopened: list[LocationRow] = []
+    """The locations that it has put on sale, as they were before."""
     weight: int = 0
     """How much was done so far, in lines: they cost the time, whoever has given them."""
     subjects: list[Subject] = []

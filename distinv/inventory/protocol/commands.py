@@ -203,6 +203,13 @@ class SetThresholds(ArrayStruct, frozen=True, tag=20):
     about: About = NOTHING
 
 
+class EnsureLocation(ArrayStruct, frozen=True, tag=21):
+    """Create a sellable location unless it exists; an existing one is left as it is."""
+
+    name: str
+    about: About = NOTHING
+
+
 Operation: TypeAlias = (
     PutItem
     | DeleteItem
@@ -224,6 +231,7 @@ Operation: TypeAlias = (
     | DiscardCount
     | Reverse
     | SetThresholds
+    | EnsureLocation
 )
 
 
@@ -248,6 +256,7 @@ OPERATION_SINCE: dict[type[Operation], int] = {
     DiscardCount: 1,
     Reverse: 1,
     SetThresholds: 1,
+    EnsureLocation: 3,
 }
 """The protocol since which each exists, for ever. A leader takes none before all servers are known
 to speak that; a server that meets one that is not here stops, and has to be upgraded. An operation
@@ -296,8 +305,8 @@ def decode_command_untrusted(data: bytes, limits: Limits = LIMITS) -> Command:
 
 def kind_of(operations: Sequence[Operation]) -> str:
     """A command's name for metrics and traces: `ship`, `put_item`, or `execute` for a mix."""
-    names = {type(operation).__name__ for operation in operations}
-    return _snake_case(names.pop()) if len(names) == 1 else "execute"
+    kinds = {PutLocation if type(each) is EnsureLocation else type(each) for each in operations}
+    return _snake_case(kinds.pop().__name__) if len(kinds) == 1 else "execute"
 
 
 @lru_cache
@@ -517,7 +526,7 @@ def _check_delete_item(operation: DeleteItem, limits: Limits) -> None:
         check_version(operation.if_version)
 
 
-def _check_place(operation: PutLocation | DeleteLocation, limits: Limits) -> None:
+def _check_place(operation: PutLocation | EnsureLocation | DeleteLocation, limits: Limits) -> None:
     check_location(operation.name, limits)
 
 
@@ -572,6 +581,7 @@ _CHECKS: dict[type[Operation], Callable[[Any, Limits], None]] = {
     PutItem: _check_put_item,
     DeleteItem: _check_delete_item,
     PutLocation: _check_place,
+    EnsureLocation: _check_place,
     DeleteLocation: _check_place,
     Receive: _check_moves,
     Ship: _check_moves,

@@ -144,6 +144,8 @@ class Accepted(ArrayStruct, frozen=True, tag=1):
     """Each level that was named, once, as the command left it."""
     items: tuple[ItemRow, ...] = ()
     locations: tuple[LocationRow, ...] = ()
+    """Those that were put, as the command left them. In the first answer to a command, the earlier
+    rows of the locations that it has put on sale come before them."""
     replayed: bool = False
     reservations: tuple[ReservationRow, ...] = ()
     counts: tuple[CountRow, ...] = ()

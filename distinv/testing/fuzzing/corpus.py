@@ -139,6 +139,7 @@ def work() -> list[Call[Any]]:
         calls.reserve({"apple": 1}, ttl=0.2),
         calls.reverse(9),
         calls.reverse(9),
+        calls.put_location("shelf", sellable=None),
         *(calls.receive({"apple": 1}) for _ in range(20)),
     ]
 

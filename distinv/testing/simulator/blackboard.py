@@ -118,7 +118,9 @@ class Blackboard:
     def _put_item(self, operation: wire.PutItem, time_us: int) -> None:
         self.items.add(operation.sku)
 
-    def _put_location(self, operation: wire.PutLocation, time_us: int) -> None:
+    def _put_location(
+        self, operation: wire.PutLocation | wire.EnsureLocation, time_us: int
+    ) -> None:
         self.locations.add(operation.name)
 
     def _set_thresholds(self, operation: wire.SetThresholds, time_us: int) -> None:
@@ -301,6 +303,7 @@ def _opposite(moves: Moves) -> Moves:
 _OPERATIONS: dict[type, Callable[[Blackboard, Any, int], None]] = {
     wire.PutItem: Blackboard._put_item,
     wire.PutLocation: Blackboard._put_location,
+    wire.EnsureLocation: Blackboard._put_location,
     wire.SetThresholds: Blackboard._set_thresholds,
     wire.Receive: Blackboard._receive,
     wire.Ship: Blackboard._ship,

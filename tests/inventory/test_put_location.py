@@ -1,0 +1,124 @@
+"""`put_location` creates without changing, and warns when its default reopens a location."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+from inventory_kit import CheckedStore
+
+from distinv import (
+    InvalidRequest,
+    Location,
+    LocationReopenedWarning,
+    PartitionedClient,
+    UnknownItem,
+    calls,
+)
+from distinv.inventory.protocol.commands import OPERATION_SINCE, Command, EnsureLocation
+from distinv.inventory.protocol.refusals import Reason, error_of
+from distinv.testing import MemoryCluster, jumping_clock
+
+
+@pytest.fixture
+def anyio_backend() -> tuple[str, dict[str, Any]]:
+    return jumping_clock("asyncio")
+
+
+def settings(locations: tuple[Location, ...]) -> dict[str, bool]:
+    return {each.name: each.sellable for each in locations}
+
+
+def test_sellable_none_creates_a_location_and_changes_none(shop: CheckedStore) -> None:
+    before = shop.list_locations()
+    assert tuple(shop.put_location(each.name, sellable=None) for each in before) == before
+    assert shop.list_locations() == before
+    assert shop.put_location("new", sellable=None) == Location("new", True, shop.seq)
+
+
+def test_sellable_none_is_undone_with_its_command(shop: CheckedStore) -> None:
+    with pytest.raises(UnknownItem):
+        shop.execute([calls.put_location("new", sellable=None), calls.receive({"nothing": 1})])
+    assert "new" not in settings(shop.list_locations())
+
+
+def test_only_sellable_none_needs_protocol_3() -> None:
+    needed = [
+        Command(calls.put_location("shelf", **given).operations).protocol
+        for given in ({}, {"sellable": False}, {"sellable": None})
+    ]
+    assert needed == [1, 1, 3]
+
+
+def test_the_default_warns_its_caller_when_it_reopens_a_location(shop: CheckedStore) -> None:
+    with pytest.warns(LocationReopenedWarning, match="'quarantine' was not sellable") as caught:
+        assert shop.put_location("quarantine", idempotency_key="once").sellable
+    assert [each.filename for each in caught] == [__file__]
+    assert shop.put_location("quarantine", idempotency_key="once").replayed
+    shop.put_location("quarantine", sellable=False)
+    with pytest.warns(LocationReopenedWarning, match="'quarantine'") as caught:
+        shop.execute([calls.put_location("back"), calls.put_location("quarantine")])
+    assert len(caught) == 1
+
+
+@pytest.mark.filterwarnings("error")
+def test_put_location_warns_in_no_other_case(shop: CheckedStore) -> None:
+    assert shop.put_location("new").sellable
+    assert shop.put_location("back").sellable
+    assert shop.put_location("quarantine", sellable=True).sellable
+
+
+def test_put_item_keeps_what_is_not_given(store: CheckedStore) -> None:
+    given = {"name": "Flour", "unit": "kg", "scale": 3, "attributes": {"a": 1}}
+    store.put_item("FLOUR", discontinued=True, **given)
+    item = store.put_item("FLOUR")
+    assert item.discontinued
+    assert {name: getattr(item, name) for name in given} == given
+
+
+class OldLeader(CheckedStore):
+    """Cannot decode the operation, as a server of protocol 2."""
+
+    def _command(self, call: Any, timeout: float | None) -> Any:
+        if any(isinstance(each, EnsureLocation) for each in call.operations):
+            raise InvalidRequest(str(error_of(Reason.NO_COMMAND)))
+        return super()._command(call, timeout)
+
+
+def test_sellable_none_works_with_a_leader_that_cannot_decode_it() -> None:
+    with OldLeader() as store:
+        store.put_location("damaged", sellable=False)
+        assert not store.put_location("damaged", sellable=None).sellable
+        ops = [calls.put_location("closed", sellable=False)]
+        ops += [calls.put_location(name, sellable=None) for name in ("closed", "damaged", "new")]
+        store.execute(ops, idempotency_key="start")
+        assert store.execute(ops, idempotency_key="start").replayed
+        expected = {"closed": False, "damaged": False, "main": True, "new": True}
+        assert settings(store.list_locations()) == expected
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("upgraded", [True, False])
+async def test_put_location_over_partitions(
+    upgraded: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if not upgraded:  # the leaders refuse it as they do while a follower is older
+        monkeypatch.setitem(OPERATION_SINCE, EnsureLocation, 99)
+    async with (
+        MemoryCluster(1, name="shop-1") as one,
+        MemoryCluster(1, name="shop-2") as two,
+        PartitionedClient([one.client(), two.client()]) as shop,
+    ):
+        assert (await shop.put_location("damaged", sellable=None)).sellable
+        await shop.execute(
+            [
+                calls.put_location("damaged", sellable=False),
+                calls.put_location("new", sellable=None),
+            ]
+        )
+        assert not (await shop.put_location("damaged", sellable=None)).sellable
+        for each in shop.partitions:
+            expected = {"damaged": False, "main": True, "new": True}
+            assert settings(await each.list_locations()) == expected
+        with pytest.warns(LocationReopenedWarning):
+            assert (await shop.put_location("damaged")).sellable

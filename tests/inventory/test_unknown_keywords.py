@@ -1,0 +1,89 @@
+"""No method ignores a keyword that it does not know."""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+from inventory_kit import CheckedStore
+
+import distinv
+import distinv.sync
+from distinv import InvalidRequest, UnknownLocation, calls
+from distinv.client.live import LiveReads
+from distinv.inventory.methods import AsyncInventory
+
+ARGUMENTS = {
+    "sku": "A",
+    "name": "back",
+    "lines": {"A": 1},
+    "keys": ["A"],
+    "ops": [calls.receive({"A": 1})],
+    "source": "main",
+    "destination": "back",
+    "key": "order-1",
+}
+"""Valid values for required parameters; for all others 1 will do."""
+
+
+def methods_of(owner: Any) -> dict[str, Callable[..., Any]]:
+    names = [name for name in dir(owner) if not name.startswith("_")]
+    found = [name for name in names if inspect.isfunction(inspect.getattr_static(owner, name))]
+    return {name: getattr(owner, name) for name in found}
+
+
+OWNERS: dict[str, Callable[[], Any]] = {
+    "store": distinv.InventoryStore,
+    "client": lambda: distinv.InventoryClient("shop"),
+    "sync client": lambda: distinv.sync.InventoryClient("shop"),
+    "partitioned": lambda: distinv.PartitionedClient(["a", "b"]),
+    "sync partitioned": lambda: distinv.sync.PartitionedClient(["a", "b"]),
+    "live": lambda: distinv.LiveStock(distinv.InventoryClient("shop")),
+    "sync live": lambda: distinv.sync.LiveStock(distinv.sync.InventoryClient("shop")),
+    "calls": lambda: calls,
+}
+"""None of the clients is opened: the keyword is refused before anything is sent."""
+
+
+async def run(method: Callable[..., Any], **arguments: Any) -> None:
+    result = method(**arguments)
+    if inspect.isawaitable(result):
+        await result
+    elif hasattr(result, "__aenter__"):
+        await result.__aenter__()
+    elif hasattr(result, "__enter__"):
+        result.__enter__()
+
+
+@pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
+@pytest.mark.parametrize("owner", OWNERS)
+async def test_every_method_refuses_an_unknown_keyword(owner: str, anyio_backend: str) -> None:
+    methods = methods_of(OWNERS[owner]())
+    expected = LiveReads if "live" in owner else calls if owner == "calls" else AsyncInventory
+    assert methods.keys() >= methods_of(expected).keys() > set()
+    for method in methods.values():
+        required = {
+            name: ARGUMENTS.get(name, 1)
+            for name, each in inspect.signature(method).parameters.items()
+            if each.default is each.empty and each.kind is not each.VAR_KEYWORD
+        }
+        with pytest.raises(TypeError, match="'colour'"):
+            await run(method, **required, colour="red")
+
+
+def test_the_store_accepts_the_read_options_of_a_client(shop: CheckedStore) -> None:
+    assert shop.available("A", read="local", min_seq=1, timeout=1.0) == 10
+
+
+def test_available_at_one_location(shop: CheckedStore) -> None:
+    shop.transfer({"A": 3}, "main", "back")
+    shop.transfer({"A": 1}, "main", "quarantine")
+    found = [shop.available("A", location=each) for each in (None, "main", "back", "quarantine")]
+    assert found == [9, 6, 3, 0]
+    with pytest.raises(UnknownLocation):
+        shop.available("A", location="nowhere")
+    with pytest.raises(InvalidRequest, match="either location or locations"):
+        shop.available("A", location="main", locations=["back"])
