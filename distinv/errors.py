@@ -194,7 +194,11 @@ class ItemDiscontinued(Rejected):
 
 
 class Unavailable(DistinvError):
-    """The command was certainly not applied. Sending it again is safe."""
+    """The command was certainly not applied. Sending it again is safe.
+
+    This covers every attempt with the same idempotency key whose outcome this process has not
+    learned. It says nothing about attempts by other processes, or before a restart.
+    """
 
     code = "unavailable"
     retryable = True
@@ -246,7 +250,11 @@ class Overloaded(Unavailable):
 
 
 class OutcomeUnknown(DistinvError, TimeoutError):
-    """The command may have been applied. Ask `resolve(error.idempotency_key)` what became of it."""
+    """The command may have been applied. Ask `resolve(error.idempotency_key)` what became of it.
+
+    Only a receipt or a refusal settles it. If a retry with the same key fails, this error is
+    raised again, with the failure as its `__cause__`.
+    """
 
     code = "outcome_unknown"
 

@@ -16,12 +16,13 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, AsyncExitStack, suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, Protocol, Self, TypeVar
+from typing import Any, Protocol, Self, TypeAlias, TypeVar
 
 import anyio
 import anyio.to_thread
 from attrs import evolve
 
+from distinv.client.attempts import Attempt, Attempts, is_refusal, still_unknown
 from distinv.client.availability import RETRY_AFTER
 from distinv.client.driver import SECOND_US, ClientDriver, Waiter, complain, monotonic_us
 from distinv.client.key_change import Ask as AskServer
@@ -47,8 +48,10 @@ from distinv.discovery.guarded import GuardedDiscovery
 from distinv.errors import (
     ConfigError,
     DistinvError,
+    IdempotencyKeyReused,
     InvalidRequest,
     NotFound,
+    OutcomeUnknown,
     PermissionDenied,
     Unavailable,
     WrongEventLoop,
@@ -80,6 +83,8 @@ from distinv.wire.keyring import seal_for
 from distinv.wire.messages import KeyAnswer, StatusReply
 
 T = TypeVar("T")
+_Begun: TypeAlias = tuple[Call[T], Waiter, Attempt | None, int]
+"""A command that was taken in; the last part is its deadline."""
 
 KEY_VARIABLE = "DISTINV_KEY"
 
@@ -110,6 +115,9 @@ class InventoryClient(AsyncInventory):
     `InvalidRequest`), in `Unavailable` (certainly not applied), or in `OutcomeUnknown`, whose
     `idempotency_key` is for `resolve`. While no server can be reached because of its key or
     version, that is `PermissionDenied` or `VersionMismatch`.
+
+    After an unknown outcome only a receipt or a refusal settles an idempotency key. Until then a
+    retry with the key that fails raises `OutcomeUnknown` again, in every client of this process.
     """
 
     def __init__(
@@ -168,6 +176,8 @@ class InventoryClient(AsyncInventory):
         self._is_called_inside: Callable[[], bool] = lambda: True
         """Whether a task of the event loop calls in which it was entered."""
         self._left = False
+        self._endpoint: Endpoint | None = None
+        self._attempts = Attempts(self._cluster_name, self._cluster_id)
 
     # --- the context --------------------------------------------------------------------------
 
@@ -226,7 +236,7 @@ class InventoryClient(AsyncInventory):
         )
         discovery = GuardedDiscovery(found, config, complain)
         stack.push_async_callback(_close_shielded, discovery)
-        endpoint = Endpoint(
+        endpoint = self._endpoint = Endpoint(
             self_id=random_id(),
             boot=random_id(),
             seal=seal_for(self._key),
@@ -253,20 +263,44 @@ class InventoryClient(AsyncInventory):
 
     async def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
         deadline = self._deadline(timeout)
+        self._require_driver()
+        asks.resolve(key)  # raises InvalidRequest
+
+        async def look() -> Receipt | Refusal | None:
+            return (await self._decide(key, deadline)).conclude()
+
+        return await self._attempts.resolve(key, partial(self._fence, key, deadline), look)
+
+    async def _fence(self, key: str, deadline: int) -> bool:
+        """Have the log decide the abandoned attempts with a key; False if that is not permitted."""
+        if not self._cluster_id():  # Session ids mean something only in their own cluster.
+            await self._ask_until(asks.resolve(key), deadline)
+        try:
+            for abandoned in self._attempts.abandoned(key):
+                await self._decide(abandoned, deadline)
+        except PermissionDenied:
+            return False
+        except OutcomeUnknown as error:
+            error.idempotency_key = key
+            raise
+        return True
+
+    async def _decide(self, key: str, deadline: int) -> Resolution:
+        """Look a key up. For a session's key, first have the log decide its number."""
         driver = self._require_driver()
         session = driver.session
-        own = parse_session_key(key) if isinstance(key, str) else None
+        own = parse_session_key(key)
         if own is not None and session.knows(*own):
             ended = await driver.call(lambda now: session.outcome_of(*own, deadline))
             assert ended.value is not None
-            return Resolution(key, Fate.DECIDED, 0, decode_outcome(ended.value)).conclude()
+            return Resolution(key, Fate.DECIDED, 0, decode_outcome(ended.value))
         ask = asks.resolve(key)
         found = await self._ask_until(ask, deadline)
         if found.fate is Fate.UNDECIDED:
             undecided = found.session
             await driver.call(lambda now: session.end_session(undecided, now, deadline))
             found = await self._ask_until(ask, deadline)
-        return found.conclude()
+        return found
 
     # --- the cluster --------------------------------------------------------------------------
 
@@ -459,21 +493,63 @@ class InventoryClient(AsyncInventory):
         with self._tracer.command(self._cluster_name, kind_of(call.operations)) as trace:
             return await self._end(await self._begin(call, timeout, trace))
 
-    async def _begin(
-        self, call: Call[T], timeout: float | None, trace: bytes = b""
-    ) -> tuple[Call[T], Waiter]:
-        driver = self._require_driver()
-        span_us = self._timeout_us if timeout is None else _span_us(timeout)
-        body, key, submit = call.encode(), call.idempotency_key, driver.session.submit
-        return call, await driver.begin(lambda now: submit(body, now, now + span_us, key, trace))
+    async def _begin(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> _Begun[T]:
+        key, attempts = call.idempotency_key, self._attempts
+        try:
+            driver = self._require_driver()
+        except DistinvError as error:
+            if (checked := attempts.checked(key, error)) is error:
+                raise
+            raise checked from error
+        body, deadline, submit = call.encode(), self._deadline(timeout), driver.session.submit
+        attempt = attempts.begin(key) if key else None
+        # The session is not given the key, so that an unknown outcome names its session and number.
+        waiter = await driver.begin(
+            lambda now: submit(body, now, deadline, None, trace),
+            None if attempt is None else partial(attempts.end, attempt),
+        )
+        return call, waiter, attempt, deadline
 
-    async def _end(self, begun: tuple[Call[T], Waiter]) -> T:
-        call, waiter = begun
+    async def _end(self, begun: _Begun[T]) -> T:
+        call, waiter, attempt, deadline = begun
         assert self._driver is not None
-        completion = await self._driver.end(waiter)  # it tells, also when the client is closed
-        key = call.idempotency_key or session_key(completion.session, completion.number)
+        try:
+            completion = await self._driver.end(waiter)  # it tells, also when the client is closed
+        except OutcomeUnknown as error:
+            if attempt is None and error.idempotency_key:
+                self._attempts.doubt(error.idempotency_key)
+            raise
         assert completion.value is not None
-        return call.value(completion.value, key)
+        if attempt is None:
+            return call.value(completion.value, session_key(completion.session, completion.number))
+        try:
+            value = call.value(completion.value)
+        except DistinvError as error:
+            if is_refusal(error):
+                await self._confirm(error, attempt.key, deadline)
+                self._attempts.settle(attempt, error)
+            raise
+        self._attempts.settle(attempt, value)
+        return value
+
+    async def _confirm(self, refusal: Refusal, key: str, deadline: int) -> None:
+        """Raise OutcomeUnknown if an abandoned attempt may be applied after this refusal."""
+        if isinstance(refusal, IdempotencyKeyReused) or not self._attempts.abandoned(key):
+            return
+        try:
+            await self._fence(key, deadline)
+            found = await self._decide(key, deadline)
+        except DistinvError as error:
+            raise still_unknown(key, error) from error
+        if found.fate is not Fate.ABSENT:
+            raise OutcomeUnknown(
+                "This call was refused, but another attempt with its idempotency key was applied "
+                "meanwhile. Send it again with the same key to get the result.",
+                idempotency_key=key,
+            )
+
+    def _cluster_id(self) -> int:
+        return 0 if self._endpoint is None else self._endpoint.cluster_id
 
     async def _ask(self, ask: Ask[T], options: ReadOptions) -> T:
         read, min_seq = options.get("read", "linearizable"), options.get("min_seq")

@@ -12,7 +12,7 @@ import logging
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 import anyio.lowlevel
 from anyio.abc import TaskGroup
@@ -45,6 +45,10 @@ def complain(text: str, error: Exception) -> None:
     LOGGER.error("%s: %r", text, error, exc_info=error)
 
 
+OnEnd: TypeAlias = Callable[[DistinvError | None], DistinvError | None]
+"""Takes the error that a call ends with, None for an answer, and returns the error to report."""
+
+
 class Waiter(NamedTuple):
     """Somebody waits for the end of a call."""
 
@@ -71,6 +75,7 @@ class ClientDriver:
         self._begun = 0
         """Calls since the last turn."""
         self._waiters: dict[int, Future[Completion]] = {}
+        self._on_end: dict[int, OnEnd] = {}
         self._probing: dict[Address, None] = {}
         self._standing = StandingLog(cluster_name)
         self._alarm = Alarm()
@@ -91,19 +96,28 @@ class ClientDriver:
         """See `begin` and `end`."""
         return await self.end(await self.begin(take_in))
 
-    async def begin(self, take_in: Callable[[int], int]) -> Waiter:
+    async def begin(self, take_in: Callable[[int], int], on_end: OnEnd | None = None) -> Waiter:
         """Have a call taken in and sent; `end` waits for it, whenever that is.
 
         `take_in` gets the time and calls a method of the session. `Overloaded` comes after the
         other tasks have had their turn: somebody who tries again at once would else keep the loop
         from ending the calls that are too many.
+
+        `on_end` is called exactly once, also if the call is not taken in, is cancelled, or is
+        never waited for.
         """
         now = monotonic_us()
         try:
             call = take_in(now)
-        except Overloaded:
-            await anyio.lowlevel.checkpoint()
-            raise
+        except DistinvError as error:
+            reported = error if on_end is None else on_end(error) or error
+            if isinstance(error, Overloaded):
+                await anyio.lowlevel.checkpoint()
+            if reported is error:
+                raise
+            raise reported from error
+        if on_end is not None:
+            self._on_end[call] = on_end
         completion = self._waiters[call] = self._new_future()
         self._begun += 1
         if self._begun == 1:
@@ -122,7 +136,10 @@ class ClientDriver:
             completion = await waiter.completion
         except BaseException:  # cancelled
             if self._waiters.pop(waiter.call, None) is not None:
-                self.left = self.session.detach(waiter.call) or self.left
+                error = self.session.detach(waiter.call)
+                if (on_end := self._on_end.pop(waiter.call, None)) is not None:
+                    error = on_end(error)
+                self.left = error or self.left
                 self._alarm.ring()
             raise
         if completion.error is not None:
@@ -209,6 +226,9 @@ class ClientDriver:
 
     def _hand_out(self) -> None:
         for completion in self.session.take_completions():
+            on_end = self._on_end.pop(completion.call, None)
+            if on_end is not None and (error := on_end(completion.error)) is not completion.error:
+                completion = completion._replace(error=error)
             waiter = self._waiters.pop(completion.call, None)
             if waiter is not None and not waiter.done():
                 waiter.set_result(completion)

@@ -1,0 +1,278 @@
+"""After an unknown outcome, only a receipt or a refusal settles an idempotency key."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from typing import Any
+
+import anyio
+import pytest
+
+from distinv import InventoryClient, calls
+from distinv.client import attempts
+from distinv.client.attempts import Attempts
+from distinv.errors import (
+    ConfigError,
+    DistinvError,
+    InsufficientStock,
+    NoServer,
+    OutcomeUnknown,
+    Overloaded,
+    PermissionDenied,
+    Unavailable,
+    VersionMismatch,
+)
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.transport.api import Address
+
+pytestmark = pytest.mark.anyio
+
+KEY = "order-7"
+
+
+@pytest.fixture(params=["asyncio", "trio"])
+def anyio_backend(request: pytest.FixtureRequest) -> Any:
+    return jumping_clock(request.param)
+
+
+@pytest.fixture(autouse=True)
+def new_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(attempts, "_TABLE", attempts._Table())
+
+
+@asynccontextmanager
+async def stocked(count: int = 1) -> AsyncIterator[tuple[MemoryCluster, InventoryClient]]:
+    async with MemoryCluster(count) as cluster, cluster.client(timeout=3) as till:
+        await till.put_item("MUG")
+        await till.receive({"MUG": 10})
+        yield cluster, till
+
+
+async def ship(till: InventoryClient, units: int = 1) -> Any:
+    return await till.ship({"MUG": units}, idempotency_key=KEY)
+
+
+async def failure(cluster: MemoryCluster, key: str = KEY) -> DistinvError:
+    """Return the error of a new client's call that cannot reach any server."""
+    cluster.cut(*cluster.servers)
+    async with cluster.client(timeout=1) as till:
+        with pytest.raises(DistinvError) as failed:
+            await till.ship({"MUG": 1}, idempotency_key=key)
+    cluster.heal()
+    return failed.value
+
+
+async def lose(cluster: MemoryCluster, till: InventoryClient, units: int = 1) -> None:
+    cluster.cut(*cluster.servers)
+    with pytest.raises(OutcomeUnknown) as unknown:
+        await ship(till, units)
+    assert unknown.value.idempotency_key == KEY
+    cluster.heal()
+
+
+async def test_retry_without_quorum_stays_unknown_until_its_receipt() -> None:
+    async with stocked(3) as (cluster, till):
+        followers = await cluster.followers()
+        for server in followers:
+            await cluster.crash(server)
+        for _ in range(3):
+            with pytest.raises(OutcomeUnknown) as unknown:
+                await ship(till)
+            assert unknown.value.idempotency_key == KEY
+        assert isinstance(unknown.value.__cause__, Unavailable)
+        assert "not applied" not in str(unknown.value)
+        with pytest.raises(OutcomeUnknown):
+            await till.resolve(KEY)
+        await cluster.start(followers[0])
+        assert (await ship(till)).replayed
+        assert isinstance(await failure(cluster), NoServer)
+        assert not attempts._TABLE.keys
+
+
+async def test_unknown_outcome_outlives_its_client_and_concerns_only_its_key() -> None:
+    async with stocked() as (cluster, _):
+        async with cluster.client(timeout=1) as first:
+            await first.put_item("TEA")
+            await lose(cluster, first)
+        assert isinstance(await failure(cluster), OutcomeUnknown)
+        assert isinstance(await failure(cluster, "order-8"), NoServer)
+    async with MemoryCluster(1, name="other") as other:
+        assert isinstance(await failure(other), NoServer)
+
+
+async def test_failures_that_sent_nothing_stay_unavailable() -> None:
+    async with stocked() as (cluster, _):
+        assert [type(await failure(cluster)) for _ in range(2)] == [NoServer, NoServer]
+    assert not attempts._TABLE.keys
+
+
+async def test_receipt_from_another_cluster_of_the_same_name_settles_nothing() -> None:
+    async with stocked() as (cluster, till), stocked() as (_, staging):
+        await lose(cluster, till)
+        await ship(staging)
+        assert isinstance(await failure(cluster), OutcomeUnknown)
+
+
+async def test_cancelled_call_leaves_its_key_in_doubt() -> None:
+    async with stocked() as (cluster, till):
+        cluster.cut(*cluster.servers)
+        with anyio.move_on_after(0.01):
+            await ship(till)
+        assert till._opened().left.idempotency_key == KEY  # for the command line's message
+        assert isinstance(await failure(cluster), OutcomeUnknown)
+
+
+async def test_call_in_flight_leaves_its_key_in_doubt() -> None:
+    async with stocked() as (cluster, _), anyio.create_task_group() as group:
+        cluster.cut(*cluster.servers)
+        async with cluster.client(timeout=30) as patient:
+            group.start_soon(ship, patient)
+            assert isinstance(await failure(cluster), OutcomeUnknown)
+            await anyio.sleep(10)
+            assert (await patient.level("MUG")).on_hand == 9
+
+
+async def test_answer_that_nobody_waited_for_leaves_its_key_in_doubt() -> None:
+    async with stocked() as (cluster, till):
+        await till._begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
+        await till.put_item("TEA")
+        assert isinstance(await failure(cluster), OutcomeUnknown)
+        assert await till.resolve(KEY) is not None
+        assert isinstance(await failure(cluster), NoServer)
+
+
+async def test_refusal_settles_a_key_and_resolve_finding_nothing_does_not() -> None:
+    async with stocked() as (cluster, till):
+        await lose(cluster, till, 11)
+        assert await till.resolve(KEY) is None
+        assert isinstance(await failure(cluster), OutcomeUnknown)
+        with pytest.raises(InsufficientStock):
+            await ship(till, 11)
+        assert isinstance(await failure(cluster), NoServer)
+
+
+class Delay:
+    """Keeps a client's datagrams in the network until `deliver`."""
+
+    def __init__(self, till: InventoryClient) -> None:
+        transport = till._opened()._transport
+        self._send = transport.send
+        self._held: list[tuple[Address, bytes]] = []
+        transport.send = self._hold
+
+    def _hold(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
+        self._held += datagrams
+
+    async def deliver(self) -> None:
+        self._send(self._held)
+        await anyio.sleep(1)
+
+
+@pytest.mark.parametrize("answer", ["none", "refusal"])
+async def test_delayed_attempt_is_not_applied_after_a_negative_answer(answer: str) -> None:
+    async with stocked() as (cluster, till), cluster.client() as other:
+        delay = Delay(till)
+        with pytest.raises(OutcomeUnknown):
+            await till.ship({"MUG": 11}, idempotency_key=KEY, timeout=0.01)
+        if answer == "none":
+            assert await other.resolve(KEY) is None
+        else:
+            with pytest.raises(InsufficientStock):
+                await ship(other, 11)
+        await other.receive({"MUG": 1})
+        await delay.deliver()
+        assert (await other.level("MUG")).on_hand == 11
+
+
+async def test_resolve_does_not_answer_none_while_a_call_is_in_flight() -> None:
+    async with stocked() as (cluster, till), cluster.client() as other:
+        Delay(till)
+        await till._begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
+        with pytest.raises(OutcomeUnknown, match="so far"):
+            await other.resolve(KEY)
+
+
+async def test_resolve_of_a_generated_key_stays_unknown_during_an_outage() -> None:
+    async with stocked() as (cluster, till), cluster.client(timeout=3) as other:
+        cluster.cut(*cluster.servers)
+        with pytest.raises(OutcomeUnknown) as unknown:
+            await till.ship({"MUG": 1})
+        with pytest.raises(OutcomeUnknown):
+            await other.resolve(unknown.value.idempotency_key)
+        cluster.heal()
+        await other.resolve(unknown.value.idempotency_key, timeout=30)
+        assert not attempts._TABLE.keys
+
+
+async def test_replayed_reservation_that_cannot_be_read_stays_unknown(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def no_server(*arguments: object, **options: object) -> None:
+        raise NoServer
+
+    async with stocked() as (cluster, till):
+        await till.reserve({"MUG": 1}, idempotency_key=KEY)
+        monkeypatch.setattr(till, "get_reservation", no_server)
+        with pytest.raises(OutcomeUnknown):
+            await till.reserve({"MUG": 1}, idempotency_key=KEY)
+        assert isinstance(await failure(cluster), OutcomeUnknown)
+
+
+async def test_full_queue_does_not_deny_an_earlier_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
+    def full(*arguments: object) -> int:
+        raise Overloaded
+
+    async with stocked() as (cluster, till):
+        await lose(cluster, till)
+        monkeypatch.setattr(till._opened().session, "submit", full)
+        with pytest.raises(OutcomeUnknown, match="overloaded"):
+            await ship(till)
+        assert attempts._TABLE.in_flight == 0
+
+
+@pytest.mark.parametrize("kind", [PermissionDenied, VersionMismatch, NoServer, ConfigError])
+def test_every_failure_but_a_misuse_becomes_unknown(kind: type[DistinvError]) -> None:
+    shop = Attempts("shop")
+    shop.doubt(KEY)
+    expected = ConfigError if kind is ConfigError else OutcomeUnknown
+    assert type(shop.end(shop.begin(KEY), kind())) is expected
+
+
+def test_answer_does_not_settle_an_attempt_that_overlapped_it() -> None:
+    shop = Attempts("shop")
+    first, second = shop.begin(KEY), shop.begin(KEY)
+    shop.end(first, OutcomeUnknown())
+    shop.end(second, None)
+    shop.settle(second, InsufficientStock())
+    assert isinstance(shop.checked(KEY, NoServer()), OutcomeUnknown)
+
+
+def test_keys_beyond_the_bound_stay_in_doubt(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(attempts, "KEYS_MAX", 10)
+    shop = Attempts("shop")
+    in_flight = shop.begin("slow")
+    for number in range(100):
+        shop.doubt(f"order-{number}")
+    assert len(attempts._TABLE.keys) == 11
+    for number in range(100):
+        assert isinstance(shop.checked(f"order-{number}", NoServer()), OutcomeUnknown)
+    assert isinstance(shop.end(in_flight, NoServer()), NoServer)
+
+
+async def test_run_guards_a_command_of_several_steps() -> None:
+    async def raising(error: BaseException) -> None:
+        raise error
+
+    shop = Attempts("shop")
+    with pytest.raises(OutcomeUnknown):
+        await shop.run(None, lambda: raising(OutcomeUnknown(idempotency_key="generated")))
+    with anyio.move_on_after(1):
+        await shop.run(KEY, anyio.sleep_forever)
+    for key in ("generated", KEY):
+        with pytest.raises(OutcomeUnknown):
+            await shop.run(key, lambda: raising(NoServer()))
+    with pytest.raises(InsufficientStock):
+        await shop.run(KEY, lambda: raising(InsufficientStock()))
+    await shop.run("generated", anyio.lowlevel.checkpoint)
+    assert not attempts._TABLE.keys
