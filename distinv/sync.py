@@ -299,6 +299,11 @@ class InventoryClient(_Threaded[client.InventoryClient]):
             lambda: line.client.dismiss_server(server, confirmed=confirmed, timeout=timeout)
         )
 
+    def check_commits(self, *, timeout: float | None = None) -> bool:
+        """Wait until the cluster commits a log entry; False if its servers are too old to check."""
+        line = self._line()
+        return line.portal.call(lambda: line.client.check_commits(timeout=timeout))
+
     def whoami(self, *, timeout: float | None = None) -> Claims | None:
         """What a server takes this client for: a credential's claims, or None with the key."""
         line = self._line()

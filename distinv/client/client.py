@@ -53,6 +53,7 @@ from distinv.errors import (
     NotFound,
     OutcomeUnknown,
     PermissionDenied,
+    TimedOut,
     Unavailable,
     WrongEventLoop,
 )
@@ -346,6 +347,24 @@ class InventoryClient(AsyncInventory):
             lambda now: driver.session.status(now, deadline, digest=digest)
         )
         return completion.replies
+
+    async def check_commits(self, *, timeout: float | None = None) -> bool:
+        """A health check: wait until the cluster commits a log entry, if need be an empty one.
+
+        It changes no stock, takes no seq and opens no session; any valid credential may call it.
+        Returns False if the servers are too old to check. Raises Unavailable if nothing commits.
+        """
+        self._deadline(timeout)  # an invalid time-out must not pass for an old server
+        try:
+            await self._admin_request("check", None, timeout)
+        except OutcomeUnknown:
+            raise TimedOut("The cluster did not commit a log entry in time.") from None
+        except PermissionDenied:
+            await self.whoami(timeout=timeout)  # raises if the credential itself is refused
+            return False
+        except InvalidRequest:
+            return False
+        return True
 
     async def promote_server(self, server: str | int, *, timeout: float | None = None) -> None:
         """Give a server, named or by its id, a vote; with it another one, as they stay odd.

@@ -91,6 +91,10 @@ class Tick(_Value, frozen=True):
     due_us: int
 
 
+class AppendNoop(_Value, frozen=True):
+    """Append a no-op, unless another entry is about to commit: it shows that the log works."""
+
+
 class Read(_Value, frozen=True):
     """Tell me (by `ReadReady`) from which index on a linearizable read may be served."""
 
@@ -154,6 +158,7 @@ Event: TypeAlias = (
     | Installed
     | Submit
     | Tick
+    | AppendNoop
     | Read
     | LinkLost
     | PeerRefused

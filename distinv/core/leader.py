@@ -116,6 +116,12 @@ class Leader:
             if time_us >= due_us and self._node.log.dissolved is None:
                 self._append(EntryKind.COMMANDS, encode_batch([]), time_us)
 
+    def append_noop(self) -> None:
+        """For a health check. Unlike an empty batch, a no-op does not count as client data."""
+        log = self._node.log
+        if self._node.commit == log.last_index and not self.handing_over and log.dissolved is None:
+            self._append(EntryKind.NOOP, b"", log.last_time_us)
+
     def take_queue(self) -> tuple[LogCommand, ...]:
         queue, self._queue = tuple(self._queue), []
         return queue

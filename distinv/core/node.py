@@ -18,6 +18,7 @@ from typing import Any
 from distinv.core import compaction, dissolution, joining, votes
 from distinv.core.candidate import Candidate
 from distinv.core.events import (
+    AppendNoop,
     BeaconSeen,
     ClusterGone,
     Effect,
@@ -301,6 +302,11 @@ def _on_tick(node: Node, event: Tick) -> None:
         node.role.tick(event.due_us)
 
 
+def _on_append_noop(node: Node, event: AppendNoop) -> None:
+    if isinstance(node.role, Leader):
+        node.role.append_noop()
+
+
 def _on_read(node: Node, event: Read) -> None:
     node.role.read(event.ticket)
 
@@ -473,6 +479,7 @@ _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     Installed: compaction.on_installed,
     Submit: _on_submit,
     Tick: _on_tick,
+    AppendNoop: _on_append_noop,
     Read: _on_read,
     LinkLost: _on_link_lost,
     PeerRefused: _on_refused,

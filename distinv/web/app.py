@@ -282,18 +282,18 @@ async def _healthz(request: Request) -> Response:
 
 
 class _Ready:
-    """Whether somebody leads, and so whether stock can change."""
+    """Whether the cluster commits, and so whether stock can change."""
 
     def __init__(self, client: InventoryClient) -> None:
         self._client = client
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        response: Response = JSONResponse({"status": "ok"})
         try:
-            response = (
-                JSONResponse({"status": "ok"})
-                if (await self._client.cluster(timeout=2)).leader
-                else refusal(busy("The cluster has no leader just now."))
-            )
+            if (await self._client.cluster(timeout=2)).leader:
+                await self._client.check_commits(timeout=2)
+            else:
+                response = refusal(busy("The cluster has no leader just now."))
         except DistinvError as error:
             response = problem(error)
         await response(scope, receive, send)

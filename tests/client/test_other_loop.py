@@ -74,6 +74,7 @@ CALLS: dict[str, Callable[[InventoryClient], Any]] = {
     "remove_server": lambda client: client.remove_server("north"),
     "dismiss_server": lambda client: client.dismiss_server("north"),
     "transfer_leadership": lambda client: client.transfer_leadership(),
+    "check_commits": lambda client: client.check_commits(),
     "whoami": lambda client: client.whoami(),
     "revoked": lambda client: client.revoked(),
     "revoke_credentials": lambda client: client.revoke_credentials("till-7"),

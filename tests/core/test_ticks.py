@@ -92,3 +92,13 @@ def test_nothing_follows_the_last_entry_of_a_cluster() -> None:
     assert scene.run(2_000, lambda: leader.node.log.dissolved is not None)
     assert appended(leader, events.Tick(EPOCH_US)) == []
     assert scene.run(2_000, lambda: is_over(scene, 1, 2, 3))
+
+
+def test_a_noop_is_appended_only_by_a_leader_with_nothing_left_to_commit() -> None:
+    scene, leader = settled()
+    assert appended(scene[2], events.AppendNoop()) == []
+    (entry,) = appended(leader, events.AppendNoop())
+    assert appended(leader, events.AppendNoop()) == []
+    scene.settle()
+    assert (entry.kind, scene.committed[-1]) == (EntryKind.NOOP, entry)
+    assert not leader.node.log.held_commands, "an unused cluster can still dissolve"
