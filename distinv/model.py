@@ -314,9 +314,12 @@ class Change:
     `expire`, or a threshold's signal: `low_stock`, `out_of_stock`, `back_in_stock`."""
     reason: str = ""
     reference: str | None = None
+    """Like `reason`, it is empty where the operations of one `execute` differ: see `entries`."""
     lines: tuple[ChangeLine, ...] = ()
     subjects: tuple[Subject, ...] = ()
     """What else it is about: the items that were put, the reservations that were made, …"""
+    entries: tuple[LedgerEntry, ...] = ()
+    """Its ledger entries: one for each line of each operation, with that operation's reference."""
 
     @property
     def subject(self) -> Subject | None:

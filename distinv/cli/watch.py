@@ -132,23 +132,30 @@ def _print_object(change: Change | Progress) -> None:
 
 
 def _add(table: RunningTable, change: Change | Progress) -> None:
-    """A row for each level that changed, or one for what else happened."""
+    """A row for each ledger entry and each other level that changed, or for what else happened."""
     from distinv.model import Item, LowStock, Progress
 
     if isinstance(change, Progress):
         table.add(None, change.seq, "progress")
         return
-    subject = change.subject
     head = change.at, change.seq, change.kind
     about = ", ".join(map(_about, change.subjects))
-    tail = change.reference or getattr(subject, "reference", None), about
-    for line in change.lines:
-        numbers = line.delta, line.on_hand, line.available
-        table.add(*head, line.sku, line.location, *numbers, *tail)
+    reference = change.reference or getattr(change.subject, "reference", None)
+    lines = {(line.sku, line.location): line for line in change.lines}
+    last = {(entry.sku, entry.location): entry for entry in change.entries}
+    for entry in change.entries:
+        key = entry.sku, entry.location
+        # `available` is known only as the whole command left it.
+        is_final = entry is last[key] and entry.on_hand_after == lines[key].on_hand
+        numbers = entry.delta, entry.on_hand_after, lines[key].available if is_final else None
+        table.add(entry.at, entry.seq, entry.kind, *key, *numbers, entry.reference, about)
+    for key, line in lines.items():
+        if key not in last:
+            table.add(*head, *key, line.delta, line.on_hand, line.available, reference, about)
     for each in () if change.lines else change.subjects:
         sku = each.sku if isinstance(each, Item | LowStock) else None
         available = each.available if isinstance(each, LowStock) else None
-        table.add(*head, sku, None, None, None, available, tail[0], _about(each))
+        table.add(*head, sku, None, None, None, available, reference, _about(each))
 
 
 def _about(subject: object) -> str:

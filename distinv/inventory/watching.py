@@ -7,7 +7,7 @@ server.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 
 from attrs import evolve, frozen
 from msgspec.structs import replace
@@ -22,17 +22,29 @@ from distinv.inventory.protocol.history import (
     SIGNALS,
     Effect,
     Kind,
+    LineEffect,
+    Record,
     decode_effects,
+    ledger_rows,
 )
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow, ThresholdRow
 from distinv.inventory.protocol.queries import History, HistoryRow
 from distinv.inventory.protocol.rules import LIMITS, check_location, check_text
-from distinv.inventory.values import count_of, item_of, location_of, low_stock_of, reservation_of
+from distinv.inventory.values import (
+    count_of,
+    item_of,
+    ledger_entry_of,
+    location_of,
+    low_stock_of,
+    reservation_of,
+)
 from distinv.model import (
     Change,
     ChangeLine,
     Count,
     Item,
+    LedgerEntry,
+    Line,
     Location,
     LowStock,
     Progress,
@@ -191,15 +203,25 @@ class Watch:
             change.kind in self._kinds or {KIND_NAMES[each.kind] for each in effects} & self._kinds
         ):
             return None
+        if self._kinds is not None and change.kind not in self._kinds:
+            change = evolve(
+                change, entries=tuple(e for e in change.entries if e.kind in self._kinds)
+            )
         if not self._prefix and self._location is None:
             return change
-        lines = tuple(
-            line
-            for line in change.lines
-            if line.sku.startswith(self._prefix) and self._location in (None, line.location)
-        )
+        lines = tuple(filter(self._selects, change.lines))
         subjects = tuple(subject for subject in change.subjects if self._concerns(subject))
-        return evolve(change, lines=lines, subjects=subjects) if lines or subjects else None
+        if not lines and not subjects:
+            return None
+        selected = [each for each in _operations(effects) if any(map(self._selects, each.lines))]
+        if selected and len(effects) > 1:
+            reason, reference = _shared(selected)
+            change = evolve(change, reason=reason, reference=reference)
+        entries = tuple(filter(self._selects, change.entries))
+        return evolve(change, lines=lines, subjects=subjects, entries=entries)
+
+    def _selects(self, line: ChangeLine | LedgerEntry | Line | LineEffect) -> bool:
+        return line.sku.startswith(self._prefix) and self._location in (None, line.location)
 
     def _concerns(self, subject: Subject) -> bool:
         """Whether a change passes that moved no stock, by what it is about."""
@@ -209,10 +231,7 @@ class Watch:
             case Location(name=name) | Count(location=name):
                 return self._location == name or (self._location is None and not self._prefix)
             case Reservation(lines=lines):
-                return any(
-                    line.sku.startswith(self._prefix) and self._location in (None, line.location)
-                    for line in lines
-                )
+                return any(map(self._selects, lines))
 
 
 def effects_of(row: HistoryRow) -> tuple[Effect, ...]:
@@ -246,19 +265,36 @@ def _parts(effects: tuple[Effect, ...], *, expired: bool) -> list[tuple[Effect, 
 
 
 def _change(token: str, row: HistoryRow, effects: tuple[Effect, ...]) -> Change:
-    named = effects
-    if any(effect.kind == Kind.APPLY_COUNT for effect in effects):
-        named = tuple(effect for effect in effects if effect.kind != Kind.RELEASE)  # it did that
-    first, several = named[0], len({effect.kind for effect in named}) > 1
+    operations = _operations(effects)
+    kinds = {effect.kind for effect in operations}
+    reason, reference = _shared([each for each in operations if each.lines] or operations)
     return Change(
         token,
         row.seq,
         datetime_of(row.time_us),
-        EXECUTE if several else KIND_NAMES[first.kind],
-        first.about.reason or DEFAULT_REASONS.get(first.kind, ""),
-        first.about.reference or None,
+        EXECUTE if len(kinds) > 1 else KIND_NAMES[kinds.pop()],
+        reason,
+        reference,
         _lines(effects),
         tuple(subject for each in effects if (subject := _subject(each, row.seq)) is not None),
+        tuple(map(ledger_entry_of, ledger_rows(Record(row.seq, row.time_us, row.actor, effects)))),
+    )
+
+
+def _operations(effects: tuple[Effect, ...]) -> Sequence[Effect]:
+    """The effects without the releases that are a part of applying a stocktake."""
+    if any(effect.kind == Kind.APPLY_COUNT for effect in effects):
+        return [effect for effect in effects if effect.kind != Kind.RELEASE]
+    return effects
+
+
+def _shared(effects: Sequence[Effect]) -> tuple[str, str | None]:
+    """The reason and the reference, each only if all of these operations have the same."""
+    reasons = {each.about.reason or DEFAULT_REASONS.get(each.kind, "") for each in effects}
+    references = {each.about.reference or None for each in effects}
+    return (
+        reasons.pop() if len(reasons) == 1 else "",
+        references.pop() if len(references) == 1 else None,
     )
 
 

@@ -10,9 +10,11 @@ from collections.abc import Callable, Iterator
 from threading import Timer
 from typing import TYPE_CHECKING
 
+import anyio
 import pytest
 from command_line import stocked
 
+from distinv import calls
 from distinv.testing.processes import ServerProcesses
 
 if TYPE_CHECKING:
@@ -177,3 +179,25 @@ def test_it_ends_when_nobody_reads_it_any_more(watching: Watching, backend: str)
     assert process.stdout.readline().split()[:3] == ["at", "seq", "kind"]
     process.stdout.close()
     assert process.wait() == 128 + signal.SIGPIPE
+
+
+def test_each_order_of_one_execute_has_its_own_row(
+    shop: CommandLine, one_server: ServerProcesses
+) -> None:
+    stocked(shop, "w-two")
+    begin = now(shop)
+
+    async def sell() -> None:
+        async with one_server.client() as client:
+            await client.execute(
+                [calls.purchase({"w-two": n}, reference=f"order-{n}") for n in (1, 2)]
+            )
+
+    anyio.run(sell)
+    _, *rows = shop("watch", "--after", begin, "--limit", "1").out.splitlines()
+    assert [row.split()[3:] for row in rows] == [
+        ["ship", "w-two", "main", "-1", "9", "order-1"],
+        ["ship", "w-two", "main", "-2", "7", "7", "order-2"],
+    ]
+    change = shop("watch", "--after", begin, "--limit", "1", "--json").json
+    assert [each["reference"] for each in change["entries"]] == ["order-1", "order-2"]

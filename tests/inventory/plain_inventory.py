@@ -84,6 +84,8 @@ class PlainInventory:
         self.about: Row = {}
         self.moved: dict[Key, int] = {}
         """Every level that it names, and what it did to on_hand."""
+        self.shifts = 0
+        """How many levels were shifted so far."""
         self.subjects: list[Row] = []
         """What else it is about: items, reservations, …"""
 
@@ -127,8 +129,9 @@ class PlainInventory:
             self.about = {each: arguments.pop(each, None) for each in ("reference", "note")}
             self.about["reason"] = arguments.pop("reason", None) or REASONS.get(name, "")
             self.about["kind"] = name
+            shifts = self.shifts
             value = getattr(self, name)(**arguments)
-            done.append(self.about)
+            done.append({**self.about, "names_levels": self.shifts > shifts})
         self.moves[self.seq] = self.moved
         receipt = {
             "seq": self.seq,
@@ -455,6 +458,7 @@ class PlainInventory:
     ) -> None:
         """Each quantity so many times to each count of its level."""
         for (sku, place), many in quantities.items():
+            self.shifts += 1
             before = self.level(sku, place)
             self.levels[sku, place] = _level(
                 sku,
@@ -492,13 +496,17 @@ class PlainInventory:
         if any(each["kind"] == "apply_count" for each in done):
             done = [each for each in done if each["kind"] != "release"]  # that belongs to it
         kinds = {each["kind"] for each in done}
+        done = [each for each in done if each.get("names_levels")] or done
+        reasons, references = ({each[name] for each in done} for name in ("reason", "reference"))
+        entries = [row for row in self.ledger if row["seq"] == self.seq]
         self.changes.append(
             {
                 "seq": self.seq,
                 "at": self.time_us,
+                "entries": [] if kinds == {"expire"} else entries,
                 "kind": "execute" if len(kinds) > 1 else kinds.pop(),
-                "reason": done[0]["reason"],
-                "reference": done[0]["reference"],
+                "reason": reasons.pop() if len(reasons) == 1 else "",
+                "reference": references.pop() if len(references) == 1 else None,
                 "lines": [self._line(level, delta) for level, delta in self.moved.items()],
                 "subjects": self.subjects,
             }
@@ -530,6 +538,7 @@ class PlainInventory:
                         "reason": "",
                         "reference": None,
                         "lines": [],
+                        "entries": [],
                         "subjects": [row],
                     }
                 )

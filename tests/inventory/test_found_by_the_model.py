@@ -59,7 +59,7 @@ def test_a_location_that_closes_leaves_items_out_of_stock(shop: CheckedStore) ->
     before = shop.seq
     shop.put_location("main", sellable=False)
     assert list(shop.list_low_stock()) == [LowStock("A", 0, 3)]
-    shop.put_location("main")
+    shop.put_location("main", sellable=True)
     assert list(shop.list_low_stock()) == []
     changes = [each for each in islice(shop.watch(after=before), 5) if isinstance(each, Change)]
     assert [(each.seq - before, each.kind) for each in changes] == [

@@ -208,3 +208,26 @@ def test_a_watch_of_a_file_goes_on_after_it_was_opened_again(tmp_path: Path) -> 
         level = store.level("A")
         assert (level.on_hand, level.reserved) == (2, 0)
         assert isinstance(level, Level)
+
+
+def test_entries_attribute_each_order_of_one_execute(shop: CheckedStore) -> None:
+    start = shop.seq
+    shop.execute(
+        [
+            calls.purchase({"A": 1}, reference="order-1"),
+            calls.purchase({"A": 2, "B": 1}, reference="order-2"),
+            calls.receive({"A": 4}, location="back", reference="PO-1"),
+        ]
+    )
+    entries = shop.ledger(after=start).items
+
+    def told(**filters: Any) -> tuple[Any, ...]:
+        (change,) = changes(shop, after=start, **filters)
+        return change.reason, change.reference, change.entries
+
+    assert [each.reference for each in entries] == ["order-1", "order-2", "order-2", "PO-1"]
+    assert told() == told(kinds=["execute"]) == ("", None, entries)
+    assert told(kinds=["ship"]) == ("", None, entries[:3])
+    assert told(location="main") == ("sold", None, entries[:3])
+    assert told(prefix="B") == ("sold", "order-2", entries[2:3])
+    assert told(location="back") == ("received", "PO-1", entries[3:])

@@ -145,6 +145,19 @@ async def test_a_watch_goes_on_from_every_token() -> None:
         assert (await take(watch, 1))[0].kind == "ship"
 
 
+async def test_a_watch_attributes_each_line_to_its_operation() -> None:
+    async with stocked() as (shop, _):
+        watch = shop.watch(kinds=["receive"])
+        await anext(watch)
+        await shop.execute([calls.receive({A: n, B: n}, reference=f"PO-{n}") for n in (1, 2)])
+        found: list[tuple[str, str | None, int]] = []
+        for _ in range(2):
+            while not isinstance(change := await anext(watch), Change):
+                pass
+            found += [(each.sku, each.reference, each.delta) for each in change.entries]
+        assert sorted(found) == sorted((sku, f"PO-{n}", n) for sku in (A, B) for n in (1, 2))
+
+
 async def test_files_move_an_inventory_into_partitions(tmp_path: Path) -> None:
     with InventoryStore() as store:
         skus = [*SKUS, *map(str.lower, SKUS)][10:30]
