@@ -23,14 +23,16 @@ from distinv.client.live import LiveStock
 from distinv.errors import DistinvError
 from distinv.model import Item, Level
 from distinv.web.access import Access, OpenClient
+from distinv.web.bodies import Upload, announces_body, read_body
 from distinv.web.cluster import cluster
-from distinv.web.files import export, import_file
-from distinv.web.guards import Headers, OwnRights, Room, check_same_origin, headers_of, read_body
+from distinv.web.files import IMPORTS_MAX, export, import_file
+from distinv.web.guards import Headers, OwnRights, Room, check_same_origin, headers_of
 from distinv.web.metrics import WebMetrics
 from distinv.web.openapi import document
 from distinv.web.operations import OPERATIONS, Call, Operation, as_json
 from distinv.web.page.site import Site
 from distinv.web.problems import Refused, busy, problem, refusal
+from distinv.web.requests import Empty
 from distinv.web.watching import EVENT_STREAM, STREAMS_MAX, watch
 
 REQUESTS_MAX = 1_000
@@ -67,6 +69,7 @@ def make_app(
     named = None if hosts is None else tuple([host.lower() for host in hosts])
     own_rights = OwnRights(named, direct)
     requests, streams = Room(REQUESTS_MAX, "requests"), Room(STREAMS_MAX, "open streams")
+    imports = Room(IMPORTS_MAX, "imports")
     metrics = WebMetrics(access, {"requests": requests, "streams": streams})
 
     @asynccontextmanager
@@ -80,7 +83,7 @@ def make_app(
     routes = [
         Route(
             _pattern(path),
-            _Place(there, access, own_rights, requests, streams, metrics),
+            _Place(there, access, own_rights, requests, streams, imports, metrics),
             methods=[*there],
         )
         for path, there in places.items()
@@ -121,6 +124,7 @@ class _Place:
     own_rights: OwnRights
     requests: Room
     streams: Room
+    imports: Room
     metrics: WebMetrics
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -137,7 +141,7 @@ class _Place:
             if authorization is None:
                 self.own_rights.check(headers)
                 check_same_origin(headers)
-            with self.streams if operation.media == EVENT_STREAM else self.requests:
+            with self._room_for(operation):
                 async with self.access.client(authorization) as client:
                     await respond(await _answer(operation, request, headers, client))
         except Refused as refused:
@@ -146,6 +150,11 @@ class _Place:
             await respond(problem(error))
         except ClientDisconnect:
             pass
+
+    def _room_for(self, operation: Operation) -> Room:
+        if operation.takes_file:
+            return self.imports
+        return self.streams if operation.media == EVENT_STREAM else self.requests
 
 
 async def _answer(
@@ -192,12 +201,16 @@ async def _read(
     parts: dict[str, Any] = {}
     if operation.query is not None:
         parts["query"] = _read_query(request, operation.query)
+    elif request.scope["query_string"]:
+        _read_query(request, Empty)
     if operation.body is not None:
         parts["body"] = await _read_body(request, headers, operation.body)
-    if operation.takes_file:
+    elif operation.takes_file:
         if _media_type(headers).startswith("multipart/"):
             raise Refused(415, "unsupported", "Send the file itself as the body, not a form.")
-        parts["file"] = request.stream()
+        parts["file"] = Upload(request.receive, headers)
+    elif operation.method != "GET" or announces_body(headers):
+        await _read_body(request, headers, Empty)
     return call, parts
 
 
@@ -238,7 +251,7 @@ def _read_query(request: Request, kind: type[msgspec.Struct]) -> msgspec.Struct:
     try:
         return msgspec.convert(given, kind, strict=False)
     except msgspec.ValidationError as error:
-        raise Refused(400, "invalid_request", f"Behind the question mark: {error}.") from None
+        raise Refused(400, "invalid_request", f"Invalid query string: {error}.") from None
 
 
 def _media_type(headers: Headers) -> str:
@@ -248,7 +261,7 @@ def _media_type(headers: Headers) -> str:
 async def _read_body(
     request: Request, headers: Headers, kind: type[msgspec.Struct]
 ) -> msgspec.Struct:
-    content = await read_body(request.receive)
+    content = await read_body(request.receive, headers)
     if content and _media_type(headers) != _JSON:
         raise Refused(415, "unsupported", f"Send JSON, with `Content-Type: {_JSON}`.")
     try:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator
-from contextlib import aclosing
 from pathlib import Path
 from shutil import rmtree
 from tempfile import mkdtemp
@@ -14,12 +13,13 @@ from starlette.responses import StreamingResponse
 
 from distinv.errors import OutcomeUnknown, Unavailable
 from distinv.model import ImportReport
+from distinv.web.bodies import Upload
 from distinv.web.operations import Call, operation
 from distinv.web.problems import Refused
 from distinv.web.requests import ExportOptions, ImportOptions, export_kind, file_kind
 
-FILE_BYTES_MAX = 64 << 20
-FILE_TIMEOUT_S = 600
+IMPORTS_MAX = 8
+"""At once. Each keeps its file on disk, and a worker thread busy with parsing."""
 PART_BYTES = 64 << 10
 EXPORT_MEDIA = {
     "csv": "text/csv",
@@ -29,17 +29,17 @@ EXPORT_MEDIA = {
 
 
 @operation("POST", "/imports/{kind}")
-async def import_file(
-    call: Call, query: ImportOptions, file: AsyncGenerator[bytes, None]
-) -> ImportReport:
+async def import_file(call: Call, query: ImportOptions, file: Upload) -> ImportReport:
     """Apply a file of items, receipts, orders …, or with `dry_run` say what it would change."""
+    kind = file_kind(call.name)
     folder = Path(await anyio.to_thread.run_sync(mkdtemp))
     try:
         path = folder / f"file.{query.format or 'csv'}"
-        await _write(path, file)
+        await call.client.list_locations()  # store nothing until a server accepts the credential
+        await _store(file, path)
         return await call.client.import_file(
             path,
-            kind=file_kind(call.name),
+            kind=kind,
             format=query.format,
             import_id=call.idempotency_key,
             on_error=query.on_error,
@@ -99,17 +99,10 @@ async def _read(path: Path) -> AsyncGenerator[bytes, None]:
         rmtree(path.parent)
 
 
-async def _write(path: Path, content: AsyncGenerator[bytes, None]) -> None:
-    size = 0
+async def _store(upload: Upload, path: Path) -> None:
     try:
-        with anyio.fail_after(FILE_TIMEOUT_S):
-            async with await anyio.open_file(path, "wb") as file, aclosing(content) as parts:
-                async for part in parts:
-                    size += len(part)
-                    if size > FILE_BYTES_MAX:
-                        raise Refused(
-                            413, "too_large", f"A file has at most {FILE_BYTES_MAX:,} bytes."
-                        )
-                    await file.write(part)
-    except TimeoutError:
-        raise Refused(408, "too_slow", "The file did not come in time.") from None
+        async with await anyio.open_file(path, "wb") as file:
+            await upload.copy_to(file.write)
+    except OSError as error:
+        detail = f"Cannot store the upload in the temporary directory: {error.strerror}."
+        raise Refused(507, "cannot_store", detail) from None

@@ -11,16 +11,11 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from urllib.parse import urlsplit
 
-import anyio
 from attrs import frozen
-from starlette.requests import ClientDisconnect
-from starlette.types import Receive, Scope
+from starlette.types import Scope
 
 from distinv.web.access import WHO
 from distinv.web.problems import Refused, busy
-
-BODY_BYTES_MAX = 1 << 20
-BODY_TIMEOUT_S = 20
 
 Headers = Mapping[str, str]
 
@@ -86,17 +81,3 @@ def _name_in(address: str) -> str | None:
         return urlsplit(address).hostname
     except ValueError:
         return None
-
-
-async def read_body(receive: Receive) -> bytes:
-    """Raises Refused and ClientDisconnect."""
-    content: bytes = b""
-    with anyio.move_on_after(BODY_TIMEOUT_S):
-        while (message := await receive())["type"] == "http.request":
-            content += message.get("body", b"")
-            if len(content) > BODY_BYTES_MAX:
-                raise Refused(413, "too_large", f"A body has at most {BODY_BYTES_MAX:,} bytes.")
-            if not message.get("more_body"):
-                return bytes(content)
-        raise ClientDisconnect
-    raise Refused(408, "too_slow", "The body did not come in time.")

@@ -158,7 +158,7 @@ def cursor(text: str | None) -> Any:
         return None
     try:
         found = json.loads(urlsafe_b64decode(text + "=" * (-len(text) % 4)))
-    except ValueError:
+    except (ValueError, RecursionError):
         raise InvalidRequest(
             "`after` is the `next` of the page before, as it stands there."
         ) from None

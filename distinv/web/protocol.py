@@ -1,14 +1,25 @@
-"""uvicorn's HTTP protocol, with a response's headers and its body in one write.
+"""uvicorn's HTTP protocol, with four changes.
 
-uvicorn writes them apart. For a short answer that doubles the system calls and the packets.
+- A request that offers another protocol (`Upgrade: h2c`) keeps its body. httptools skips it.
+- The request line and the headers are limited in size and in time.
+- Trailers are dropped. uvicorn adds them to the headers.
+- A response's headers and body go out in one write, which halves the system calls and packets.
 """
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import Any, cast
 
-from uvicorn.protocols.http.httptools_impl import HttpToolsProtocol
+import httptools
+from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
+
+from distinv.web.problems import Refused, refusal
+
+HEAD_BYTES_MAX = 64 << 10
+"""The request line and all headers."""
+HEAD_TIMEOUT_S = 20
 
 
 class JoinedWrites:
@@ -44,5 +55,119 @@ class JoinedWrites:
 
 
 class HttpProtocol(HttpToolsProtocol):
+    _unparsed_bytes = 0
+    """Received since the parser last delivered a head or a part of a body."""
+    _in_body = False
+    _is_broken = False
+    """After an invalid request, further input is discarded."""
+    _head_timer: asyncio.TimerHandle | None = None
+
     def connection_made(self, transport: Any) -> None:
         super().connection_made(cast(asyncio.Transport, JoinedWrites(transport)))
+        self._start_head_timer()
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        self._stop_head_timer()
+        super().connection_lost(exc)
+
+    def data_received(self, data: bytes) -> None:
+        if self._is_broken:
+            return
+        if self.timeout_keep_alive_task is not None:
+            self.timeout_keep_alive_task.cancel()
+        self._unparsed_bytes += len(data)
+        try:
+            self._parse(data)
+            if self._unparsed_bytes > HEAD_BYTES_MAX:
+                raise _head_too_large()
+        except Refused as refused:
+            self._refuse(refused)
+        if self.cycle is None or self.cycle.response_complete:
+            self._start_head_timer()
+
+    def _parse(self, data: bytes) -> None:
+        while True:
+            try:
+                return self.parser.feed_data(data)
+            except httptools.HttpParserUpgrade as upgrade:
+                # RFC 9110, 7.8 lets a server ignore the offer, so parse the request without it.
+                data = self._head_without_upgrade() + data[upgrade.args[0] :]
+                self.parser = httptools.HttpRequestParser(self)
+            except httptools.HttpParserError as error:
+                if isinstance(error.__context__, Refused):
+                    raise error.__context__ from None
+                raise Refused(400, "invalid_request", f"Invalid HTTP request: {error}.") from None
+
+    def _head_without_upgrade(self) -> bytes:
+        method, version = self.parser.get_method(), self.parser.get_http_version().encode()
+        fields = [b"%b: %b\r\n" % field for field in self.headers if field[0].strip() != b"upgrade"]
+        return b"%b %b HTTP/%b\r\n%b\r\n" % (method, self.url, version, b"".join(fields))
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        if not self._in_body:
+            super().on_header(name, value)
+
+    def on_headers_complete(self) -> None:
+        size = len(self.url) + sum([len(name) + len(value) + 4 for name, value in self.headers])
+        if size > HEAD_BYTES_MAX:
+            raise _head_too_large()
+        if self.parser.should_upgrade():
+            if self.parser.get_method() == b"CONNECT":
+                raise Refused(501, "method_not_allowed", "CONNECT is not supported.")
+            return
+        super().on_headers_complete()
+        self._stop_head_timer()
+        self._unparsed_bytes, self._in_body = 0, True
+        if self.expect_100_continue:
+            # After an early refusal the body may never come, and the next request would be
+            # mistaken for it.
+            self._keep_alive, self.cycle.keep_alive = self.cycle.keep_alive, False
+
+    def on_body(self, body: bytes) -> None:
+        self._unparsed_bytes = 0
+        super().on_body(body)
+
+    def on_message_complete(self) -> None:
+        if self._in_body:
+            self._unparsed_bytes, self._in_body = 0, False
+            if self.expect_100_continue and not self.cycle.response_started:
+                self.cycle.keep_alive = self._keep_alive
+            super().on_message_complete()
+
+    def _refuse(self, refused: Refused) -> None:
+        """End the connection, without letting the refusal pass for another request's response."""
+        self._is_broken = True
+        cycle = self.cycle
+        is_open = cycle is not None and not cycle.response_complete
+        if is_open and not self._in_body:
+            cycle.keep_alive = False  # the previous request is complete, and gets its response
+        elif self.pipeline or (self._in_body and cycle.response_started):
+            self.transport.close()
+        else:
+            if is_open:
+                cycle.disconnected, cycle.waiting_for_100_continue = True, False
+                cycle.message_event.set()
+            response = refusal(refused)
+            fields = b"".join([b"%b: %b\r\n" % field for field in response.raw_headers])
+            self.transport.write(
+                STATUS_LINE[refused.status] + fields + b"connection: close\r\n\r\n"
+            )
+            self.transport.write(response.body)
+            # Closing with unread input would reset the connection, and lose the response.
+            with suppress(OSError):
+                self.transport.write_eof()
+            self._start_head_timer()
+
+    def _start_head_timer(self) -> None:
+        if self._head_timer is None:
+            self._head_timer = self.loop.call_later(HEAD_TIMEOUT_S, self.transport.close)
+
+    def _stop_head_timer(self) -> None:
+        if self._head_timer is not None:
+            self._head_timer.cancel()
+            self._head_timer = None
+
+
+def _head_too_large() -> Refused:
+    detail = f"The request line and headers exceed {HEAD_BYTES_MAX:,} bytes."
+    return Refused(431, "too_large", detail)

@@ -19,6 +19,10 @@ from distinv.model import Line as InventoryLine
 from distinv.model import Lines as InventoryLines
 
 
+class Empty(msgspec.Struct, forbid_unknown_fields=True):
+    """The query or body of an operation that takes none."""
+
+
 class Body(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
     """What every command may say about itself. Its idempotency key is a header."""
 

@@ -51,7 +51,8 @@ class Caller:
     ) -> AsyncIterator[AsyncIterator[Any]]:
         """First the status and the headers, then what the body is made of, as it comes."""
         target, _, query = path.partition("?")
-        given = {**self._headers, **headers}
+        length = {"content_length": str(len(body))} if body else {}
+        given = {**self._headers, **length, **headers}
         scope = {
             "type": "http",
             "asgi": {"version": "3.0"},

@@ -17,7 +17,7 @@ from distinv.errors import (
 )
 from distinv.key_file import new_key
 from distinv.testing.cluster import MemoryCluster
-from distinv.web import access, app, files, guards, make_app
+from distinv.web import access, app, bodies, make_app
 from distinv.web.problems import problem
 from distinv.wire.keyring import make_credential
 
@@ -52,7 +52,9 @@ ONE = {"lines": {"MUG": 1}}
         ("GET", "/reservations/one", None, {}, 404, "not_found"),
         ("GET", "/ledger?since=" + "9" * 5_000, None, {}, 400, "invalid_request"),
         ("POST", "/ship", ONE, {"idempotency_key": "\xff"}, 400, "invalid_request"),
+        ("GET", "/items?after=" + "W1tb" * 2_000, None, {}, 400, "invalid_request"),  # [[[…
     ],
+    ids=lambda each: str(each)[:40],
 )
 async def test_it_is_said_what_is_wrong(
     call: Caller, method: str, path: str, value: object, headers: dict, status: int, code: str
@@ -99,8 +101,8 @@ def test_what_to_do_next_follows_from_the_status(
 async def test_what_is_too_large_is_refused_at_once(
     call: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(guards, "BODY_BYTES_MAX", 10)
-    monkeypatch.setattr(files, "FILE_BYTES_MAX", 10)
+    monkeypatch.setattr(bodies, "BODY_BYTES_MAX", 10)
+    monkeypatch.setattr(bodies, "FILE_BYTES_MAX", 10)
     assert (await call("POST", "/ship", ONE)).status == 413
     assert (await call("POST", "/imports/receive", body=bytes(11))).status == 413
 

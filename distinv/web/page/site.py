@@ -23,7 +23,8 @@ from distinv.credentials import CREDENTIAL_PREFIX, Claims
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
 from distinv.http_errors import status_of
 from distinv.web.access import Access
-from distinv.web.guards import OwnRights, Room, check_same_origin, read_body
+from distinv.web.bodies import read_body
+from distinv.web.guards import OwnRights, Room, check_same_origin
 from distinv.web.page import articles, stocktakes
 from distinv.web.page.language import LANGUAGES
 from distinv.web.page.visit import CREDENTIAL_COOKIE, LANGUAGE_COOKIE, Visit
@@ -150,7 +151,7 @@ async def _sign_out(visit: Visit) -> Response:
 
 async def _read_form(request: Request) -> dict[str, str]:
     try:
-        text = (await read_body(request.receive)).decode()
+        text = (await read_body(request.receive, request.headers)).decode()
         return dict(parse_qsl(text, errors="strict", max_num_fields=_FIELDS_MAX))
     except ValueError:
         raise Refused(400, "invalid_request", "Invalid form: load the page again.") from None

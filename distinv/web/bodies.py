@@ -1,0 +1,91 @@
+"""Request bodies: each is read completely and within its limits, or the request is refused."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+import anyio
+from starlette.requests import ClientDisconnect
+from starlette.types import Receive
+
+from distinv.web.guards import Headers
+from distinv.web.problems import Refused
+
+BODY_BYTES_MAX = 1 << 20
+BODY_TIMEOUT_S = 20
+FILE_BYTES_MAX = 64 << 20
+FILE_TIMEOUT_S = 600
+
+Write = Callable[[bytes], Awaitable[object]]
+
+
+def announces_body(headers: Headers) -> bool:
+    return "transfer-encoding" in headers or headers.get("content-length", "0") != "0"
+
+
+async def read_body(receive: Receive, headers: Headers) -> bytes:
+    """Return a JSON body or a form. Raises Refused and ClientDisconnect."""
+    parts: list[bytes] = []
+
+    async def keep(part: bytes) -> None:
+        parts.append(part)
+
+    _check_length(headers, BODY_BYTES_MAX)
+    await _copy(receive, headers, keep, BODY_BYTES_MAX, BODY_TIMEOUT_S)
+    return b"".join(parts)
+
+
+class Upload:
+    """A file that is the body of a request, and has not been read yet."""
+
+    def __init__(self, receive: Receive, headers: Headers) -> None:
+        """Raises Refused."""
+        _check_length(headers, FILE_BYTES_MAX)
+        self._receive = receive
+        self._headers = headers
+
+    async def copy_to(self, write: Write) -> None:
+        """Raises Refused and ClientDisconnect."""
+        await _copy(self._receive, self._headers, write, FILE_BYTES_MAX, FILE_TIMEOUT_S)
+
+
+def _check_length(headers: Headers, bytes_max: int) -> None:
+    """Call this before the first `receive`, which makes the server send `100 Continue`."""
+    if _announced_bytes(headers) > bytes_max:
+        raise _too_large(bytes_max)
+
+
+async def _copy(
+    receive: Receive, headers: Headers, write: Write, bytes_max: int, timeout_s: float
+) -> None:
+    size, more = 0, True
+    with anyio.move_on_after(timeout_s) as timeout:
+        while more:
+            message = await receive()
+            if message["type"] != "http.request":
+                raise ClientDisconnect
+            part, more = message.get("body", b""), message.get("more_body", False)
+            size += len(part)
+            if size > bytes_max:
+                raise _too_large(bytes_max)
+            await write(part)
+    if timeout.cancelled_caught:
+        raise Refused(408, "too_slow", f"The request body did not arrive within {timeout_s} s.")
+    # In a mounted application, a plain uvicorn drops the body of a request that offers an upgrade.
+    is_dropped = not size and "upgrade" in headers and announces_body(headers)
+    if is_dropped or size < _announced_bytes(headers):
+        advice = " without the Upgrade header" if is_dropped else ""
+        raise Refused(
+            400, "incomplete_body", f"The request body is incomplete: send it again{advice}."
+        )
+
+
+def _announced_bytes(headers: Headers) -> int:
+    text = headers.get("content-length", "0").strip()
+    if not text.isdecimal() or len(text) > 20:
+        raise Refused(400, "invalid_request", "Content-Length must be a number of bytes.")
+    return int(text)
+
+
+def _too_large(bytes_max: int) -> Refused:
+    return Refused(413, "too_large", f"The request body exceeds {bytes_max:,} bytes.")

@@ -1,0 +1,51 @@
+"""No operation runs with a part of its request missing or ignored."""
+
+from __future__ import annotations
+
+import pytest
+from asgi_caller import Caller
+from every_operation import every_request, last_seq
+
+from distinv.web import app, bodies, make_app
+
+pytestmark = pytest.mark.anyio
+
+
+@pytest.mark.parametrize(
+    "headers", [{"content_length": "99"}, {"transfer_encoding": "chunked", "upgrade": "h2c"}]
+)
+async def test_no_operation_runs_without_its_announced_body(call, headers):
+    before = await last_seq(call)
+    for operation, path, _ in every_request():
+        refused = await call(operation.method, path, **headers)
+        assert (refused.status, refused.code) == (400, "incomplete_body"), path
+    assert await last_seq(call) == before
+
+
+async def test_every_operation_refuses_unknown_parameters_and_fields(call):
+    before = await last_seq(call)
+    for operation, path, value in every_request():
+        unknown = f"{path}{'&' if '?' in path else '?'}locaton=back"
+        refusals = [await call(operation.method, unknown, value)]
+        if not operation.takes_file:
+            refusals.append(await call(operation.method, path, {**(value or {}), "locaton": "x"}))
+        for refused in refusals:
+            assert refused.status == 400, path
+            assert "locaton" in refused.json["detail"]
+    assert await last_seq(call) == before
+
+
+async def test_an_upload_that_cannot_be_stored_is_a_507(call, monkeypatch):
+    async def disk_is_full(*_):
+        raise OSError(28, "No space left on device")
+
+    monkeypatch.setattr(bodies.Upload, "copy_to", disk_is_full)
+    assert (await call("POST", "/imports/receive", body=b"x")).status == 507
+
+
+async def test_imports_at_once_are_limited(distinv_cluster, monkeypatch):
+    monkeypatch.setattr(app, "IMPORTS_MAX", 0)
+    async with distinv_cluster.client() as client:
+        call = Caller(make_app(client))
+        assert (await call("POST", "/imports/receive", body=b"x")).status == 503
+        assert (await call("GET", "/items")).status == 200

@@ -1,0 +1,117 @@
+"""HTTP on a real socket: upgrade offers, broken bodies, `Expect`, and limits on headers."""
+
+from __future__ import annotations
+
+import anyio
+import pytest
+from every_operation import last_seq
+from served import read_to_end, served, statuses
+
+from distinv.web import protocol
+
+pytestmark = pytest.mark.anyio
+
+OFFER = b"Connection: Upgrade, HTTP2-Settings\r\nUpgrade: h2c\r\nHTTP2-Settings: AAMAAABk\r\n"
+PUT = b"PUT /locations/damaged HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n"
+GET = b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n"
+LAST = GET + b"Connection: close\r\n\r\n"
+BODY = b'{"sellable": false}'
+SIZED = b"Content-Length: 19\r\n\r\n"
+CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n"
+CHUNK = b"13\r\n" + BODY + b"\r\n"
+EXPECT = b"Expect: 100-continue\r\n"
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+async def exchange(port, *parts, then_eof=False):
+    """Send the parts, each in answer to a response, and return all that comes back."""
+    async with await anyio.connect_tcp("127.0.0.1", port) as stream:
+        await stream.send(parts[0])
+        received = b""
+        for part in parts[1:]:
+            received += await stream.receive()
+            await stream.send(part)
+        if then_eof:
+            await stream.send_eof()
+        return received + await read_to_end(stream)
+
+
+async def test_a_request_that_offers_an_upgrade_keeps_its_body(call):
+    async with served(call.app) as port:
+        for parts, expected in (
+            ([PUT + OFFER + SIZED + BODY + LAST], [200, 200]),
+            ([PUT + OFFER + CHUNKED + CHUNK + b"0\r\n\r\n" + LAST], [200, 200]),
+            ([PUT + OFFER + EXPECT + SIZED, BODY + LAST], [100, 200, 200]),
+            ([GET + OFFER + b"\r\n" + PUT + OFFER + SIZED + BODY + LAST], [200, 200, 200]),
+            ([PUT + b"Connection: close, upgrade\r\nUpgrade: websocket\r\n" + SIZED + BODY], [200]),
+        ):
+            received = await exchange(port, *parts)
+            assert statuses(received) == expected
+            assert b'"sellable":false' in received
+
+
+async def test_a_broken_body_runs_no_command(call):
+    before = await last_seq(call)
+    delete = b"DELETE /items/PLATE HTTP/1.1\r\nHost: localhost\r\n"
+    async with served(call.app) as port:
+        for head in PUT, PUT + OFFER, delete:
+            for rest in SIZED, SIZED + b"{}", CHUNKED + CHUNK:
+                assert await exchange(port, head + rest, then_eof=True) == b""
+            assert statuses(await exchange(port, head + CHUNKED + CHUNK + b"no size\r\n")) == [400]
+    assert await last_seq(call) == before
+
+
+async def test_garbage_after_a_command_does_not_pass_for_its_refusal(call):
+    async with served(call.app) as port:
+        assert statuses(await exchange(port, PUT + SIZED + BODY + b"garbage")) == [200]
+
+
+async def test_a_trailer_is_no_header(call):
+    async with served(call.app) as port:
+        await exchange(port, PUT + CHUNKED + CHUNK + b"0\r\nIdempotency-Key: a\r\n\r\n" + LAST)
+    assert (await call("GET", "/outcomes/a")).json["outcome"] == "none"
+
+
+async def test_an_oversized_content_length_is_refused_before_100_continue(call):
+    async with served(call.app) as port:
+        for path in b"/ship", b"/imports/receive":
+            head = b"POST %b HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1073741824\r\n" % path
+            assert statuses(await exchange(port, head + EXPECT + b"\r\n")) == [413]
+
+
+async def test_headers_are_limited_in_size(call):
+    big = b"a" * protocol.HEAD_BYTES_MAX
+    async with served(call.app) as port:
+        for request in (
+            GET + b"X-Big: " + big + b"\r\n\r\n",
+            GET + b"X-Endless: " + big * 32,
+            GET + b"A: b\r\n" * 20_000 + b"\r\n",
+            b"GET /" + big + b" HTTP/1.1\r\n\r\n",
+            PUT + CHUNKED + CHUNK + b"0\r\nX-Endless: " + big * 32,
+        ):
+            assert statuses(await exchange(port, request)) == [431]
+        allowed = GET + b"X-Big: " + big[:60_000] + b"\r\n\r\n"
+        assert statuses(await exchange(port, allowed * 3 + LAST)) == [200] * 4
+
+
+async def test_headers_are_limited_in_time(call, monkeypatch):
+    monkeypatch.setattr(protocol, "HEAD_TIMEOUT_S", 0.05)
+    async with served(call.app) as port:
+        async with await anyio.connect_tcp("127.0.0.1", port) as silent:
+            assert await read_to_end(silent) == b""
+        monkeypatch.undo()
+        async with await anyio.connect_tcp("127.0.0.1", port) as stream:
+            await stream.send(GET + b"\r\n")
+            await stream.receive()
+            monkeypatch.setattr(protocol, "HEAD_TIMEOUT_S", 0.05)
+            await stream.send(GET)
+            assert await read_to_end(stream) == b""
+
+
+async def test_connect_is_refused(call):
+    async with served(call.app) as port:
+        assert statuses(await exchange(port, b"CONNECT localhost:1 HTTP/1.1\r\n\r\n")) == [501]
