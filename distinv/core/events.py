@@ -233,6 +233,7 @@ class NotAppended(_Value, frozen=True):
 
     commands: tuple[LogCommand, ...]
     reason: str
+    """One of `NotTaken.reason`, optionally followed by ": " and a detail for the caller."""
 
 
 class RequestAnswered(_Value, frozen=True):

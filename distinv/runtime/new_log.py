@@ -72,10 +72,10 @@ def _prepare(path: Path, folder: Path, header: records.Header) -> tuple[Snapshot
 
 async def _begin(log: SharedLog, header: records.Header, snapshot: Snapshot) -> bool:
     """False when somebody else was first."""
-    head = snapshot.head
-    for offset in range(0, head.size_bytes, VALUE_BYTES_MAX):
-        await log.put(snapshots.piece_name(head, offset), snapshot.read(offset, VALUE_BYTES_MAX))
-    if not await snapshots.publish(log, head, VALUE_BYTES_MAX):
+    upload = snapshots.Upload(log, snapshot.head, snapshot.read, VALUE_BYTES_MAX)
+    while not upload.is_complete:
+        await upload.put_piece()
+    if not await upload.publish():
         raise LogUnavailable("the log service has lost a piece of the snapshot: try again")
     if not await log.last_index():
         await log.put(records.HEADER, records.encode(header))

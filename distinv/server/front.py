@@ -349,16 +349,17 @@ class Front:
 
     def on_not_appended(self, commands: Iterable[LogCommand], reason: str) -> None:
         """These were submitted, but the log will not hold them by that."""
+        reason, _, detail = reason.partition(": ")
         for command in commands:
             if isinstance(command, SessionCommand):
                 key = (command.session, command.number)
                 waiter = self._waiting.pop(key, None)
                 if waiter is not None:
-                    self._not_taken(waiter.client, key, waiter.copy, reason)
+                    self._not_taken(waiter.client, key, waiter.copy, reason, detail)
             elif isinstance(command, OpenCommand):
                 waiter = self._opening.pop(command.nonce, None)
                 if waiter is not None:
-                    self._not_taken(waiter.client, (0, command.nonce), waiter.copy, reason)
+                    self._not_taken(waiter.client, (0, command.nonce), waiter.copy, reason, detail)
             elif isinstance(command, CloseSession):
                 self._closing.pop(command.session, None)
 

@@ -27,8 +27,23 @@ from typing import NamedTuple, Protocol, TypeAlias
 
 from attrs import field, frozen
 
+from distinv.errors import LogUnavailable
+
 VALUE_BYTES_MAX = 1_000_000
 """The largest record, and the largest blob. It fits a NATS message at the default settings."""
+
+
+class ValueTooLarge(LogUnavailable):
+    """`append` or `put` has certainly had no effect, because the service has a lower size limit.
+
+    The server then writes smaller batches and pieces. A command that does not fit alone fails, and
+    its caller sees the message: name the limit and the setting.
+    """
+
+    def __init__(self, message: str, bytes_max: int) -> None:
+        super().__init__(message)
+        self.bytes_max = bytes_max
+        """The largest value that the service accepts now."""
 
 
 class LogRecord(NamedTuple):

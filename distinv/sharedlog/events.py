@@ -19,7 +19,7 @@ class WatchSettings(LogRequest, frozen=True):
 
 
 class AppendRecord(LogRequest, frozen=True):
-    """Answered by `Appended` or `AppendFailed`."""
+    """Answered by `Appended`, `AppendFailed` or `AppendRefused`."""
 
     payload: bytes
 
@@ -69,6 +69,13 @@ class AppendFailed(LogEvent, frozen=True):
     """The record may be in the log all the same, or get there later."""
 
     problem: str
+
+
+class AppendRefused(LogEvent, frozen=True):
+    """The record is too large for the service. This append has had no effect."""
+
+    problem: str
+    excess_bytes: int
 
 
 class SnapshotSaved(LogEvent, frozen=True):

@@ -18,6 +18,8 @@ To the rest of the server a relay that serves looks like a leader.
 6. *A log that has lost records stops every server.* After each connection the last record is read
    again, a snapshot must hold the store's last command and be of no earlier term, and
    each record says what its sender had read.
+7. *A batch is given up only when no copy of it can take effect any more:* the service has refused
+   the only copy as too large, or a later record has ended the batch's term.
 """
 
 from __future__ import annotations
@@ -54,6 +56,8 @@ _BACKLOG_ENTRIES = 256
 """Read and not applied: then the reader waits."""
 _RECORD_BYTES = 200
 """What a record takes in the service besides its batch, roughly."""
+_SMALL_BATCH_BYTES = 1_000
+"""If a batch of this size keeps failing, its size is not the reason."""
 _WAY_BACK = (
     "This server has stopped, and its data directory holds all that it has answered. Check that "
     "the URL names the right log. If it does, make a new log from the server that has most: "
@@ -80,6 +84,8 @@ class _Pending:
     overdue_at: int
     send_at: int = 0
     """0 until it is sent."""
+    sends: int = 0
+    commands: tuple[LogCommand, ...] = ()
     batch: bytes = b""
     ends_term: bool = False
     reads: tuple[int, ...] = ()
@@ -140,6 +146,9 @@ class Relay(LocalLog):
         self._queue: deque[LogCommand] = deque()
         self._reads: list[int] = []
         self._pending: _Pending | None = None
+        self._batch_bytes_max = records.BATCH_BYTES_MAX
+        """Lower after a batch was given up, until the next check of the service's settings."""
+        self._large_batch_failed = False
         self._number = 0
         self._announce_at = now
         """When to make a record though no client wants anything."""
@@ -349,13 +358,13 @@ class Relay(LocalLog):
             command = queue[0]
             body = command.command if type(command) is SessionCommand else encode_batch([command])
             size += 64 + len(body)
-            if size > records.BATCH_BYTES_MAX:
+            if batch and size > self._batch_bytes_max:
                 break
             if type(command) in (Agreement, Revocation):
                 pending.ends_term = True
             batch.append(queue.popleft())
         if batch:
-            pending.batch = encode_batch(batch)
+            pending.commands, pending.batch = tuple(batch), encode_batch(batch)
         return pending
 
     def _send(self, pending: _Pending) -> None:
@@ -380,6 +389,7 @@ class Relay(LocalLog):
             self._lost,
         )
         pending.send_at = self.now + self.timing.beacon_us  # sooner after a failure
+        pending.sends += 1
         self._appending = self.last_record
         self.emit(log_events.AppendRecord(records.encode(envelope)))
 
@@ -394,10 +404,54 @@ class Relay(LocalLog):
             self._on_lost(f"it ended at record {event.number - 1} after record {read} was read")
 
     def _on_append_failed(self, event: log_events.AppendFailed) -> None:
+        self._appending, pending = None, self._pending
+        if pending is None:
+            return
+        pending.send_at = self.now + self.timing.retry_us
+        self._on_problem(event.problem)
+        if len(pending.batch) > _SMALL_BATCH_BYTES and self.now >= pending.overdue_at:
+            # It may be too large for a limit that the log does not report, or for a slow link.
+            if self._large_batch_failed:  # the first time, an outage is more likely
+                self._batch_bytes_max = len(pending.batch) // 2
+            self._large_batch_failed = True
+            self._fence(pending)
+
+    def _on_append_refused(self, event: log_events.AppendRefused) -> None:
+        pending = self._pending
+        if pending is None or not pending.batch:
+            self._on_append_failed(log_events.AppendFailed(event.problem))
+            return
         self._appending = None
-        if self._pending is not None:
-            self._pending.send_at = self.now + self.timing.retry_us
-            self._on_problem(event.problem)
+        self._batch_bytes_max = len(pending.batch) - event.excess_bytes
+        if self._complaints.allows("too large", self.now):
+            self.tell(f"{self.settings.label} has refused a record: {event.problem}", "warning")
+        if pending.sends > 1:
+            self._fence(pending)
+            return
+        self._pending = None
+        if self.serving and len(pending.commands) > 1:
+            self._queue.extendleft(reversed(pending.commands))
+            self._reads += pending.reads
+            return
+        self._announce_at, reason = self.now, "no_leader"
+        if len(pending.commands) == 1:
+            reason = (
+                "invalid_request: The command is too large for the shared log: its batch has "
+                f"{len(pending.batch)} bytes, and {event.problem}. Split the command, or raise "
+                "that limit."
+            )
+        self.emit(events.NotAppended(pending.commands, reason[:TEXT_CHARS_MAX]))
+        self.emit(events.ReadFailed(pending.reads, "no_leader"))
+        self._stop_serving()  # for one turn: the session's later commands must not leave a gap
+
+    def _fence(self, pending: _Pending) -> None:
+        """Give up a batch that may still arrive. Rule 3 then answers its clients."""
+        self._working_since = None
+        self._stop_serving()
+        self._number += 1
+        self._pending = _Pending(
+            self._number, pending.term, pending.overdue_at, ends_term=True, reads=pending.reads
+        )
 
     # --- reading ----------------------------------------------------------------------------------
 
@@ -428,6 +482,10 @@ class Relay(LocalLog):
         self._connected = not self.needs_snapshot
         if self._pending is not None and not self._lost:
             self._pending.send_at = self.now
+
+    def _on_settings(self, event: log_events.SettingsChecked) -> None:
+        self._batch_bytes_max = records.BATCH_BYTES_MAX
+        self._on_warnings(event)
 
     def _on_warnings(self, event: log_events.SettingsChecked) -> None:
         for warning in event.warnings:
@@ -500,6 +558,8 @@ class Relay(LocalLog):
         if pending is None or pending.number != envelope.number:
             return  # a second copy
         self._pending, self.problem, self.signed_off = None, "", envelope.stops
+        if len(pending.batch) > _SMALL_BATCH_BYTES:
+            self._large_batch_failed = False
         if pending.batch or self._working_since is None:
             self._serve_from = index
         if self._working_since is None:
@@ -611,12 +671,13 @@ _EVENTS: dict[type, Callable[[Relay, Any], None]] = {
     events.TransferLeadership: Relay._on_request,
     events.Received: Relay._on_received,
     log_events.Connected: Relay._on_connected,
-    log_events.SettingsChecked: Relay._on_warnings,
+    log_events.SettingsChecked: Relay._on_settings,
     log_events.Disconnected: Relay._on_disconnected,
     log_events.RecordsRead: Relay._on_records,
     log_events.TailRead: Relay._on_tail,
     log_events.Appended: Relay._on_appended,
     log_events.AppendFailed: Relay._on_append_failed,
+    log_events.AppendRefused: Relay._on_append_refused,
     log_events.SnapshotSaved: Relay._on_saved,
     log_events.SnapshotDiffers: Relay._on_snapshot_differs,
     log_events.SignOff: Relay._on_sign_off,

@@ -6,13 +6,13 @@ A snapshot is removed only when a later one is whole, so the latest head always 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 import msgspec
 
 from distinv.entry import SnapshotHead
 from distinv.errors import LogUnavailable
-from distinv.sharedlog.api import SharedLog
+from distinv.sharedlog.api import SharedLog, ValueTooLarge
 
 _NAME = re.compile(r"snapshot-([0-9a-f]{16})-(\d{20})-[0-9a-f]{32}-(head|\d+)")
 _decode_head = msgspec.msgpack.Decoder(SnapshotHead).decode
@@ -23,17 +23,50 @@ def piece_name(head: SnapshotHead, offset: int | str) -> str:
     return f"snapshot-{cluster:016x}-{index:020}-{head.digest.hex()}-{offset}"
 
 
-async def publish(log: SharedLog, head: SnapshotHead, piece_bytes: int) -> bool:
-    """Call it after the last piece. False: the service has lost one, and the rest is removed."""
-    name = piece_name(head, "head")
-    pieces = [piece_name(head, offset) for offset in range(0, head.size_bytes, piece_bytes)]
-    if await _has_all(log, pieces):
-        await log.put(name, msgspec.msgpack.encode(head))
-        if await _has_all(log, [name, *pieces]):
-            return True
-    for blob in (name, *pieces):
-        await log.delete(blob)
-    return False
+class Upload:
+    """Writes one snapshot. A call that has raised LogUnavailable may be repeated."""
+
+    def __init__(
+        self, log: SharedLog, head: SnapshotHead, read: Callable[[int, int], bytes], size: int
+    ) -> None:
+        """`read(offset, size)` reads the snapshot. Pieces have `size` bytes, if the log allows."""
+        self.head = head
+        self._log = log
+        self._read = read
+        self._size = size
+        self._has_shrunk = False
+        self._offset = 0
+        self._pieces: list[str] = []
+
+    @property
+    def is_complete(self) -> bool:
+        return self._offset >= self.head.size_bytes
+
+    async def put_piece(self) -> None:
+        """Write the next piece, or find out that it has to be smaller."""
+        name, data = piece_name(self.head, self._offset), self._read(self._offset, self._size)
+        try:
+            await self._log.put(name, data)
+        except ValueTooLarge as refusal:
+            if not 0 < refusal.bytes_max < len(data):
+                raise
+            self._size, self._has_shrunk = refusal.bytes_max, True
+            return
+        if self._has_shrunk:  # an earlier attempt with another size may have been first
+            data = await self._log.get(name) or data
+        self._pieces.append(name)
+        self._offset += len(data)
+
+    async def publish(self) -> bool:
+        """Call it after the last piece. False: the service has lost one; the rest is removed."""
+        log, name = self._log, piece_name(self.head, "head")
+        if await _has_all(log, self._pieces):
+            await log.put(name, msgspec.msgpack.encode(self.head))
+            if await _has_all(log, [name, *self._pieces]):
+                return True
+        for blob in (name, *self._pieces):
+            await log.delete(blob)
+        return False
 
 
 async def _has_all(log: SharedLog, names: list[str]) -> bool:

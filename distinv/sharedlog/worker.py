@@ -17,7 +17,7 @@ from distinv.errors import LogUnavailable, StorageError
 from distinv.server.snapshot_fetch import Pieces
 from distinv.server.snapshot_sender import SnapshotSource
 from distinv.sharedlog import events, records, snapshots
-from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord, SharedLog
+from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord, SharedLog, ValueTooLarge
 from distinv.sharedlog.relay import Relay
 
 T = TypeVar("T")
@@ -85,6 +85,8 @@ class LogWorker:
     async def _append(self, payload: bytes) -> LogEvent:
         try:
             return events.Appended(await self._log.append(payload))
+        except ValueTooLarge as problem:
+            return events.AppendRefused(str(problem), max(1, len(payload) - problem.bytes_max))
         except LogUnavailable as problem:
             return events.AppendFailed(str(problem))
 
@@ -175,24 +177,24 @@ class LogWorker:
         latest = await self._retry(partial(snapshots.latest, self._log, self._relay.cluster_id))
         if latest is not None and latest != after:
             return events.SnapshotSaved(latest)
-        log, size = self._log, min(self._limits.snapshot_piece_bytes, VALUE_BYTES_MAX)
+        size = min(self._limits.snapshot_piece_bytes, VALUE_BYTES_MAX)
         try:
             with closing(await self._host.copy_store()) as snapshot:
-                head = snapshot.head
-                for offset in range(0, head.size_bytes, size):
-                    name = snapshots.piece_name(head, offset)
-                    await self._retry(partial(log.put, name, snapshot.read(offset, size)))
+                upload = snapshots.Upload(self._log, snapshot.head, snapshot.read, size)
+                while not upload.is_complete:
+                    await self._retry(upload.put_piece)
                     await self._host.sleep(self._timing.snapshot_pace_us)
         except StorageError as problem:
             return events.SnapshotSaved(None, str(problem))
-        return await self._retry(partial(self._publish, head, size))
+        return await self._retry(partial(self._publish, upload))
 
-    async def _publish(self, head: SnapshotHead, piece_bytes: int) -> LogEvent:
+    async def _publish(self, upload: snapshots.Upload) -> LogEvent:
         """The service may have lost records or pieces since the upload began."""
-        log, number = self._log, head.position.index - head.voters_index
+        log, head = self._log, upload.head
+        number = head.position.index - head.voters_index
         if not records.is_source((await read_range(log, number, number))[0], head.position):
             return events.SnapshotSaved(None, "the log no longer holds its last record")
-        if not await snapshots.publish(log, head, piece_bytes):
+        if not await upload.publish():
             return events.SnapshotSaved(None, "some of its pieces are gone")
         limits = self._limits
         oldest = self._relay.log.dispensable(limits.log_keep_entries, limits.log_keep_bytes)

@@ -3,10 +3,15 @@
 import pytest
 from attrs import evolve
 
+from distinv.errors import LogUnavailable
+from distinv.sharedlog import records, relay
+from distinv.sharedlog.api import ValueTooLarge
 from distinv.testing.simulator.drawing import LATER_SEEDS
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.planted import OF_SHARED_LOGS
+from distinv.testing.simulator.shared_log import SimLog
 from distinv.testing.simulator.simulation import simulate
+from distinv.wire.batch import decode_batch
 
 
 def run(seed, **changes):
@@ -22,6 +27,26 @@ def test_runs_pass_and_reach_what_is_rare():
         if not wanted:
             break
     assert wanted == set()
+
+
+@pytest.mark.parametrize("seed", range(LATER_SEEDS, LATER_SEEDS + 3))
+def test_batches_that_are_given_up_take_effect_at_most_once(seed, monkeypatch):
+    append = SimLog.append
+
+    async def unreliable(log, payload):
+        server = log._server
+        batch = records.decode_envelope_untrusted(payload).batch
+        chance = server.random.random() if batch and not server.world.healed else 1
+        if chance < 0.1:
+            server.world.after(server.random.randrange(500_000), server.service.add, payload)
+            raise LogUnavailable("no answer")
+        if chance < 0.4 and len(decode_batch(batch)) > 1:
+            raise ValueTooLarge("too large", len(payload) - 1)
+        return await append(log, payload)
+
+    monkeypatch.setattr(SimLog, "append", unreliable)
+    monkeypatch.setattr(relay, "_SMALL_BATCH_BYTES", 0)
+    assert run(seed).failure == ""
 
 
 def test_a_seed_is_a_run():

@@ -1,0 +1,164 @@
+"""A log service that accepts less than VALUE_BYTES_MAX fails single commands, never the cluster.
+
+Invariant: a client hears "not applied" only if no copy of the command's record can take effect.
+"""
+
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+import anyio
+import pytest
+from attrs import evolve
+
+from distinv import InvalidRequest, InventoryStore, LogUnavailable, OutcomeUnknown, Unavailable
+from distinv.inventory import calls
+from distinv.runtime import driver
+from distinv.runtime.new_log import restore_to_log
+from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext, ValueTooLarge
+from distinv.sharedlog.memory import MemoryLog, MemoryLogService
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.testing.cluster import quick
+from distinv.testing.server_process import wait_until
+
+pytestmark = pytest.mark.anyio
+
+LIMIT = 4_000
+LARGE = [calls.put_item(f"{n:03}", name="x" * 100) for n in range(100)]
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+class LimitedLog(MemoryLog):
+    async def append(self, payload):
+        await self._service.check(payload)
+        return await super().append(payload)
+
+    async def put(self, name, data):
+        await self._service.check(data)
+        await super().put(name, data)
+
+
+class LimitedService(MemoryLogService):
+    def __init__(self):
+        super().__init__(driver.calendar_us)
+        self.bytes_max = VALUE_BYTES_MAX
+        self.timeouts = 0
+        """How many of the next large values get no answer."""
+        self.refused = []
+
+    async def open(self, context):
+        return LimitedLog(self, context.name)
+
+    async def check(self, value):
+        await anyio.sleep(0.001)
+        if len(value) > self.bytes_max:
+            self.refused.append(value)
+            if self.timeouts:
+                self.timeouts -= 1
+                raise LogUnavailable("no answer")
+            raise ValueTooLarge(f"the limit is {self.bytes_max} bytes", self.bytes_max)
+
+
+@asynccontextmanager
+async def shop(count, **settings):
+    service = LimitedService()
+    async with (
+        MemoryCluster(count, log=service.open, **settings) as cluster,
+        cluster.client() as client,
+    ):
+        await client.put_item("MUG")
+        await client.receive({"MUG": 500})
+        service.bytes_max = LIMIT
+        yield service, cluster, client
+
+
+async def skus(client):
+    return [item.sku for item in (await client.list_items()).items]
+
+
+async def test_only_the_command_that_is_too_large_fails():
+    async with shop(2) as (service, _, client):
+
+        async def too_large():
+            with pytest.raises(InvalidRequest, match="the limit is 4000 bytes"):
+                await client.execute(LARGE)
+
+        async with anyio.create_task_group() as tasks:
+            for _ in range(3):
+                tasks.start_soon(client.ship, {"MUG": 1})
+                tasks.start_soon(too_large)
+                tasks.start_soon(client.available, "MUG")
+        assert (await skus(client), await client.available("MUG")) == (["MUG"], 497)
+        service.bytes_max = VALUE_BYTES_MAX
+        await client.execute(LARGE)
+
+
+@pytest.mark.parametrize("timeouts", [0, 10**6], ids=["refused", "never answered"])
+async def test_a_batch_of_small_commands_is_split(timeouts):
+    async with shop(1) as (service, _, client):
+        service.timeouts = timeouts
+        async with anyio.create_task_group() as tasks:
+            for n in range(60):
+                tasks.start_soon(lambda n=n: client.ship({"MUG": 1}, reference=f"{n:080}"))
+        assert service.refused
+        assert await client.available("MUG") == 440
+
+
+async def test_a_copy_that_arrives_after_the_refusal_has_no_effect():
+    """The first append times out, the second is refused, and then the first one arrives."""
+    async with shop(1) as (service, _, client):
+        service.timeouts = 1
+        with pytest.raises(InvalidRequest):
+            await client.execute(LARGE)
+        service.bytes_max = VALUE_BYTES_MAX
+        await (await service.open(LogContext("", "shop"))).append(service.refused[0])
+        assert await skus(client) == ["MUG"]
+
+
+async def test_a_log_that_never_names_its_limit_does_not_block_the_server():
+    """As plugins do that were written before ValueTooLarge."""
+    async with shop(1) as (service, _, client):
+        service.timeouts = 10**6
+        with pytest.raises((OutcomeUnknown, Unavailable)):
+            await client.execute(LARGE, timeout=3)
+        await client.ship({"MUG": 1})
+        assert await skus(client) == ["MUG"]
+
+
+async def test_snapshots_are_cut_into_pieces_that_fit():
+    config = quick()
+    config = evolve(config, limits=evolve(config.limits, log_keep_entries=5, log_growth_percent=0))
+    async with shop(2, config=config) as (service, cluster, client):
+        log, away = service.logs["shop"], cluster.servers[1]
+        await cluster.crash(away)
+        last = log.last_index
+        for _ in range(15):
+            await client.ship({"MUG": 1})
+        await wait_until(lambda: log.trimmed > last, 120, "the log is not trimmed")
+        await cluster.start(away)
+        await cluster.converged()
+        assert away.cluster.status().seq == 17
+
+
+async def test_a_restore_fits_its_pieces_to_those_that_arrived(tmp_path: Path):
+    """A piece that was stored before the limit was lowered is longer than the next try."""
+
+    class Lowered(LimitedLog):
+        async def put(self, name, data):
+            if name.endswith("-0"):
+                await MemoryLog.put(self, name, data[: LIMIT + 7])
+            await super().put(name, data)
+
+    async def open_lowered(context):
+        return Lowered(service, context.name)
+
+    service = LimitedService()
+    service.bytes_max = LIMIT
+    with InventoryStore(tmp_path / "shop.db") as store:
+        store.put_item("MUG")
+    await restore_to_log(tmp_path / "shop.db", open_lowered, cluster_name="shop")
+    async with MemoryCluster(1, log=service.open) as cluster, cluster.client() as client:
+        assert await skus(client) == ["MUG"]
