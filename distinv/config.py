@@ -307,7 +307,7 @@ class Network:
     group_ttl: int = 1
     """Routers passed, plus one: the servers share a network."""
     payload_bytes: int = 1_200
-    """Below every MTU."""
+    """Below nearly every MTU. On a path that drops it, datagrams fall back to 548 bytes."""
     payload_loopback_bytes: int = 32_000
     receive_buffer_bytes: int = 4 << 20
     probe_wait_us: int = 10 * MILLISECOND

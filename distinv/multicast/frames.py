@@ -31,7 +31,7 @@ ANNOUNCE = 4
 ACK = 5
 """All segments below `number` have arrived; the content names those that are missing."""
 PROBE = 6
-"""To the group: who hears this?"""
+"""To the group: who hears this? The content is padding."""
 HEARD = 7
 """The answer, over the link. An `ACK` as well, of the stream that is known, or of none (0)."""
 

@@ -276,7 +276,8 @@ class GroupSender:
         if len(self._grouped) == len(self._audience):
             self._probe_at = now + self._timing.retry_us
             return
-        actions.append(Group(encode_frame(PROBE, self._stream, 0)))
+        # As long as the longest segment: a path that drops those must not pass for one that works.
+        actions.append(Group(encode_frame(PROBE, self._stream, 0, bytes(self._room_bytes))))
         self._probes += 1
         doublings = min(max(self._probes - PROBES, 0), _DOUBLINGS_MAX)
         self._probe_at = now + (self._timing.retry_us << doublings)
@@ -452,6 +453,6 @@ class GroupSender:
 
 _NO_GROUP = "the transport has no way to send to a group"
 _NO_ANSWER = (
-    "nobody answers on the cluster's multicast group: the network does not carry it, or the others "
-    "run another strategy"
+    "nobody answers on the cluster's multicast group: the network does not carry it, its MTU is "
+    "too small, or the others run another strategy"
 )

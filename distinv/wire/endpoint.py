@@ -50,11 +50,17 @@ from distinv.wire.frame import (
 )
 from distinv.wire.handshake import Meeting
 from distinv.wire.link import NEVER, WINDOW_FLOOR_SEGMENTS, LinkContext
+from distinv.wire.path import (
+    IP_AND_UDP_BYTES,
+    NETWORK_PAYLOAD_BYTES_MAX,
+    SMALL_PAYLOAD_BYTES,
+    Path,
+)
 from distinv.wire.peer import Peer
 from distinv.wire.seal import Opener, PlainSeal, Seal
 
 PAYLOAD_BYTES_MIN = 576
-"""What every network passes in one piece (RFC 1122); it holds the longest acknowledgement."""
+"""The least that a transport must carry; it holds the longest acknowledgement."""
 
 
 class Endpoint:
@@ -98,12 +104,17 @@ class Endpoint:
             or self._room_bytes < ACK_BYTES_MAX
         ):
             raise ConfigError(f"datagrams of {payload_bytes} bytes cannot be used")
+        self._payload_bytes = payload_bytes
+        self._small_room_bytes = self._room_bytes
+        if payload_bytes <= NETWORK_PAYLOAD_BYTES_MAX:
+            self._small_room_bytes -= payload_bytes - SMALL_PAYLOAD_BYTES
         self._context = LinkContext(
             timing=timing,
             limits=limits,
             random=random,
             segment_bytes=min(
-                self._room_bytes - DATA_BYTES, limits.link_window_bytes // WINDOW_FLOOR_SEGMENTS
+                self._small_room_bytes - DATA_BYTES,
+                limits.link_window_bytes // WINDOW_FLOOR_SEGMENTS,
             ),
             next_epoch=count(1).__next__,
             stats=self.stats,
@@ -375,6 +386,8 @@ class Endpoint:
             self.events.append(PeerSeen(peer.id, address))
         if hello.wants_answer:
             peer.greet(address, boot, self._speaker[0], hello.challenge)
+        elif boot == peer.boot:
+            peer.path.on_answer()
         return meeting
 
     # --- other keys -------------------------------------------------------------------------
@@ -535,7 +548,9 @@ class Endpoint:
                     self._greet(peer, out)
                 home, boot = peer.address, peer.handshake.boot
                 if boot and home is not None and peer.wake_at <= now:
-                    for body in peer.flush(self._room_bytes, now):
+                    if peer.path.unproven:
+                        self._probe_path(peer, home, now, out)
+                    for body in peer.flush(now):
                         out.append((home, self._datagram(boot, body, peer.seal)))
                 at = peer.wake_at if boot else peer.greet_at
                 if at < NEVER:
@@ -548,6 +563,22 @@ class Endpoint:
             for _, data in out:
                 self.stats.sent_bytes += len(data)
         return out
+
+    def _probe_path(
+        self, peer: Peer, address: Address, now: int, out: list[tuple[Address, bytes]]
+    ) -> None:
+        probe = peer.take_probe(now)
+        if probe is None:
+            return
+        out.append((address, self._datagram(peer.boot, probe, peer.seal)))
+        if peer.path.is_diagnosed:
+            detail = (
+                f"datagrams of {self._payload_bytes} bytes do not arrive there, but small ones do: "
+                f"the path MTU is probably below {self._payload_bytes + IP_AND_UDP_BYTES}. Sending "
+                f"at most {SMALL_PAYLOAD_BYTES} bytes, which is slower, until that changes. Check "
+                "the MTU of tunnels on the way"
+            )
+            self._notice("small_mtu", address, detail, now)
 
     def _greet(self, peer: Peer, out: list[tuple[Address, bytes]]) -> None:
         greeting = peer.take_separate_greeting()
@@ -607,7 +638,8 @@ class Endpoint:
     def _add(self, id: NodeId, now: int) -> Peer:
         if len(self._peers) >= self._limits.peers_max:
             self._lose(next(iter(self._peers.values())), "evicted")
-        peer = self._peers[id] = Peer(id, self._context, self._seal, now)
+        path = Path(self._room_bytes, self._small_room_bytes, self._timing)
+        peer = self._peers[id] = Peer(id, self._context, path, self._seal, now)
         return peer
 
     def _lose(self, peer: Peer, reason: str) -> None:

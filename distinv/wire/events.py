@@ -57,7 +57,7 @@ class Notice:
     """Something a person should know; repeated at most once per `Timing.notice_us`."""
 
     kind: str
-    """wrong_key, version_mismatch, foreign_cluster, same_id"""
+    """wrong_key, version_mismatch, foreign_cluster, same_id, small_mtu"""
     address: Address
     detail: str
     refused: bool = False

@@ -205,12 +205,17 @@ def encode_refuse(epoch: int) -> bytes:
     return _CHUNK.pack(_REFUSE, _REFUSE_HEAD.size) + _REFUSE_HEAD.pack(epoch)
 
 
+def padded(body: bytes, size: int) -> bytes:
+    """Filled up to `size` with a segment that every receiver ignores: it is beyond any window."""
+    return body + encode_data(0, (1 << 64) - 1, bytes(size - len(body) - DATA_BYTES))
+
+
 def packed(chunks: Sequence[bytes], room_bytes: int) -> list[bytes]:
-    """As few datagram bodies as the order of the chunks allows. Each chunk fits an empty one."""
+    """As few datagram bodies as the order of the chunks allows. A larger chunk goes alone."""
     bodies: list[bytes] = []
     begun, room = 0, room_bytes
     for place, chunk in enumerate(chunks):
-        if len(chunk) > room:
+        if len(chunk) > room and place > begun:
             bodies.append(b"".join(chunks[begun:place]))
             begun, room = place, room_bytes
         room -= len(chunk)

@@ -74,6 +74,10 @@ class Handshake:
         challenge = self._bond if self.boot and boot in (0, self.boot) else self._offer
         return encode_hello(challenge, echo, boot != self.boot or not boot, self._speaks)
 
+    def probe(self) -> bytes:
+        """A Hello chunk that the known process answers, and that changes nothing there."""
+        return encode_hello(self._bond, self._their_challenge, True, self._speaks)
+
     def on_hello(
         self, hello: Hello, boot: int, counter: int, names_us: bool, *, silent: bool = False
     ) -> Meeting:

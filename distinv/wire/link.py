@@ -48,7 +48,7 @@ from distinv.wire.frame import (
 from distinv.wire.stream import StreamReader, StreamWriter
 
 WINDOW_FLOOR_SEGMENTS = 4
-"""The byte window never shrinks below this: fewer could not reveal a loss by later datagrams."""
+"""The byte window never shrinks below this."""
 _BACKOFF_DOUBLINGS_MAX = 2
 """A gap is asked for at least every four `link_nak_us`: all that follows waits for it."""
 _TIMEOUT_DOUBLINGS_MAX = 10
@@ -135,6 +135,11 @@ class LinkSender:
         """Everything pushed has been acknowledged."""
         return not self._stream.waiting_bytes and not self._flight
 
+    @property
+    def repairing(self) -> bool:
+        """Segments are taken for lost, and wait to be sent again."""
+        return bool(self._repairs)
+
     # --- what goes out ----------------------------------------------------------------------
 
     def announce(self) -> None:
@@ -152,12 +157,12 @@ class LinkSender:
             chunks = self._take_repeated(now)
             room = room_after(chunks, room, room_bytes)
         stream, flight, segment_bytes = self._stream, self._flight, self._segment_bytes
-        while stream.waiting_bytes:
-            size = min(stream.waiting_bytes, segment_bytes)
-            if (
-                self._flight_bytes + size > self._window_bytes
-                or len(flight) >= self._limits.link_window_fragments
-            ):
+        seq = first = self._base + len(flight)
+        end = self._base + self._limits.link_window_fragments
+        while (size := stream.waiting_bytes) and seq < end:
+            if size > segment_bytes:
+                size = segment_bytes
+            if self._flight_bytes + size > self._window_bytes:
                 break
             rest = room - DATA_BYTES
             if size > rest:
@@ -166,10 +171,12 @@ class LinkSender:
                 else:
                     size = rest
             payload = stream.cut(size)
-            chunks.append(encode_data(self.epoch, self._base + len(flight), payload))
+            chunks.append(encode_data(self.epoch, seq, payload))
             room -= DATA_BYTES + size
             flight.append(_Segment(payload, now))
             self._flight_bytes += size
+            seq += 1
+        if seq > first:
             self._probe_at = now + max(self._timing.link_nak_us, 2 * self._smoothed_us)
             if self._timeout_at == NEVER:
                 self._arm_timeout(now)

@@ -17,10 +17,12 @@ from distinv.wire.frame import (
     Refuse,
     Unordered,
     packed,
+    padded,
     room_after,
 )
 from distinv.wire.handshake import Handshake
 from distinv.wire.link import NEVER, LinkContext, LinkReceiver, LinkSender, jittered
+from distinv.wire.path import Path
 from distinv.wire.seal import Seal
 
 _MOVES = 2
@@ -40,8 +42,9 @@ class Greeting:
 class Peer:
     """One entry of the endpoint's table; its owner decides when it is heard, flushed, forgotten."""
 
-    def __init__(self, id: NodeId, context: LinkContext, seal: Seal, now: int) -> None:
+    def __init__(self, id: NodeId, context: LinkContext, path: Path, seal: Seal, now: int) -> None:
         self.id = id
+        self.path = path
         self.seal = seal
         """What it can open."""
         self.address: Address | None = None
@@ -128,13 +131,20 @@ class Peer:
             self.wake_at = min(sender.wake_at, receiver.ack_at, receiver.ask_at)
         return not refused
 
-    def flush(self, room_bytes: int, now: int) -> Sequence[bytes]:
-        """The bodies of the datagrams to send now, each of at most `room_bytes`.
+    def take_probe(self, now: int) -> bytes | None:
+        """The body of a datagram that probes the path, if one is due. Call it before `flush`."""
+        path = self.path
+        if (path.probes or self._sender.repairing) and path.probe(now, self.heard_at):
+            return padded(self.handshake.probe(), path.full_bytes)
+        return None
+
+    def flush(self, now: int) -> Sequence[bytes]:
+        """The bodies of the datagrams to send now, as large as the path allows.
 
         What bypasses the order goes first, then the acknowledgement, then the stream. An
         acknowledgement that is not due yet goes as soon as there is anything else to send.
         """
-        sender, receiver = self._sender, self._receiver
+        sender, receiver, room_bytes = self._sender, self._receiver, self.path.room_bytes
         chunks, self.urgent = self.urgent, []
         if self.greeting is not None:
             chunks.insert(0, self.greeting.chunk)
@@ -151,7 +161,8 @@ class Peer:
             chunks.append(receiver.take_ack(now))
         chunks += stream
         self.wake_at = min(sender.wake_at, receiver.ack_at, receiver.ask_at)
-        if sum(map(len, chunks)) > room_bytes:
+        if sum(map(len, chunks)) > self.path.small_bytes:
+            self.path.unproven = True
             return packed(chunks, room_bytes)
         return [b"".join(chunks)] if chunks else ()
 

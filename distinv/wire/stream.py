@@ -41,8 +41,7 @@ class StreamWriter:
             waiting.clear()
             self.waiting_bytes = 0
             return taken
-        with memoryview(waiting) as view:
-            taken = bytes(view[:size])
+        taken = bytes(waiting[:size])
         del waiting[:size]  # which moves nothing: the buffer begins later
         self.waiting_bytes = len(waiting)
         return taken

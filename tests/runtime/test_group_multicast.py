@@ -17,12 +17,14 @@ from cluster_kit import (
     followers_of,
     leader_of,
     running,
+    with_timing,
 )
 
 from distinv import Cluster, ConfigError, InventoryClient, new_key
 from distinv.config import Network
 from distinv.multicast.group import GroupMulticast
 from distinv.runtime.settings import group_of
+from distinv.testing.cluster import quick
 from distinv.testing.processes import ServerProcesses
 from distinv.testing.torture.namespaces import Namespaces
 from distinv.testing.torture.privileges import NotPermitted
@@ -83,6 +85,37 @@ async def test_a_network_without_multicast_is_told_of_once(
             async with shop.client() as inventory:
                 await inventory.put_item("a")
                 await work_until(inventory, lambda: "nobody answers on the cluster" in caplog.text)
+            assert grouped(leader_of(servers)) == 0
+
+
+async def test_a_network_with_a_small_mtu_is_not_used_for_the_group(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Links fall back to small datagrams, to and from the client as well."""
+
+    class Narrow(MemoryNetwork):
+        def _carry(self, source: Address, target: Address, data: bytes) -> None:
+            if len(data) <= 548:
+                super()._carry(source, target, data)
+
+        def _carry_to_group(self, source: Address, group: Address, data: bytes) -> None:
+            if len(data) <= 548:
+                super()._carry_to_group(source, group, data)
+
+    network, config = Narrow(), with_timing(quick(), link_nak_us=2_000, retry_us=20_000)
+    config = evolve(config, network=evolve(config.network, payload_loopback_bytes=1_200))
+    settings = {"transport": network.open_transport, "discovery": network.open_discovery}
+    shop = MemoryCluster(tmp_path, multicast="group", config=config, **settings)
+    shop.network = network
+    with caplog.at_level(logging.WARNING, "distinv"):
+        async with (
+            running(*map(shop.server, range(3))) as servers,
+            shop.client(timeout=DEADLINE_S) as inventory,
+        ):
+            await inventory.put_item("a", attributes={"text": "x" * 9_000})
+            assert (await inventory.get_item("a")).attributes == {"text": "x" * 9_000}
+            await work_until(inventory, lambda: "nobody answers on the cluster" in caplog.text)
+            await work_until(inventory, lambda: "path MTU is probably below 1228" in caplog.text)
             assert grouped(leader_of(servers)) == 0
 
 

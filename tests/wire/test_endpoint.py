@@ -62,7 +62,7 @@ def test_the_stream_fills_the_last_datagram_of_unordered_messages() -> None:
     a.endpoint.send(b.id, bytes(1_000), network.now)
     first, second, third, fourth = sent_by(a)
     assert [type(chunk) for chunk in first + second] == [Unordered, Unordered]
-    assert [type(chunk) for chunk in third + fourth] == [Unordered, Data, Data]
+    assert [type(chunk) for chunk in third + fourth] == [Unordered, Data, Data, Data]
 
 
 def test_an_acknowledgement_rides_on_an_answer() -> None:
