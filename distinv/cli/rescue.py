@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -39,7 +40,8 @@ def add_to(commands: Commands) -> None:
         "backup",
         "copy a server's stock to a file",
         "Copy the store of one server to FILE, on the server's own machine, whether it runs or "
-        "not. The file is a backup of the whole cluster.",
+        "not. The file is a backup of the whole cluster, with everything that this server has "
+        "applied.",
         data="the server's data directory",
         run=_back_up,
     )
@@ -146,6 +148,8 @@ def _recover(options: argparse.Namespace) -> int:
 
 def _tell(options: argparse.Namespace, found: Rescued, done: str) -> int:
     found_at = datetime_of(found.time_us)
+    if found.warning:
+        say(f"distinv: warning: {found.warning}", to=sys.stderr)
     if options.json:
         print_json(
             {
@@ -155,6 +159,7 @@ def _tell(options: argparse.Namespace, found: Rescued, done: str) -> int:
                 "digest": found.digest,
                 "path": str(found.path),
             }
+            | ({"warning": found.warning} if found.warning else {})
         )
     else:
         say(

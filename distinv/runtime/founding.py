@@ -46,6 +46,8 @@ class Rescued:
     digest: str
     """The inventory digest at `seq`."""
     path: Path
+    warning: str = ""
+    """Why a backup may lack confirmed commands."""
 
 
 def resolved(data_dir: Path) -> Path:

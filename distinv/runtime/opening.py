@@ -96,6 +96,7 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
         in_memory=holder.resources.inline,
         group=group,
         log=log,
+        on_applied=lambda: holder.resources.mark_applied(),  # `renew` replaces them
         measurements=Measurements(monotonic_us) if plan.audience.attentive else None,
     )
     return Opened(driver, transport.address)

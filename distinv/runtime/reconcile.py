@@ -41,7 +41,7 @@ def reconcile(
     if position.index == 0:
         return recovered, None
     _learn_voters(machine, recovered, base)
-    if _hash_at(recovered, position.index) == position.hash:
+    if hash_at(recovered, position.index) == position.hash:
         return recovered, None
     voters = machine.voters
     was_installed = installed is not None and installed.position == position
@@ -60,8 +60,8 @@ def reconcile(
     )
 
 
-def _hash_at(recovered: Recovered, index: int) -> bytes | None:
-    """None behind the journal's end."""
+def hash_at(recovered: Recovered, index: int) -> bytes | None:
+    """The hash of an entry at or above the base; None behind the journal's end."""
     base = recovered.base
     if base is not None and index == base.position.index:
         return base.position.hash

@@ -15,17 +15,18 @@ import shutil
 import sqlite3
 import tempfile
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import contextmanager
 from pathlib import Path
 
 from attrs import evolve
 
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database.check import every_problem
-from distinv.inventory.database.file import is_half_exchanged, sync_directory
+from distinv.inventory.database.file import is_half_exchanged, sync_directory, sync_file
 from distinv.inventory.database.schema import check_copy, read_state
-from distinv.inventory.database.snapshot import SnapshotFile, write_snapshot
+from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.rules import LIMITS
+from distinv.runtime.backlog import read_backlog
 from distinv.runtime.founding import (
     Rescued,
     described,
@@ -50,9 +51,9 @@ _NO_LINKS = (errno.EPERM, errno.EACCES, errno.EMLINK, errno.ENOSYS, errno.EOPNOT
 def back_up(data_dir: Path, path: Path) -> Rescued:
     """Copy a server's store to the file `path`, whether or not the server runs.
 
-    The copy says up to which seq it goes. What was acknowledged later is not in it: a second's
-    worth at a server that keeps up, more at one that lags or is cut off. All of it is read before
-    it gets its name. Raises StorageError, and ConfigError when `path` exists or there is no store.
+    The copy holds everything that the server has applied when this is called, and nothing
+    uncommitted; if it may lack confirmed commands, `warning` says why. It is checked before it gets
+    its name. Raises StorageError, and ConfigError when `path` exists or there is no store.
     """
     with telling(path):
         check_not_interrupted(data_dir)
@@ -64,31 +65,36 @@ def back_up(data_dir: Path, path: Path) -> Rescued:
             raise ConfigError(f"there is no directory {path.parent}: make it, or name another file")
         if parent.resolve().is_relative_to(resolved(data_dir)):
             raise ConfigError(f"{path} is in the server's own directory: name a file elsewhere")
-        if read_with(store, read_state).voters is None:
+        backlog = read_backlog(data_dir)
+        if not backlog.entries and read_with(store, read_state).voters is None:
             raise StorageError(f"{store} is empty as yet: try again in a moment")
         with _beside(path) as folder:
-            with closing(_copied(store, folder / "backup")) as copy:
-                read_with(copy.path, lambda database: _believe(database, store))
-                told = described(copy.path)
-                _publish(copy.path, path)
+            copy = folder / "backup"
+            _copy(store, copy)
+            try:
+                backlog.apply_to(copy)
+            finally:  # if that failed, damage is the likely reason
+                read_with(copy, lambda database: _believe(database, store))
+            sync_file(copy)
+            told = described(copy)
+            _publish(copy, path)
             sync_directory(parent)
-    return evolve(told, path=path)
+    return evolve(told, path=path, warning=backlog.warning)
 
 
-def _copied(store: Path, path: Path) -> SnapshotFile:
+def _copy(store: Path, path: Path) -> None:
     """A server may put a snapshot in the place of its store meanwhile. What was read then may be
     the old file without its log, or half of it."""
     for _ in range(_TRIES):
         before = store.stat().st_ino
         try:
-            copy = write_snapshot(str(store), path)
+            copy_store(store, path)
         except StorageError:
             if _is_still(store, before):
                 raise
         else:
             if _is_still(store, before):
-                return copy
-            copy.close()
+                return
     raise StorageError(f"{store} is exchanged again and again: try again in a moment")
 
 

@@ -23,9 +23,10 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import MEMORY
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.multicast.api import MulticastFactory
+from distinv.runtime.applied import AppliedFile, Mark, read_mark
 from distinv.runtime.keyring_file import open_keyring
 from distinv.runtime.observers import Audience
-from distinv.runtime.reconcile import reconcile
+from distinv.runtime.reconcile import hash_at, reconcile
 from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.set_aside import finish, is_unfinished, put_back_us, remembered, set_aside
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots, Snapshots
@@ -93,8 +94,16 @@ class Resources:
     """The dissolved clusters that this server has belonged to."""
     keyring: Keyring | None
     """The cluster keys, if there is any."""
+    applied: AppliedFile | None = None
+    """None if nothing is kept on disk."""
     engine: Engine | None = None
     """Who uses it."""
+
+    def mark_applied(self) -> None:
+        """Record how far the engine has applied the log. Raises StorageError."""
+        if self.applied is not None and self.engine is not None:
+            position = self.engine.machine.position
+            self.applied.advance(position.index, position.hash)
 
     def close(self) -> None:
         """Closing twice is allowed."""
@@ -106,6 +115,8 @@ class Resources:
         except StorageError:
             machine.abandon()  # what cannot be flushed any more is in the journal
         finally:
+            if self.applied is not None:
+                self.applied.close()
             self.storage.close()
 
 
@@ -151,14 +162,23 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
                 if in_memory
                 else open_keyring(plan.data_dir, plan.key, plan.audience.say)
             )
+        if machine.path == MEMORY:
+            return Resources(storage, inline, recovered, machine, snapshots, (), keyring)
+        applied = _open_applied(plan.data_dir, machine, recovered)
     except BaseException:
         machine.abandon()
         raise
-    if machine.path == MEMORY:
-        return Resources(storage, inline, recovered, machine, snapshots, (), keyring)
     plan.settings.put_back_us = put_back_us(plan.data_dir)
     gone = remembered(plan.data_dir)
-    return Resources(storage, inline, recovered, machine, snapshots, gone, keyring)
+    return Resources(storage, inline, recovered, machine, snapshots, gone, keyring, applied)
+
+
+def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -> AppliedFile:
+    """Keep the mark of a run that was killed, if the journal has that entry."""
+    mark, position = read_mark(data_dir), machine.position
+    if mark is None or mark.index <= position.index or hash_at(recovered, mark.index) != mark.hash:
+        mark = Mark(position.index, position.hash)
+    return AppliedFile(data_dir, mark)
 
 
 async def begin_anew(plan: Plan, resources: Resources, past: Past) -> Resources:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import anyio
+import anyio.to_thread
 import pytest
 from cluster_kit import DEADLINE_S, MemoryCluster, running
 
@@ -53,11 +54,10 @@ async def test_a_backup_is_restored_as_a_new_cluster_that_others_join(tmp_path: 
 
 async def test_a_backup_is_made_while_the_server_runs(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
-    async with running(shop.server(0)) as (server,), shop.client() as till:
+    async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
         await till.receive({"a": 1})
-        server._engine.machine.flush()
-        saved = back_up(tmp_path / "node-0", tmp_path / "backup.sqlite3")
+        saved = await anyio.to_thread.run_sync(back_up, tmp_path / "node-0", tmp_path / "backup")
         assert saved.digest == (await till.digest()).value
 
 
@@ -324,7 +324,7 @@ async def test_a_name_that_is_taken_while_the_backup_is_made_is_left_alone(
         during.setattr(os, "link", lambda source, target: no_links(source, tmp_path / "other"))
         back_up(node, tmp_path / "second")
     assert (tmp_path / "backup").read_text() == "somebody else's"
-    assert restore(tmp_path / "second", tmp_path / "node-9").seq == 1
+    assert restore(tmp_path / "second", tmp_path / "node-9").seq == 3
 
 
 async def test_no_backup_is_made_of_a_damaged_store(tmp_path: Path) -> None:

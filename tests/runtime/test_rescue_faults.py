@@ -138,15 +138,14 @@ def test_a_store_that_is_exchanged_meanwhile_is_copied_again(
 ) -> None:
     store, copied = node / "store.sqlite3", list[int]()
 
-    def meanwhile(*arguments: Any) -> snapshot.SnapshotFile:
-        made = snapshot.write_snapshot(*arguments)
+    def meanwhile(*arguments: Any) -> None:
+        snapshot.copy_store(*arguments)
         copied.append(store.stat().st_ino)
         if len(copied) == 1:
             shutil.copy(store, tmp_path / "new")
             (tmp_path / "new").replace(store)
-        return made
 
-    monkeypatch.setattr(module, "write_snapshot", meanwhile)
+    monkeypatch.setattr(module, "copy_store", meanwhile)
     assert back_up(node, tmp_path / "backup").seq == 2
     assert len(copied) == 2
     assert copied[0] != copied[1]

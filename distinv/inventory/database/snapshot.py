@@ -145,6 +145,14 @@ def write_snapshot(store: str, path: Path, *, durable: bool = True) -> SnapshotF
     return SnapshotFile(path, head)
 
 
+def copy_store(store: Path, path: Path) -> None:
+    """A plain copy of what is committed in the store's file, not synced. Raises StorageError."""
+    try:
+        _copy(str(store), path)
+    except (OSError, sqlite3.Error) as error:
+        raise StorageError(f"The copy {path} cannot be written: {error}.") from error
+
+
 def snapshot_of(data: bytes, state: StoreState) -> SnapshotBytes:
     """A store in memory, serialized, as a snapshot. Raises StorageError."""
     return SnapshotBytes(data, _head(state, len(data), _digest(data)))

@@ -1,0 +1,148 @@
+"""A backup holds everything that its server has applied, and nothing uncommitted."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cluster_kit import MemoryCluster, eventually, followers_of, leader_of, running, with_timing
+
+from distinv import Cluster
+from distinv.cli.main import main
+from distinv.errors import OutcomeUnknown, StorageError
+from distinv.runtime import backlog
+from distinv.runtime.applied import read_mark
+from distinv.runtime.rescue import back_up, restore
+from distinv.sharedlog.memory import MemoryLogService
+from distinv.testing.cluster import quick
+
+pytestmark = pytest.mark.anyio
+
+NEVER_FLUSHES = with_timing(quick(), store_flush_us=3_600_000_000, compact_us=3_600_000_000)
+SEQ = 2
+
+
+@pytest.fixture
+def anyio_backend() -> str:
+    return "asyncio"
+
+
+@pytest.fixture(autouse=True)
+def no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A backup in the servers' own thread makes them hang: waiting for a flush is futile."""
+    monkeypatch.setattr(backlog, "_FLUSH_WAIT_S", 0)
+
+
+@asynccontextmanager
+async def selling(
+    folder: Path, count: int, **settings: Any
+) -> AsyncIterator[tuple[list[Cluster], Any]]:
+    """Servers that have applied `SEQ` commands and flushed none, and their client."""
+    shop = MemoryCluster(folder, expect=count, config=NEVER_FLUSHES, **settings)
+    async with running(*map(shop.server, range(count))) as servers, shop.client() as till:
+        await till.put_item("a")
+        await till.receive({"a": 10})
+        await eventually(lambda: all(each._engine.machine.seq == SEQ for each in servers))
+        yield servers, till
+
+
+def killed(folder: Path, server: Cluster) -> Path:
+    """The directory that the server would leave if it were killed now."""
+    return Path(shutil.copytree(folder / server.server_name, folder / "killed" / "node-0"))
+
+
+@pytest.mark.parametrize("kind", ["sole voter", "three voters", "shared log"])
+async def test_backup_of_a_hanging_or_killed_server_is_complete(kind: str, tmp_path: Path) -> None:
+    log = MemoryLogService().open if kind == "shared log" else None
+    async with selling(tmp_path, 3 if kind == "three voters" else 1, log=log) as (servers, till):
+        directories = [tmp_path / each.server_name for each in servers]
+        directories.append(killed(tmp_path, servers[-1]))
+        saved = [back_up(each, tmp_path / f"backup-{n}") for n, each in enumerate(directories)]
+        digest = (await till.digest()).value
+    assert {(each.seq, each.digest, each.warning) for each in saved} == {(SEQ, digest, "")}
+    assert restore(saved[-1].path, tmp_path / "restored").digest == digest
+
+
+async def test_uncommitted_command_is_left_out(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    async with selling(tmp_path, 3) as (servers, till):
+        leader = leader_of(servers)
+        for follower in followers_of(servers):
+            follower._engine.persisted = lambda *_: None  # it acknowledges nothing more
+        with pytest.raises(OutcomeUnknown):
+            await till.ship({"a": 1}, timeout=0.1)
+        node = leader._engine.node
+        await eventually(lambda: node.durability.durable_index > node.commit)
+        saved = back_up(tmp_path / leader.server_name, tmp_path / "backup")
+        directory = killed(tmp_path, leader)
+    assert (saved.seq, saved.warning) == (SEQ, "")
+    assert main(["backup", str(tmp_path / "other"), "--data", str(directory), "--json"]) == 0
+    out, err = capsys.readouterr()
+    assert json.loads(out)["seq"] == SEQ
+    assert "are left out" in json.loads(out)["warning"]
+    assert "are left out" in err
+
+
+@pytest.mark.parametrize("kind", ["sole voter", "shared log"])
+async def test_without_the_mark_a_journal_that_needs_no_quorum_is_used(
+    kind: str, tmp_path: Path
+) -> None:
+    """Earlier releases write no mark, and a power failure may lose it."""
+    log = MemoryLogService().open if kind == "shared log" else None
+    async with selling(tmp_path, 1, log=log) as (servers, _):
+        directory = killed(tmp_path, servers[0])
+    (directory / "applied").unlink()
+    saved = back_up(directory, tmp_path / "backup")
+    assert (saved.seq, saved.warning) == (SEQ, "")
+
+
+async def test_without_the_mark_one_voter_of_three_warns(tmp_path: Path) -> None:
+    async with selling(tmp_path, 3) as (servers, till):
+        servers[0]._engine.machine.flush()
+        await till.ship({"a": 1})
+        await eventually(lambda: servers[0]._engine.machine.seq > SEQ)
+        directory = killed(tmp_path, servers[0])
+    (directory / "applied").write_bytes(bytes(28))
+    saved = back_up(directory, tmp_path / "backup")
+    assert saved.seq == SEQ
+    assert "(1) are left out" in saved.warning
+
+
+async def test_lost_journal_is_reported(tmp_path: Path) -> None:
+    async with selling(tmp_path, 1) as (servers, till):
+        servers[0]._engine.machine.flush()
+        await till.ship({"a": 1})
+        directory = killed(tmp_path, servers[0])
+        journal = tmp_path / "node-0" / "journal"
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("distinv.storage.tail.segment_path", lambda *_: journal / "missing")
+            with pytest.raises(StorageError, match="cannot be read from the journal"):
+                back_up(tmp_path / "node-0", tmp_path / "backup")
+    shutil.rmtree(directory / "journal")
+    saved = back_up(directory, tmp_path / "backup")
+    assert saved.seq == SEQ
+    assert "cannot be read from the journal" in saved.warning
+
+
+async def test_restart_without_a_leader_keeps_the_mark(tmp_path: Path) -> None:
+    async with selling(tmp_path, 3) as (servers, _):
+        directory = killed(tmp_path, servers[0])
+    async with MemoryCluster(directory.parent).server(0) as alone:
+        assert alone._engine.machine.seq == 0
+        assert back_up(directory, tmp_path / "backup").seq == SEQ
+
+
+async def test_mark_of_another_history_is_replaced(tmp_path: Path) -> None:
+    async with selling(tmp_path, 1):
+        pass
+    blank = tmp_path / "blank" / "node-0"
+    blank.mkdir(parents=True)
+    shutil.copy(tmp_path / "node-0" / "applied", blank)
+    async with MemoryCluster(blank.parent).server(0):
+        assert read_mark(blank) == (0, bytes(16))
