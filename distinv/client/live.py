@@ -80,10 +80,16 @@ class LiveReads(ABC):
             raise UnknownLocation(f"There is no location {location!r:.80}.")
         return self.copy.level(sku, location)
 
-    def available(self, sku: str) -> int:
-        """What may be sold, over all sellable locations. Raises UnknownItem."""
-        self.get_item(sku)
-        return self.copy.available(sku)
+    def available(self, sku: str, *, location: str | None = None) -> int:
+        """The units that may be sold, at `location` or over all locations.
+
+        A location that is not sellable counts as 0. Raises UnknownItem, UnknownLocation.
+        """
+        if location is None:
+            self.get_item(sku)
+            return self.copy.available(sku)
+        level, place = self.level(sku, location), self.copy.locations.get(location)
+        return level.available if place is not None and place.sellable else 0
 
     def iter_levels(self) -> Iterator[Level]:
         """All levels that have something on hand, by sku and location."""

@@ -179,3 +179,17 @@ async def test_a_wait_ends_when_the_client_is_closed():
             await stock.wait()
         with pytest.raises(ConfigError, match="closed"):
             await stock.wait(1)
+
+
+async def test_available_at_one_location():
+    async with MemoryCluster(1) as shop, shop.client() as client, LiveStock(client) as stock:
+        await client.put_item("A")
+        await client.put_location("damaged", sellable=False)
+        await client.put_location("back")
+        for location, quantity in (("main", 1), ("back", 2), ("damaged", 4)):
+            receipt = await client.receive({"A": quantity}, location=location)
+        await stock.wait(receipt.seq)
+        found = [stock.available("A", location=each) for each in (None, "back", "damaged")]
+        assert found == [3, 2, 0]
+        with pytest.raises(UnknownLocation):
+            stock.available("A", location="nowhere")
