@@ -338,7 +338,8 @@ class Front:
                 self._not_taken(client, key, message.copy, "permission_denied", denied)
             return False
         needed = command.protocol
-        if needed > self.situation.protocol:
+        # A new leader does not know yet what the others speak, but the log may have settled it.
+        if needed > self.situation.protocol and needed > self._machine.agreement.protocol:
             detail = (
                 f"the command needs protocol {needed}, and not every server of the cluster is "
                 f"known to speak more than {self.situation.protocol}: upgrade them all first"

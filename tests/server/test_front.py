@@ -16,7 +16,14 @@ from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.context import Situation
 from distinv.server.front import Front
 from distinv.server.permissions import Permissions
-from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand, session_id
+from distinv.wire.batch import (
+    Agreement,
+    CloseSession,
+    LogCommand,
+    OpenCommand,
+    SessionCommand,
+    session_id,
+)
 from distinv.wire.messages import (
     Answer,
     EndSession,
@@ -53,6 +60,7 @@ class Ledger:
 
     position: Position = ORIGIN
     seq: int = 0
+    agreement: Agreement = Factory(lambda: Agreement(1))
     sessions: dict[int, Session] = Factory(dict)
 
     def apply(self, *commands: LogCommand) -> list[Applied]:
@@ -231,6 +239,13 @@ def test_a_command_that_some_server_cannot_carry_out_is_not_taken() -> None:
     assert desk.numbers() == []
     desk.front.situation = msgspec.structs.replace(SERVING, protocol=2)
     desk.ask(1, copy=2, body=b"new")
+    assert desk.numbers() == [1]
+
+
+def test_a_command_of_the_agreed_protocol_is_taken_while_a_server_is_silent() -> None:
+    desk = Desk()
+    desk.machine.agreement = Agreement(2)
+    desk.ask(1, body=b"new")
     assert desk.numbers() == [1]
 
 
