@@ -20,7 +20,9 @@ spec:
   serviceName: distinv
   replicas: 3
   podManagementPolicy: Parallel  # the first pod cannot become ready alone
-  minReadySeconds: 5
+  # With Parallel, a RollingUpdate may delete a second pod while one is down. Restart pods by
+  # eviction instead, which obeys the PodDisruptionBudget: see docs/deployment.md.
+  updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app: distinv}
   volumeClaimTemplates:

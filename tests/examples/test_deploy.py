@@ -45,6 +45,15 @@ def test_every_command_line_is_valid(monkeypatch):
     assert [make_parser().parse_args(command).cluster for command in commands] == ["shop"] * 8
 
 
+def test_kubernetes_never_takes_down_a_second_server():
+    """Only evictions obey the budget: the rolling update of a Parallel StatefulSet does not."""
+    manifest = yaml.safe_load_all((DEPLOY / "kubernetes.yaml").read_text())
+    specs = {each["kind"]: each["spec"] for each in manifest}
+    servers, budget = specs["StatefulSet"], specs["PodDisruptionBudget"]
+    assert servers.get("updateStrategy") == {"type": "OnDelete"}
+    assert (budget["maxUnavailable"], budget["selector"]) == (1, servers["selector"])
+
+
 @pytest.mark.parametrize("name", ["distinv.service", "distinv-web.service"])
 def test_systemd_accepts_the_unit(name, tmp_path):
     (tmp_path / name).write_text(
