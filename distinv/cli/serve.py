@@ -69,6 +69,12 @@ def add_to(commands: Commands) -> None:
         "one if that is taken)",
     )
     parser.add_argument(
+        "--advertise",
+        metavar="HOST:PORT",
+        help="with --log: where clients reach this server, behind a published port or NAT (its "
+        "own addresses; the port it listens on)",
+    )
+    parser.add_argument(
         "--metrics", metavar="HOST:PORT", help="serve /metrics, /healthz and /readyz there"
     )
     add_monitoring(parser)
@@ -117,6 +123,7 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
         storage=options.storage,
         key=options.key,
         bind=options.bind,
+        advertise=options.advertise,
         servers=servers_of(options),
         insecure=options.insecure,
         server_name=options.name,

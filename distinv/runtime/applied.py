@@ -80,6 +80,8 @@ def read_mark(data_dir: Path) -> Mark | None:
 
 def has_writer(data_dir: Path) -> bool:
     """Whether a server process keeps the file up to date."""
+    if sys.platform == "win32":
+        return False
     try:
         with (data_dir / APPLIED_FILE).open("rb") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)

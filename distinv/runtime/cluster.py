@@ -82,6 +82,7 @@ class Cluster:
         preempt: bool = False,
         seed: int | None = None,
         log: str | LogFactory | None = None,
+        advertise: str | None = None,
     ) -> None:
         """What is not given has a working default.
 
@@ -95,6 +96,8 @@ class Cluster:
         announcing oneself. `preempt`: take leadership over from a lower id. `seed` makes what is
         random reproducible, but for the ids. `log`: the URL of a shared log, or a factory. Then
         that service orders the commands, every server takes them, and nobody is elected.
+        `advertise`: with `log`, the "HOST:PORT" or "HOST" at which clients reach this server, if
+        that is not its own address: behind a published port or NAT.
 
         Raises ConfigError and PluginError.
         """
@@ -107,6 +110,12 @@ class Cluster:
             raise ConfigError(
                 f"expect is {expect}: a cluster has 1 to {limits.servers_max} servers"
             )
+        if advertise is not None and log is None:
+            raise ConfigError(
+                "--advertise (advertise=) needs a shared log (--log). Without one, servers pass on "
+                "the addresses at which they hear each other: list the published addresses in "
+                "--servers, for servers and clients"
+            )
         addresses = parse_addresses(servers or (), self._config.network)
         registry = Plugins(plugins)
         self._audience = Audience(registry.observers(), self._name, self._server_name)
@@ -118,6 +127,7 @@ class Cluster:
             data_dir=Path(data_dir),
             key=load_key(os.environ.get(KEY_VARIABLE) if key is None else key),
             bind=bind,
+            advertise=advertise,
             insecure=insecure,
             servers=addresses,
             election=registry.election(election),

@@ -21,6 +21,7 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.api import Multicast, MulticastContext
 from distinv.runtime.driver import Driver, monotonic_us
 from distinv.runtime.measuring import Measurements
+from distinv.runtime.ownership import inherit_owner
 from distinv.runtime.resources import Plan, Resources, begin_anew, blaming, open_resources
 from distinv.runtime.roll_call import call_the_roll
 from distinv.runtime.settings import EVERYWHERE, Binding, choose_binding, group_of, random_id
@@ -60,12 +61,14 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
         has_key=plan.key is not None,
         insecure=plan.insecure,
         servers=plan.servers,
+        advertise=plan.advertise,
     )
     log = None
     if plan.log is not None:
         with blaming("log"):
             log = await plan.log.open()
         stack.push_async_callback(_close_shielded, log)
+    stack.callback(inherit_owner, plan.data_dir)
     holder = _Holder(await open_resources(plan))
     stack.callback(holder.close)
     transport, discovery = await _open_network(plan, binding, stack)
@@ -76,12 +79,15 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
         roll = _make_roll_call(plan, holder.resources.keyring, found, boot, transport, discovery)
         await call_the_roll(roll, transport, discovery)
     plan.audience.say(f"takes part in the cluster {name!r} on {host}:{port}")
-    engine = _make_engine(plan, holder.resources, boot, transport, discovery)
+    shared_log = _log_settings(plan, binding, transport)
+    engine = _make_engine(plan, holder.resources, boot, transport, discovery, shared_log)
     group = _join_group(plan, transport) if engine.uses_group else None
 
     async def renew(past: Past) -> Resources:
         resources = holder.resources = await begin_anew(plan, holder.resources, past)
-        _make_engine(plan, resources, random_id(), transport, discovery, joins=past.successor)
+        _make_engine(
+            plan, resources, random_id(), transport, discovery, shared_log, joins=past.successor
+        )
         return resources
 
     driver = Driver(
@@ -135,6 +141,16 @@ async def _open_network(
     discovery = GuardedDiscovery(found, plan.config, plan.audience.complain)
     stack.push_async_callback(_close_shielded, discovery)
     return transport, discovery
+
+
+def _log_settings(plan: Plan, binding: Binding, transport: Transport) -> LogSettings | None:
+    if plan.log is None:
+        return None
+    if binding.advertised is None:
+        return LogSettings(plan.log.label, lambda: _addresses(transport))
+    host, port = binding.advertised[0], binding.advertised[1] or transport.address[1]
+    plan.audience.say(f"advertises the address {host}:{port}")
+    return LogSettings(plan.log.label, lambda: [(host, port)], advertised=True)
 
 
 def _addresses(transport: Transport) -> list[Address]:
@@ -218,6 +234,7 @@ def _make_engine(
     boot: int,
     transport: Transport,
     discovery: Discovery,
+    shared_log: LogSettings | None,
     *,
     joins: int = 0,
 ) -> Engine:
@@ -229,9 +246,6 @@ def _make_engine(
         with blaming("multicast"):
             return plan.multicast(context)
 
-    shared_log = None
-    if plan.log is not None:
-        shared_log = LogSettings(plan.log.label, lambda: _addresses(transport))
     node_id = resources.recovered.node or random_id()
     resources.engine = Engine(
         self_id=node_id,

@@ -31,6 +31,7 @@ from distinv.runtime.founding import (
     telling,
 )
 from distinv.runtime.keyring_file import KEYRING_FILE
+from distinv.runtime.ownership import give, inherit_owner
 from distinv.runtime.reconcile import reconcile
 from distinv.runtime.snapshots import HEAD_FILE, STORE_FILE, FileSnapshots
 from distinv.storage.api import StorageContext
@@ -108,6 +109,7 @@ def recover(data_dir: Path) -> Rescued:
                 )
             store_in(data_dir)
             with locked(data_dir):  # a server that had looked before finds it locked to the end
+                inherit_owner(data_dir)  # the lock may be new
                 _prepare(data_dir, folder)
                 _put_aside(data_dir)
                 _put_in_place(data_dir)
@@ -219,6 +221,7 @@ def _prepare(data_dir: Path, folder: Path) -> None:
         if (data_dir / KEYRING_FILE).exists():  # else a key that was dropped would open it again
             shutil.copy2(data_dir / KEYRING_FILE, made / KEYRING_FILE)
         keep_owner(data_dir, made)
+        give(folder, like=data_dir)  # a server must be able to see that it was interrupted
     except StorageError as error:
         shutil.rmtree(folder, ignore_errors=True)
         told = str(error).replace(str(copy), str(data_dir))  # of the copy nobody knows
@@ -236,6 +239,7 @@ def copy_everything(data_dir: Path, folder: Path) -> Path:
     with telling(data_dir):
         store_in(data_dir)
         with locked(data_dir):
+            inherit_owner(data_dir)
             _log_of(data_dir)
             _copy_needed(data_dir, folder)
         _apply_everything(folder, data_dir)

@@ -38,6 +38,7 @@ from distinv.runtime.founding import (
     store_in,
     telling,
 )
+from distinv.runtime.ownership import give
 from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.files import Files
@@ -144,6 +145,7 @@ def restore(path: Path, data_dir: Path, *, cluster_name: str | None = None) -> R
     """Make `data_dir` the first server of a new cluster with what the backup holds.
 
     `path` may be the file of an `InventoryStore`, which needs a `cluster_name`.
+    Run as root, it gives the files to the owner of `data_dir`, or else of the directory above.
     Raises StorageError for a backup that is damaged, ConfigError when `data_dir` exists.
     """
     with telling(data_dir):
@@ -154,12 +156,14 @@ def restore(path: Path, data_dir: Path, *, cluster_name: str | None = None) -> R
         taken = f"{data_dir} exists already and is not empty: name another directory"
         if data_dir.exists() and (not data_dir.is_dir() or any(data_dir.iterdir())):
             raise ConfigError(taken)
-        if not data_dir.parent.exists():
+        if missing := [parent for parent in data_dir.parents if not parent.exists()]:
             Files().make_directory(data_dir.parent)
+            give(missing[-1], like=missing[-1].parent)
         with _beside(data_dir) as folder:
             told = found(path, folder / "made", data_dir.name, cluster_name)
             if data_dir.exists():
                 keep_owner(data_dir, folder / "made")
+            give(folder / "made", like=data_dir.parent)
             try:
                 (folder / "made").rename(data_dir)  # in the place of one that is empty, too
             except OSError:

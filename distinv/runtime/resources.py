@@ -26,6 +26,7 @@ from distinv.multicast.api import MulticastFactory
 from distinv.runtime.applied import AppliedFile, Mark, read_mark
 from distinv.runtime.keyring_file import open_keyring
 from distinv.runtime.observers import Audience
+from distinv.runtime.ownership import inherit_owner
 from distinv.runtime.reconcile import hash_at, reconcile
 from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.set_aside import finish, is_unfinished, put_back_us, remembered, set_aside
@@ -49,6 +50,7 @@ class Plan:
     data_dir: Path
     key: bytes | None
     bind: str | None
+    advertise: str | None = None
     insecure: bool
     servers: tuple[Address, ...]
     election: ElectionFactory
@@ -130,6 +132,8 @@ async def open_resources(plan: Plan) -> Resources:
         except BaseException:
             storage.close()
             raise
+        finally:
+            inherit_owner(plan.data_dir)
 
 
 async def _open_on(plan: Plan, storage: Storage) -> Resources:

@@ -6,6 +6,7 @@ import os
 import socket
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
+from ipaddress import IPv4Address
 from random import Random
 
 from attrs import evolve, frozen
@@ -31,6 +32,8 @@ class Binding:
     network: Network
     """With the host and port to bind."""
     loopback_only: bool
+    advertised: Address | None = None
+    """Where clients reach it instead. Port 0 stands for the bound port."""
 
 
 def random_id() -> NodeId:
@@ -99,6 +102,7 @@ async def choose_binding(
     has_key: bool,
     insecure: bool,
     servers: Sequence[Address],
+    advertise: str | None = None,
 ) -> Binding:
     """Where to listen. Without a key, and unless told to be `insecure`, on loopback only.
 
@@ -119,7 +123,27 @@ async def choose_binding(
         )
     if is_loopback(host):
         await _check_reachable(servers, host)
-    return Binding(evolve(network, host=host), loopback_only=not free)
+    advertised = None if advertise is None else await _advertised(advertise, free=free)
+    if advertised is not None and advertised[1]:
+        network = evolve(network, port_explicit=True)  # the published port leads to no other
+    return Binding(evolve(network, host=host), loopback_only=not free, advertised=advertised)
+
+
+async def _advertised(text: str, *, free: bool) -> Address:
+    host, port = parse_address(text, EVERYWHERE, 0)
+    host = (await resolve(host, port))[0][0]
+    address = IPv4Address(host)
+    if address.is_unspecified or address.is_multicast or address.is_reserved:
+        raise ConfigError(
+            f"cannot advertise {text!r}: give the HOST or HOST:PORT at which clients reach this "
+            "server, such as 10.0.0.5:4747"
+        )
+    if not free and not is_loopback(host):
+        raise ConfigError(
+            f"cannot advertise {text!r}: without a cluster key this server listens on loopback "
+            "only. Give it a key, or say --insecure (insecure=True)"
+        )
+    return host, port
 
 
 async def _check_reachable(servers: Sequence[Address], host: str) -> None:

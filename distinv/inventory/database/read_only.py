@@ -6,10 +6,12 @@ a read-only disk or as another user, is told "unable to open database file" of a
 
 from __future__ import annotations
 
+import os
 import shutil
 import sqlite3
+import sys
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TypeAlias, TypeVar
@@ -64,11 +66,15 @@ def _is_as_it_was(store: Path, seen: _Seen) -> bool:
 @contextmanager
 def _opened(store: Path, has_log: bool) -> Iterator[sqlite3.Connection]:
     with ExitStack() as stack:
-        try:
+        database = None
+        if not has_log or _is_in_use(store):
             database = _open(store, immutable=not has_log)  # without a log nobody writes
-        except StorageError:
-            if not has_log or _is_in_use(store):
-                raise
+        elif sys.platform == "win32" or os.geteuid() in (0, store.stat().st_uid):
+            # SQLite creates the -shm file, and as root gives it to the store's owner. Another
+            # user's file would lock the server out.
+            with suppress(StorageError):
+                database = _open(store)
+        if database is None:
             folder = Path(stack.enter_context(TemporaryDirectory(prefix="distinv-")))
             for suffix in ("", "-wal"):
                 shutil.copyfile(f"{store}{suffix}", folder / f"store{suffix}")

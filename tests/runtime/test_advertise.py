@@ -1,0 +1,91 @@
+"""Servers of a shared log behind published ports."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from cluster_kit import MemoryCluster, eventually, running
+
+from distinv import Cluster, ConfigError
+from distinv.sharedlog.memory import MemoryLogService
+from distinv.transport.api import Address
+from distinv.transport.memory import MemoryNetwork
+
+pytestmark = pytest.mark.anyio
+
+PUBLISHED = {("192.0.2.1", 14_747 + n): (f"198.51.100.{n + 1}", 4747) for n in range(2)}
+
+
+@pytest.fixture
+def anyio_backend() -> str:
+    return "asyncio"
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> MemoryCluster:
+    """As on a container network: servers hear each other directly, clients only by the host."""
+    carry, outside = MemoryNetwork._carry, {inner: outer for outer, inner in PUBLISHED.items()}
+
+    def translate(self: MemoryNetwork, source: Address, target: Address, data: bytes) -> None:
+        if source in outside:
+            target = PUBLISHED.get(target, target)
+            carry(self, source if target in outside else outside[source], target, data)
+        elif target in PUBLISHED:
+            carry(self, source, PUBLISHED[target], data)
+
+    monkeypatch.setattr(MemoryNetwork, "_carry", translate)
+    return MemoryCluster(tmp_path, log=MemoryLogService().open, insecure=True, storage="memory")
+
+
+def listed(server: Cluster) -> list[Address]:
+    return [each.address for each in server.status().servers if each.address is not None]
+
+
+async def test_client_fails_over_to_the_advertised_address(shop: MemoryCluster) -> None:
+    first, second = (
+        shop.server(n, bind=inner[0], advertise=f"{host}:{port}")
+        for n, ((host, port), inner) in enumerate(PUBLISHED.items())
+    )
+    async with running(first, second):
+        await eventually(lambda: first._engine.endpoint.address_of(second.node_id) is not None)
+        await eventually(lambda: bool(listed(first)))
+        assert listed(first) == [("192.0.2.1", 14_748)]
+        async with shop.client(servers=["192.0.2.1:14747"], insecure=True) as till:
+            await till.put_item("MUG")
+            await till.cluster()
+            await first.stop()
+            assert (await till.receive({"MUG": 1})).seq == 2
+
+
+async def test_advertised_port_defaults_to_the_bound_one(shop: MemoryCluster) -> None:
+    first, second = shop.server(0), shop.server(1, bind=":4800", advertise="192.0.2.1")
+    async with running(first, second):
+        await eventually(lambda: bool(listed(first)))
+        assert listed(first) == [("192.0.2.1", 4800)]
+
+
+async def test_server_with_a_published_port_does_not_move_to_a_free_one(
+    shop: MemoryCluster,
+) -> None:
+    async with shop.server(0):
+        with pytest.raises(ConfigError, match="is in use"):
+            await shop.server(1, advertise="192.0.2.1:14747").__aenter__()
+
+
+@pytest.mark.parametrize(
+    ("settings", "error"),
+    [
+        ({"advertise": "192.0.2.1", "log": None}, "needs a shared log"),
+        ({"advertise": "192.0.2.1", "insecure": False}, "loopback only"),
+        ({"advertise": "192.0.2.1:port"}, "is not an address"),
+        ({"advertise": "0.0.0.0:4747"}, "cannot advertise"),
+        ({"advertise": "255.255.255.255"}, "cannot advertise"),
+        ({"advertise": ":4747"}, "cannot advertise"),
+    ],
+)
+async def test_useless_address_is_refused(
+    shop: MemoryCluster, settings: dict[str, object], error: str
+) -> None:
+    with pytest.raises(ConfigError, match=error):
+        await shop.server(0, **settings).__aenter__()

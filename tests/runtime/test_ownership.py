@@ -1,0 +1,138 @@
+"""What root does to a data directory leaves it usable for the server's own user."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+import pytest
+from cluster_kit import MemoryCluster, running
+
+from distinv import InventoryStore
+from distinv.errors import ConfigError
+from distinv.runtime import recovery
+from distinv.runtime.ownership import inherit_owner
+from distinv.runtime.rescue import back_up, restore
+from distinv.runtime.verification import verify
+
+pytestmark = [pytest.mark.anyio, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
+
+SERVICE, OTHER = 61_234, 61_235
+
+
+@pytest.fixture
+def anyio_backend() -> str:
+    return "asyncio"
+
+
+@pytest.fixture
+def state() -> Iterator[Path]:
+    """Like a `StateDirectory`, with `backup` beside it. Other users cannot reach `tmp_path`."""
+    with TemporaryDirectory(prefix="distinv-test-") as name:
+        folder = Path(name)
+        folder.chmod(0o755)
+        with InventoryStore(folder / "backup") as store:
+            store.put_item("MUG")
+        (folder / "state").mkdir()
+        os.chown(folder / "state", SERVICE, SERVICE)
+        yield folder / "state"
+
+
+@pytest.fixture
+def node(state: Path) -> Path:
+    restore(state.parent / "backup", state / "node-0", cluster_name="shop")
+    return state / "node-0"
+
+
+def owners(folder: Path) -> set[tuple[int, int]]:
+    return {(path.lstat().st_uid, path.lstat().st_gid) for path in folder.rglob("*")}
+
+
+@contextmanager
+def as_user(user: int) -> Iterator[None]:
+    os.seteuid(user)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+
+
+@pytest.mark.parametrize("target", ["new", "new/deeper/node", "made-by-root"])
+def test_restore_gives_the_files_to_the_owner_of_the_parent(state: Path, target: str) -> None:
+    if target == "made-by-root":
+        (state / target).mkdir()
+    restore(state.parent / "backup", state / target, cluster_name="shop")
+    assert owners(state) == {(SERVICE, SERVICE)}
+
+
+def test_restore_into_a_shared_directory_stays_with_root(state: Path) -> None:
+    state.chmod(0o1777)
+    restore(state.parent / "backup", state / "node", cluster_name="shop")
+    assert owners(state) == {(0, 0)}
+
+
+def test_recovery_leaves_no_lock_of_root(state: Path, node: Path) -> None:
+    (node / "lock").unlink()
+    recovery.copy_everything(node, state.parent / "copy")
+    assert owners(state) == {(SERVICE, SERVICE)}
+    (node / "lock").unlink()
+    recovery.recover(node)
+    assert owners(state) == {(SERVICE, SERVICE)}
+
+
+def test_service_sees_a_recovery_that_root_did_not_finish(
+    node: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(data_dir: Path) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(recovery, "_put_in_place", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        recovery.recover(node)
+    with as_user(SERVICE), pytest.raises(ConfigError, match="was interrupted"):
+        recovery.check_not_interrupted(node)
+
+
+async def test_server_started_as_root_leaves_no_files_of_root(state: Path, node: Path) -> None:
+    async with running(MemoryCluster(state, expect=1).server(0)):
+        assert owners(state) == {(SERVICE, SERVICE)}
+        (node / "keyring").touch()
+    assert owners(state) == {(SERVICE, SERVICE)}
+
+
+@pytest.mark.parametrize("reader", [0, OTHER])
+def test_readers_leave_no_side_files_of_their_own(state: Path, node: Path, reader: int) -> None:
+    """SQLite creates the missing -shm file of a store, if it may."""
+    with InventoryStore(state.parent / "backup") as store:
+        store.put_item("CUP")
+        for suffix in ("", "-wal"):
+            shutil.copyfile(state.parent / f"backup{suffix}", node / f"store.sqlite3{suffix}")
+    os.chown(node / "store.sqlite3-wal", SERVICE, SERVICE)
+    node.chmod(0o777)
+    with as_user(reader):
+        assert verify(node).seq == 2
+    assert owners(state) == {(SERVICE, SERVICE)}
+
+
+def test_backup_as_root_creates_nothing_of_root(state: Path, node: Path) -> None:
+    (node / "store.sqlite3-wal").touch()
+    os.chown(node / "store.sqlite3-wal", SERVICE, SERVICE)
+    assert back_up(node, state.parent / "second").seq == 1
+    assert owners(state) == {(SERVICE, SERVICE)}
+
+
+def test_unrelated_files_and_link_targets_stay_with_root(state: Path, node: Path) -> None:
+    outside = state.parent / "outside"
+    outside.mkdir()
+    kept = [node / "shop.key", outside / "linked", outside / "pointed-at", outside]
+    for path in kept:
+        path.touch()
+    (node / "journal" / "linked").hardlink_to(outside / "linked")
+    (node / "journal" / "pointer").symlink_to(outside)
+    (node / "keyring").symlink_to(outside)
+    inherit_owner(node)
+    assert {path.stat().st_uid for path in kept} == {0}
