@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from time import perf_counter
 from typing import Any
 
@@ -20,16 +21,17 @@ from starlette.types import Receive, Scope, Send
 
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
-from distinv.errors import DistinvError
-from distinv.model import Item, Level
-from distinv.web.access import Access, OpenClient
+from distinv.errors import DistinvError, OutcomeUnknown, Unavailable
+from distinv.web.access import LOGGER, Access, OpenClient
 from distinv.web.bodies import Upload, announces_body, read_body
 from distinv.web.cluster import cluster
-from distinv.web.files import IMPORTS_MAX, export, import_file
+from distinv.web.conditions import answer_query, etag_of, for_command, for_query
+from distinv.web.files import IMPORTS_MAX, cut_short, export, import_file
 from distinv.web.guards import Headers, OwnRights, Room, check_same_origin, headers_of
+from distinv.web.idempotency import KeysInUse, key_as_sent, key_to_use, unquoted
 from distinv.web.metrics import WebMetrics
 from distinv.web.openapi import document
-from distinv.web.operations import OPERATIONS, Call, Operation, as_json
+from distinv.web.operations import OPERATIONS, WARNING_HEADER, Call, Operation, as_json
 from distinv.web.page.site import Site
 from distinv.web.problems import Refused, busy, problem, refusal
 from distinv.web.requests import Empty
@@ -70,6 +72,7 @@ def make_app(
     own_rights = OwnRights(named, direct)
     requests, streams = Room(REQUESTS_MAX, "requests"), Room(STREAMS_MAX, "open streams")
     imports = Room(IMPORTS_MAX, "imports")
+    keys = KeysInUse(client)
     metrics = WebMetrics(access, {"requests": requests, "streams": streams})
 
     @asynccontextmanager
@@ -83,7 +86,7 @@ def make_app(
     routes = [
         Route(
             _pattern(path),
-            _Place(there, access, own_rights, requests, streams, imports, metrics),
+            _Place(there, access, own_rights, keys, requests, streams, imports, metrics),
             methods=[*there],
         )
         for path, there in places.items()
@@ -91,13 +94,13 @@ def make_app(
     # Routes are tried one after the other: commands without a name in their path come first.
     routes.sort(key=lambda route: "{" in route.path or route.methods != {"POST"})
     routes += [
-        Route("/openapi.json", _openapi),
-        Route("/healthz", _healthz),
-        Route("/readyz", _Ready(client)),
-        Route("/metrics", metrics.answer),
+        _open_route("/openapi.json", _openapi),
+        _open_route("/healthz", _healthz),
+        _open_route("/readyz", partial(_readyz, client)),
+        _open_route("/metrics", metrics.answer),
     ]
     if stock is not None:
-        routes += Site(stock, access, own_rights, requests).routes()
+        routes += Site(stock, access, own_rights, keys, requests).routes()
     app = Starlette(
         routes=routes,
         lifespan=lifespan,
@@ -122,6 +125,7 @@ class _Place:
     operations: Mapping[str, Operation]
     access: Access
     own_rights: OwnRights
+    keys: KeysInUse
     requests: Room
     streams: Room
     imports: Room
@@ -141,45 +145,81 @@ class _Place:
             if authorization is None:
                 self.own_rights.check(headers)
                 check_same_origin(headers)
-            with self._room_for(operation):
-                async with self.access.client(authorization) as client:
-                    await respond(await _answer(operation, request, headers, client))
+            sent = None if operation.method == "GET" else key_as_sent(headers)
         except Refused as refused:
-            await respond(refusal(refused))
-        except DistinvError as error:  # of a client with somebody's credential
-            await respond(problem(error))
-        except ClientDisconnect:
-            pass
+            return await respond(refusal(refused))
+        key = sent and unquoted(sent)
+        with self.keys.request(key):
+            try:
+                with self._room_for(operation):
+                    async with self.access.client(authorization) as client:
+                        response = await self._answer(operation, request, headers, client, sent)
+                        self.keys.may_be_applied(key)
+                        await respond(response)
+            except (Refused, DistinvError) as error:
+                await respond(_failure(operation, request, self.keys.checked(key, error)))
+            except ClientDisconnect:
+                pass
 
     def _room_for(self, operation: Operation) -> Room:
         if operation.takes_file:
             return self.imports
         return self.streams if operation.media == EVENT_STREAM else self.requests
 
+    async def _answer(
+        self,
+        operation: Operation,
+        request: Request,
+        headers: Headers,
+        client: InventoryClient,
+        sent_key: str | None,
+    ) -> Response:
+        call, parts = await _read(operation, request, headers, client)
+        if sent_key is not None:
+            call.idempotency_key = await key_to_use(
+                client, sent_key, is_import=operation.takes_file
+            )
+            if call.idempotency_key != unquoted(sent_key):
+                self.keys.may_be_applied(unquoted(sent_key))
+        if operation.media != _JSON:
+            # A stream or a file has no ETag, and is only begun if it will be sent.
+            empty = answer_query(call.conditions, Response(media_type=operation.media))
+            if request.method == "HEAD" or empty.status_code == 304:
+                return empty
+            stream: Response = await operation.run(call, **parts)
+            return stream
+        response = _as_response(operation, request, await operation.run(call, **parts))
+        for warning in call.warnings:
+            LOGGER.warning("%s %s: %s", request.method, operation.path, warning)
+            response.headers.append(WARNING_HEADER, warning)
+        return answer_query(call.conditions, response) if operation.method == "GET" else response
 
-async def _answer(
-    operation: Operation, request: Request, given: Headers, client: InventoryClient
-) -> Response:
-    compared = "if-match" in given
-    if request.method == "HEAD" and operation.media != _JSON:
-        return Response(media_type=operation.media)  # nothing is made for it
-    try:
-        call, parts = await _read(operation, request, given, client)
-        value = await operation.run(call, **parts)
-    except DistinvError as error:
-        return problem(error, root=request.scope.get("root_path", ""), compared=compared)
-    if isinstance(value, Response):
-        return value
+
+def _as_response(operation: Operation, request: Request, value: Any) -> Response:
     if operation.status == 204:
         return Response(status_code=204)
     headers = {"Cache-Control": "no-store"}
-    if isinstance(value, Item | Level):
-        headers["ETag"] = f'"{value.version}"'
-        if given.get("if-none-match") == headers["ETag"] and request.method == "GET":
-            return Response(status_code=304, headers=headers)
+    if (tag := etag_of(value)) is not None:
+        headers["ETag"] = tag
     if operation.status == 201:
         headers["Location"] = f"{request.url.path}/{value.id}"
     return Response(as_json(value), operation.status, headers, _JSON)
+
+
+def _failure(operation: Operation, request: Request, error: Refused | DistinvError) -> Response:
+    if operation.takes_file:
+        # An import is never "certainly not applied": an earlier request may have begun it.
+        if isinstance(error, Unavailable | OutcomeUnknown):
+            error = cut_short(error)
+        elif isinstance(error, Refused) and error.status == 503:
+            error.status = 429
+    if isinstance(error, Refused):
+        return refusal(error)
+    compared = "if-match" in request.headers or "if-none-match" in request.headers
+    return problem(error, root=request.scope.get("root_path", ""), compared=compared)
+
+
+# --- reading --------------------------------------------------------------------------------------
 
 
 async def _read(
@@ -190,14 +230,12 @@ async def _read(
     if not number.isdecimal() or len(number) > _DIGITS_MAX:
         raise Refused(404, "not_found", f"There is no number {number!r:.40}.")
     names = [text for name, text in parts_of_path.items() if name not in _NUMBERS]
-    call = Call(
-        client,
-        names[0] if names else "",
-        int(number),
-        _key(headers),
-        _version(headers) if operation.compares else None,
-        headers.get("last-event-id"),
-    )
+    if operation.method == "GET":
+        conditions = for_query(headers)
+    else:
+        conditions = for_command(headers, supported=operation.compares)
+    name = names[0] if names else ""
+    call = Call(client, name, int(number), conditions, headers.get("last-event-id"))
     parts: dict[str, Any] = {}
     if operation.query is not None:
         parts["query"] = _read_query(request, operation.query)
@@ -212,30 +250,6 @@ async def _read(
     elif operation.method != "GET" or announces_body(headers):
         await _read_body(request, headers, Empty)
     return call, parts
-
-
-# --- reading --------------------------------------------------------------------------------------
-
-
-def _key(headers: Headers) -> str | None:
-    """Headers come as Latin-1, whatever was sent."""
-    key = headers.get("idempotency-key")
-    if key is None or key.isascii():
-        return key
-    try:
-        return key.encode("latin-1").decode("utf-8")
-    except UnicodeDecodeError:
-        raise Refused(400, "invalid_request", "An Idempotency-Key is ASCII or UTF-8.") from None
-
-
-def _version(headers: Headers) -> int | None:
-    tag = headers.get("if-match")
-    if tag is None:
-        return 0 if headers.get("if-none-match") == "*" else None
-    number = tag.strip('"')
-    if tag != f'"{number}"' or not number.isdecimal() or len(number) > _DIGITS_MAX:
-        raise Refused(400, "invalid_request", "If-Match takes one ETag, as an answer had it.")
-    return int(number)
 
 
 def _read_query(request: Request, kind: type[msgspec.Struct]) -> msgspec.Struct:
@@ -285,6 +299,18 @@ _check_names = json.JSONDecoder(object_pairs_hook=_refuse_repeated).decode
 # --- what is no operation -------------------------------------------------------------------------
 
 
+def _open_route(path: str, answer: Callable[[Request], Awaitable[Response]]) -> Route:
+    """Return a route that needs no credential."""
+
+    async def endpoint(request: Request) -> Response:
+        try:
+            return answer_query(for_query(headers_of(request.scope)), await answer(request))
+        except Refused as refused:
+            return refusal(refused)
+
+    return Route(path, endpoint)
+
+
 async def _openapi(request: Request) -> JSONResponse:
     servers = [{"url": request.scope.get("root_path", "") or "/"}]
     return JSONResponse({**document(), "servers": servers})
@@ -294,22 +320,15 @@ async def _healthz(request: Request) -> Response:
     return JSONResponse({"status": "ok"})
 
 
-class _Ready:
-    """Whether the cluster commits, and so whether stock can change."""
-
-    def __init__(self, client: InventoryClient) -> None:
-        self._client = client
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        response: Response = JSONResponse({"status": "ok"})
-        try:
-            if (await self._client.cluster(timeout=2)).leader:
-                await self._client.check_commits(timeout=2)
-            else:
-                response = refusal(busy("The cluster has no leader just now."))
-        except DistinvError as error:
-            response = problem(error)
-        await response(scope, receive, send)
+async def _readyz(client: InventoryClient, request: Request) -> Response:
+    """Report whether the cluster commits, and so whether stock can change."""
+    try:
+        if not (await client.cluster(timeout=2)).leader:
+            raise busy("The cluster has no leader just now.")
+        await client.check_commits(timeout=2)
+    except DistinvError as error:
+        return problem(error)
+    return JSONResponse({"status": "ok"})
 
 
 async def _on_http_exception(request: Request, error: Exception) -> Response:

@@ -11,7 +11,7 @@ import anyio
 import anyio.to_thread
 from starlette.responses import StreamingResponse
 
-from distinv.errors import OutcomeUnknown, Unavailable
+from distinv.errors import DistinvError
 from distinv.model import ImportReport
 from distinv.web.bodies import Upload
 from distinv.web.operations import Call, operation
@@ -51,15 +51,17 @@ async def import_file(call: Call, query: ImportOptions, file: Upload) -> ImportR
             separator=query.separator,
             count=query.count,
         )
-    except (Unavailable, OutcomeUnknown) as error:
-        raise Refused(
-            504,
-            "import_cut_short",
-            f"A part of it may be applied ({error}) Send the same file again, with the same "
-            "Idempotency-Key: what was applied is not applied again.",
-        ) from None
     finally:
         rmtree(folder)  # also when cancelled
+
+
+def cut_short(error: DistinvError) -> Refused:
+    return Refused(
+        504,
+        "import_cut_short",
+        f"A part of the file may be applied ({error.code}). Send the same file again, with the "
+        "same Idempotency-Key: no line is applied twice.",
+    )
 
 
 @operation("GET", "/exports/{what}", media="text/csv")

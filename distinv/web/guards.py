@@ -21,8 +21,17 @@ Headers = Mapping[str, str]
 
 
 def headers_of(scope: Scope) -> Headers:
-    """The first value of each. Starlette's own class searches the list for every name."""
-    return {name.decode("latin-1"): text.decode("latin-1") for name, text in scope["headers"][::-1]}
+    """Return the first value of each header, and all values of a condition, as one list.
+
+    Starlette's own class searches the list for every name.
+    """
+    fields = scope["headers"]
+    headers = {name.decode("latin-1"): text.decode("latin-1") for name, text in fields[::-1]}
+    if len(headers) < len(fields):
+        for listed in headers.keys() & {"if-match", "if-none-match"}:
+            values = [text for name, text in fields if name == listed.encode()]
+            headers[listed] = b",".join(values).decode("latin-1")
+    return headers
 
 
 class Room:

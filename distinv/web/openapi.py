@@ -8,9 +8,11 @@ from typing import Any
 import msgspec
 
 from distinv import __version__
+from distinv.model import Change, Item, Level, Progress
 from distinv.web.files import EXPORT_MEDIA
-from distinv.web.operations import OPERATIONS, Operation
+from distinv.web.operations import OPERATIONS, WARNING_HEADER, Operation
 from distinv.web.schemas import Schemas
+from distinv.web.watching import EVENT_STREAM
 
 _PROBLEM = {
     "type": "object",
@@ -28,14 +30,25 @@ _PROBLEM = {
 _KEY = {
     "name": "Idempotency-Key",
     "in": "header",
-    "description": "The same key takes effect once, however often it is sent.",
+    "description": "The same key takes effect once, however often it is sent. It may be quoted.",
     "schema": {"type": "string", "minLength": 1, "maxLength": 128},
 }
-_IF_MATCH = {
-    "name": "If-Match",
-    "in": "header",
-    "description": "The ETag that was seen: 412 if it is another one by now.",
-    "schema": {"type": "string", "pattern": '^"[0-9]{1,18}"$'},
+_CONDITIONS = [
+    {
+        "name": name,
+        "in": "header",
+        "description": f"`*`, or a list of ETags. {meaning}",
+        "schema": {"type": "string", "pattern": '^([*]|(W/)?"[!#-~]*"(, *(W/)?"[!#-~]*")*)$'},
+    }
+    for name, meaning in (
+        ("If-Match", "412 unless the resource exists, and has one of them."),
+        ("If-None-Match", "412, or 304 for GET, if the resource exists and has one of them."),
+    )
+]
+_ETAG = {"description": "For If-Match and If-None-Match.", "schema": {"type": "string"}}
+_WARNING = {
+    "description": "The default of `sellable` has put a closed location on sale.",
+    "schema": {"type": "string"},
 }
 _NUMBERS = ("id", "seq")
 
@@ -70,8 +83,9 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
     # What is asked of the cluster itself may be repeated without a key.
     if each.method != "GET" and not each.path.startswith(("/cluster/", "/revocations/")):
         parameters.append(_KEY)
-        if each.compares:
-            parameters.append(_IF_MATCH)
+    has_etag = each.gives in (Item, Level)
+    if each.compares or has_etag:
+        parameters += _CONDITIONS
     found: dict[str, Any] = {
         "operationId": each.name,
         "summary": each.summary,
@@ -90,10 +104,19 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
         },
     }
     done = found["responses"][str(each.status)]
+    if has_etag:
+        done["headers"] = {"ETag": _ETAG}
+        if each.method == "GET":
+            found["responses"]["304"] = {"description": "Not modified"}
+    if each.name in ("put_location", "execute"):
+        done["headers"] = {WARNING_HEADER: _WARNING}
     if each.status == 204:
         del done["content"]
     elif each.media in EXPORT_MEDIA.values():
         done["content"] = {media: {} for media in EXPORT_MEDIA.values()}
+    elif each.media == EVENT_STREAM:
+        change, progress = schemas.of(Change)["$ref"], schemas.of(Progress)["$ref"]
+        done["description"] = f"The data of `change` is {change}, that of `progress` {progress}."
     if each.takes_file:
         kind = {"type": "string", "contentMediaType": "application/octet-stream"}
         content = {"application/octet-stream": {"schema": kind}}

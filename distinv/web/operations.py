@@ -12,15 +12,18 @@ import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
+from functools import partial
 from typing import Any, Literal, TypeVar, get_type_hints
 
 import msgspec
-from attrs import frozen
+from attrs import Factory, define, frozen
 
 from distinv.client.client import InventoryClient
-from distinv.errors import DistinvError, InvalidRequest
+from distinv.errors import DistinvError, InvalidRequest, StaleVersion
+from distinv.inventory import calls
 from distinv.inventory.asks import ReadOptions
 from distinv.inventory.calls import CommandOptions
+from distinv.inventory.locations import with_outcome
 from distinv.json_values import plain_error
 from distinv.model import (
     Count,
@@ -35,6 +38,8 @@ from distinv.model import (
     Receipt,
     Reservation,
 )
+from distinv.web.conditions import ANY, Conditions, Resource, send_if_met
+from distinv.web.idempotency import is_stored, quoted, unquoted
 from distinv.web.problems import Refused
 from distinv.web.requests import (
     ApplyCount,
@@ -67,6 +72,9 @@ from distinv.web.requests import (
 Run = Callable[..., Awaitable[Any]]
 Method = Literal["GET", "PUT", "POST", "DELETE"]
 T = TypeVar("T", bound=Run)
+V = TypeVar("V")
+
+WARNING_HEADER = "Distinv-Warning"
 
 
 @frozen
@@ -82,7 +90,7 @@ class Operation:
     gives: Any
     status: int
     compares: bool
-    """It takes If-Match."""
+    """The command checks If-Match and If-None-Match. Any other command refuses them."""
     media: str
     """What it answers in."""
     takes_file: bool
@@ -91,7 +99,7 @@ class Operation:
     """The names of what stands in the path."""
 
 
-@frozen
+@define
 class Call:
     """One request, read."""
 
@@ -100,11 +108,37 @@ class Call:
     """The last part of the path: a sku, a location, a key."""
     number: int
     """The number in the path, of a reservation or a stocktake."""
-    idempotency_key: str | None
-    version: int | None
-    """Of If-Match; 0 for `If-None-Match: *`, which only creates."""
+    conditions: Conditions
     last_event: str | None = None
     """Where a browser was cut off from a stream."""
+    idempotency_key: str | None = None
+    warnings: list[str] = Factory(list)
+    """ASCII texts for the log and the response's headers."""
+
+    async def send_if_met(
+        self,
+        read: Callable[[], Awaitable[Resource | None]],
+        send: Callable[[int | None], Awaitable[V]],
+        *,
+        has_if_version: bool = True,
+    ) -> V:
+        client, key = self.client, self.idempotency_key
+        return await send_if_met(
+            self.conditions, client, key, read, send, has_if_version=has_if_version
+        )
+
+    async def send_and_warn(self, command: calls.Call[V]) -> V:
+        """Send a command, and warn if it puts a closed location on sale by default."""
+        value, accepted = await self.client._compatible_command(with_outcome(command), None)
+        closed = {row.name for row in accepted.locations if not row.sellable}
+        sellable = {row.name: row.sellable for row in accepted.locations}
+        by_default = command.sellable_by_default
+        if reopened := [name for name in by_default if name in closed and sellable[name]]:
+            self.warnings.append(
+                f"The default of `sellable` has put {', '.join(map(ascii, reopened[:3]))} on sale. "
+                "Send null to leave an existing location as it is, or true to open it on purpose."
+            )
+        return value
 
     def about(self, body: Body) -> CommandOptions:
         return {
@@ -190,23 +224,29 @@ async def get_item(call: Call, query: Question) -> Item:
 @operation("PUT", "/items/{sku}", compares=True)
 async def put_item(call: Call, body: ItemChange) -> Item:
     """Create a catalogue entry, or change what is given of it."""
-    return await call.client.put_item(
-        call.name,
-        name=body.name,
-        unit=body.unit,
-        scale=body.scale,
-        attributes=body.attributes,
-        discontinued=body.discontinued,
-        if_version=call.version,
-        **call.about(body),
+    return await call.send_if_met(
+        partial(call.client.get_item, call.name),
+        lambda version: call.client.put_item(
+            call.name,
+            name=body.name,
+            unit=body.unit,
+            scale=body.scale,
+            attributes=body.attributes,
+            discontinued=body.discontinued,
+            if_version=version,
+            **call.about(body),
+        ),
     )
 
 
 @operation("DELETE", "/items/{sku}", compares=True)
 async def delete_item(call: Call) -> Receipt:
     """Remove a catalogue entry of which there is no stock."""
-    return await call.client.delete_item(
-        call.name, if_version=call.version, idempotency_key=call.idempotency_key
+    return await call.send_if_met(
+        partial(call.client.get_item, call.name),
+        lambda version: call.client.delete_item(
+            call.name, if_version=version, idempotency_key=call.idempotency_key
+        ),
     )
 
 
@@ -231,16 +271,35 @@ async def list_locations(call: Call, query: Question) -> tuple[Location, ...]:
     return await call.client.list_locations(**reads(query))
 
 
-@operation("PUT", "/locations/{name}")
+@operation("PUT", "/locations/{name}", compares=True)
 async def put_location(call: Call, body: LocationChange) -> Location:
-    """Create or change a location."""
-    return await call.client.put_location(call.name, sellable=body.sellable, **call.about(body))
+    """Create or change a location; with `"sellable": null`, only make sure that it exists."""
+
+    async def send(version: int | None) -> Location:
+        # "Only create" must never open a location that somebody else has just created closed.
+        sellable = None if version == 0 and body.sellable else body.sellable
+        command = calls.put_location(call.name, sellable=sellable, **call.about(body))
+        location = await call.send_and_warn(command)
+        if body.sellable and not location.sellable:
+            raise StaleVersion("The location exists already.", current=location.version)
+        return location
+
+    return await call.send_if_met(partial(_find_location, call), send, has_if_version=False)
 
 
-@operation("DELETE", "/locations/{name}")
+@operation("DELETE", "/locations/{name}", compares=True)
 async def delete_location(call: Call) -> Receipt:
     """Remove a location where there is no stock."""
-    return await call.client.delete_location(call.name, idempotency_key=call.idempotency_key)
+    return await call.send_if_met(
+        partial(_find_location, call),
+        lambda _: call.client.delete_location(call.name, idempotency_key=call.idempotency_key),
+        has_if_version=False,
+    )
+
+
+async def _find_location(call: Call) -> Location | None:
+    locations = await call.client.list_locations()
+    return next((each for each in locations if each.name == call.name), None)
 
 
 # --- stock ----------------------------------------------------------------------------------------
@@ -268,21 +327,25 @@ async def level(call: Call, query: Place) -> Level:
 @operation("PUT", "/levels/{sku}", compares=True)
 async def set_on_hand(call: Call, query: Where, body: OnHand) -> Receipt:
     """Say what is on hand, if it still is what was seen."""
-    if call.version is None and body.if_on_hand is None and not body.force:
+    is_compared = call.conditions.if_match is not None or call.conditions.if_none_match == ANY
+    if not (is_compared or body.if_on_hand is not None or body.force):
         raise Refused(
             428,
             "precondition_required",
-            "Say what you saw, so that nobody's sale is lost: If-Match with the level's ETag, or "
-            "`if_on_hand`. `force` sets it whatever is there.",
+            "A precondition is required: send If-Match with the level's ETag, or `if_on_hand`, "
+            "or set `force`.",
         )
-    return await call.client.set_on_hand(
-        call.name,
-        body.on_hand,
-        location=query.location,
-        if_version=call.version,
-        if_on_hand=body.if_on_hand,
-        force=body.force,
-        **call.about(body),
+    return await call.send_if_met(
+        partial(call.client.level, call.name, query.location),
+        lambda version: call.client.set_on_hand(
+            call.name,
+            body.on_hand,
+            location=query.location,
+            if_version=version,
+            if_on_hand=body.if_on_hand,
+            force=version is None and (body.force or body.if_on_hand is None),
+            **call.about(body),
+        ),
     )
 
 
@@ -346,7 +409,7 @@ async def transfer(call: Call, body: Transfer) -> Receipt:
 @operation("POST", "/execute")
 async def execute(call: Call, body: Execute) -> Receipt:
     """Several operations as one command: all of them, or none."""
-    return await call.client.execute([call_of(each) for each in body.ops], **call.about(body))
+    return await call.send_and_warn(calls.execute(map(call_of, body.ops), **call.about(body)))
 
 
 @operation("POST", "/reverse/{seq}")
@@ -500,7 +563,10 @@ class Outcome:
 @operation("GET", "/outcomes/{key}")
 async def outcome(call: Call) -> Outcome:
     """What became of the command with this idempotency key, or with that of a 504."""
-    found = await call.client.resolve(call.name)
+    key = unquoted(call.name)
+    found = await call.client.resolve(key)
+    if found is None and await is_stored(call.client, quoted(key)):  # by an earlier release
+        found = await call.client.resolve(quoted(key))
     if found is None:
         return Outcome("none")
     if isinstance(found, DistinvError):

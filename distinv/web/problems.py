@@ -45,7 +45,7 @@ def refusal(refused: Refused) -> JSONResponse:
 
 
 def problem(error: DistinvError, *, root: str = "", compared: bool = False) -> JSONResponse:
-    """`root`: where the application is mounted. `compared`: the request said If-Match."""
+    """`root`: where the application is mounted. `compared`: the request had a condition."""
     is_stale = compared and isinstance(error, StaleVersion)
     body, status, headers = problem_of(error, 412 if is_stale else None)
     for method, request in _WORDS.items():

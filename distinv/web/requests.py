@@ -85,7 +85,8 @@ class Thresholds(Body):
 
 
 class LocationChange(Body):
-    sellable: bool = True
+    sellable: bool | None = calls.IMPLICIT_TRUE
+    """Null creates a sellable location, and leaves an existing one as it is."""
 
 
 class Reserve(Movement):

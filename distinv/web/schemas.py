@@ -10,6 +10,7 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_typ
 import attrs
 import msgspec
 
+from distinv.inventory.calls import IMPLICIT_TRUE
 from distinv.model import Page
 
 _SIMPLE: dict[Any, dict[str, Any]] = {
@@ -81,8 +82,9 @@ class Schemas:
         properties: dict[str, Any] = {tag: {"type": "string", "enum": [config.tag]} for tag in tags}
         for field in fields:
             properties[field.name] = self.of(field.type)
-            if isinstance(field.default, str | int | float):
-                properties[field.name]["default"] = field.default
+            default = True if field.default is IMPLICIT_TRUE else field.default
+            if isinstance(default, str | int | float):
+                properties[field.name]["default"] = default
         return {
             "type": "object",
             "properties": properties,

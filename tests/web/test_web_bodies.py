@@ -47,5 +47,5 @@ async def test_imports_at_once_are_limited(distinv_cluster, monkeypatch):
     monkeypatch.setattr(app, "IMPORTS_MAX", 0)
     async with distinv_cluster.client() as client:
         call = Caller(make_app(client))
-        assert (await call("POST", "/imports/receive", body=b"x")).status == 503
+        assert (await call("POST", "/imports/receive", body=b"x")).status == 429
         assert (await call("GET", "/items")).status == 200

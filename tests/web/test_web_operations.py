@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import inspect
+import json
 import shutil
 import subprocess
 
@@ -17,7 +18,7 @@ pytestmark = pytest.mark.anyio
 def test_every_method_has_a_route():
     methods = {name for name, _ in inspect.getmembers(InventoryClient, inspect.isfunction)}
     missing = {name for name in methods if name[0] != "_"} - {each.name for each in app.OPERATIONS}
-    under_other_names = {"hold", "iter_levels", "resolve", "status", "counters"}
+    under_other_names = {"hold", "iter_levels", "resolve", "status", "counters", "check_commits"}
     assert missing == under_other_names | {"add_key", "use_key", "drop_key"}
 
 
@@ -96,3 +97,31 @@ async def test_metrics(call):
 async def test_a_receipt_has_its_levels_also_inside_an_outcome(call):
     sold = await call("POST", "/ship", {"lines": {"MUG": 1}}, idempotency_key="a")
     assert (await call("GET", "/outcomes/a")).json["receipt"]["levels"] == sold.json["levels"] != []
+
+
+async def test_a_location_is_reopened_only_by_true_or_with_a_warning(call):
+    for sent, sellable, warns in ({"sellable": None}, False, False), ({}, True, True):
+        ops = {"ops": [{"op": "put_location", "name": "ö", **sent}]}
+        for request in ("PUT", "/locations/%C3%B6", sent), ("POST", "/execute", ops):
+            await call("PUT", "/locations/%C3%B6", {"sellable": False})
+            assert ("distinv-warning" in (await call(*request)).headers) == warns
+            assert (await call("GET", "/locations")).json[1]["sellable"] == sellable
+    await call("PUT", "/locations/back", {"sellable": False})
+    for name, sent in ("back", {"sellable": True}), ("back", {}), ("new", {"sellable": None}):
+        put = await call("PUT", f"/locations/{name}", sent)
+        assert (put.json["sellable"], "distinv-warning" in put.headers) == (True, False)
+    schemas = (await call("GET", "/openapi.json")).json["components"]["schemas"]
+    described = schemas["LocationChange"]["properties"]["sellable"]
+    assert described["default"] is True
+    assert {"type": "null"} in described["anyOf"]
+
+
+async def test_a_watched_change_has_the_entries_of_each_order(call):
+    ops = [{"op": "ship", "lines": {"MUG": 1}, "reference": order} for order in ("a", "b")]
+    seq = (await call("POST", "/execute", {"ops": ops})).json["seq"]
+    async with call.stream("GET", f"/watch?after={seq - 1}") as parts:
+        await anext(parts)
+        change = json.loads((await anext(parts)).partition(b"data: ")[2].partition(b"\n")[0])
+    assert [entry["reference"] for entry in change["entries"]] == ["a", "b"]
+    schemas = (await call("GET", "/openapi.json")).json["components"]["schemas"]
+    assert set(schemas["Change"]["properties"]) == set(change)

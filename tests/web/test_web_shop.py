@@ -102,7 +102,7 @@ async def test_what_was_seen_is_compared(call: Caller) -> None:
     stale = await call("PUT", "/levels/MUG", {"on_hand": 8, "if_on_hand": 5})
     assert (stale.status, stale.code) == (409, "stale_version")
     assert (await call("PUT", "/levels/MUG", {"on_hand": 8, "force": True})).status == 200
-    assert (await call("PUT", "/items/MUG", {}, if_none_match="*")).status == 409
+    assert (await call("PUT", "/items/MUG", {}, if_none_match="*")).status == 412
     assert (await call("PUT", "/items/MUG", {}, if_match="W/x")).status == 400
 
 

@@ -27,7 +27,7 @@ async def overview(visit: Visit) -> Response:
     copy = visit.stock.copy
     text = visit.query.get("q", "").strip()[:_SEARCH_CHARS_MAX]
     if visit.is_unchanged(copy.position):
-        return Response(status_code=304)
+        return visit.not_modified()
     totals = {each: copy.find(text, each, 0, 0)[0] for each in _SELECTIONS}
     if totals["all"] == 1 and copy.scanned(text):
         return visit.redirect("/ui/article", sku=copy.scanned(text)[0])
@@ -53,7 +53,7 @@ async def article(visit: Visit) -> Response:
     available, shortage = copy.available(item.sku), copy.shortage(item.sku)
     quantities = [(each.version, each.available) for each in levels]
     if visit.is_unchanged(item.version, quantities, available, shortage):
-        return Response(status_code=304)
+        return visit.not_modified()
     entries = await _history(visit, item.sku)
     return visit.render(
         "article",

@@ -7,6 +7,7 @@ credential may read; commands go through the visitor's own client, and the serve
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import ExitStack
 from functools import partial
 from importlib.resources import files
 from urllib.parse import parse_qsl
@@ -21,14 +22,15 @@ from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.credentials import CREDENTIAL_PREFIX, Claims
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
-from distinv.http_errors import status_of
 from distinv.web.access import Access
 from distinv.web.bodies import read_body
-from distinv.web.guards import OwnRights, Room, check_same_origin
+from distinv.web.conditions import answer_query, for_command, for_query
+from distinv.web.guards import OwnRights, Room, check_same_origin, headers_of
+from distinv.web.idempotency import KeysInUse
 from distinv.web.page import articles, stocktakes
 from distinv.web.page.language import LANGUAGES
 from distinv.web.page.visit import CREDENTIAL_COOKIE, LANGUAGE_COOKIE, Visit
-from distinv.web.problems import Refused
+from distinv.web.problems import Refused, refusal
 
 View = Callable[[Visit], Awaitable[Response]]
 
@@ -42,10 +44,13 @@ _STATIC = {"page.css": "text/css", "page.js": "text/javascript", "icon.svg": "im
 
 
 class Site:
-    def __init__(self, stock: LiveStock, access: Access, own_rights: OwnRights, room: Room) -> None:
+    def __init__(
+        self, stock: LiveStock, access: Access, own_rights: OwnRights, keys: KeysInUse, room: Room
+    ) -> None:
         self._stock = stock
         self._access = access
         self._own_rights = own_rights
+        self._keys = keys
         self._room = room
         self._confirmed: WeakKeyDictionary[InventoryClient, tuple[Claims, float]]
         """What a server has said of a visitor's client, and when."""
@@ -69,24 +74,36 @@ class Site:
         ]
 
     async def _serve(self, view: View, request: Request) -> Response:
-        visit = Visit(request, self._stock)
-        try:
-            with self._room:
+        visit = Visit(request, self._stock, self._keys)
+        with ExitStack() as stack:
+            try:
+                self._enter_room(stack, request)
                 # Another site may link to a page. It cannot read it, or show it in a frame.
-                if request.method == "POST" or request.headers.get("sec-fetch-mode") != "navigate":
-                    check_same_origin(request.headers)
+                if request.method == "POST" or visit.headers.get("sec-fetch-mode") != "navigate":
+                    check_same_origin(visit.headers)
                 if request.method == "POST":
+                    for_command(visit.headers, supported=False)
                     visit.form = await _read_form(request)
-                response = await view(visit)
-        except Refused as refused:
-            response = visit.render("problem", refused.status, problem=refused.detail)
-        except DistinvError as error:
-            response = visit.render("problem", status_of(error), problem=visit.explain(error))
-        except ClientDisconnect:
-            return Response(status_code=400)
+                    stack.enter_context(self._keys.request(visit.form.get("key")))
+                    response = await view(visit)
+                else:
+                    response = answer_query(for_query(visit.headers), await view(visit))
+            except (Refused, DistinvError) as error:
+                visit.fail(error)
+                response = visit.render("problem")
+            except ClientDisconnect:
+                return Response(status_code=400)
         if request.query_params.get("lang") in LANGUAGES:
             visit.set_cookie(response, LANGUAGE_COOKIE, visit.language.code, _YEAR_S)
         return response
+
+    def _enter_room(self, stack: ExitStack, request: Request) -> None:
+        try:
+            stack.enter_context(self._room)
+        except Refused:
+            if request.method == "POST":  # its key has not been read, and may be in doubt
+                raise OutcomeUnknown from None
+            raise
 
     async def _admit(self, view: View, visit: Visit) -> Response:
         cookies = visit.request.cookies if self._access.takes_credentials else {}
@@ -96,11 +113,14 @@ class Site:
         """Show the view, or the form to sign in."""
         try:
             if token is None:
-                self._own_rights.check(visit.request.headers)
+                self._own_rights.check(visit.headers)
             async with self._access.client(None if token is None else f"Bearer {token}") as client:
                 claims = client._claims if token is None else await self._confirm(client)
                 visit.admit(client, claims, signed_in=token is not None)
-                return await view(visit)
+                response = await view(visit)
+                if response.status_code == 303:
+                    self._keys.may_be_applied(visit.form.get("key"))
+                return response
         except Refused as refused:
             if refused.status != 401:
                 raise
@@ -159,4 +179,8 @@ async def _read_form(request: Request) -> dict[str, str]:
 
 async def _static(name: str, request: Request) -> Response:
     content = (files(__package__) / "static" / name).read_bytes()
-    return Response(content, headers={"Cache-Control": "max-age=300"}, media_type=_STATIC[name])
+    response = Response(content, headers={"Cache-Control": "max-age=300"}, media_type=_STATIC[name])
+    try:
+        return answer_query(for_query(headers_of(request.scope)), response)
+    except Refused as refused:
+        return refusal(refused)

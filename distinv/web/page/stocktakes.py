@@ -20,7 +20,7 @@ _CLOSED_SHOWN = 10
 
 async def listing(visit: Visit) -> Response:
     if visit.is_unchanged(visit.stock.copy.counted_at):
-        return Response(status_code=304)
+        return visit.not_modified()
     counts: list[Count] = []
     after = None
     while True:
@@ -44,7 +44,7 @@ async def begin(visit: Visit) -> Response:
 async def stocktake(visit: Visit) -> Response:
     copy = visit.stock.copy
     if visit.is_unchanged(copy.counted_at):
-        return Response(status_code=304)
+        return visit.not_modified()
     count = await visit.client.get_count(visit.number("id"), timeout=READ_TIMEOUT_S)
     lines = sorted(count.lines, key=lambda line: not line.variance)
     pages = max(1, -(-len(lines) // ROWS))

@@ -18,7 +18,11 @@ from distinv.client.live import LiveStock
 from distinv.credentials import Claims
 from distinv.http_errors import status_of
 from distinv.model import MAIN
+from distinv.web.conditions import for_query
+from distinv.web.guards import headers_of
+from distinv.web.idempotency import KeysInUse
 from distinv.web.page.language import FormError, choose_language
+from distinv.web.problems import Refused
 
 CREDENTIAL_COOKIE = "distinv-credential"
 LANGUAGE_COOKIE = "distinv-language"
@@ -45,8 +49,9 @@ class Visit:
     client: InventoryClient
     """Once it is admitted."""
 
-    def __init__(self, request: Request, stock: LiveStock) -> None:
+    def __init__(self, request: Request, stock: LiveStock, keys: KeysInUse) -> None:
         self.request = request
+        self.headers = headers_of(request.scope)
         self.query = request.query_params
         self.form: Mapping[str, str] = {}
         self.stock = stock
@@ -58,6 +63,7 @@ class Visit:
         self.claims: Claims | None = None
         self.version = ""
         """The ETag of what is shown."""
+        self._keys = keys
         self._problem, self._status = "", 200
 
     def admit(self, client: InventoryClient, claims: Claims | None, *, signed_in: bool) -> None:
@@ -88,8 +94,8 @@ class Visit:
         return f"?{urlencode({**self.query, **changes})}"
 
     def key(self, action: str) -> str:
-        """The idempotency key of a form. One that got no answer keeps its own."""
-        again = self._status >= 500 and self.form.get("action") == action
+        """Return a form's idempotency key. A failed form keeps it, unless the cluster refused."""
+        again = self._status not in (404, 409, 422) and self.form.get("action") == action
         return (again and self.form.get("key")) or f"page-{secrets.token_hex(12)}"
 
     def entered(self, action: str, field: str) -> str:
@@ -104,14 +110,27 @@ class Visit:
         state = shown, stock.is_current, stock.leader_changes, self.language.code
         servers = [(each.node, each.role, each.votes, each.lag) for each in stock.servers]
         self.version = f'W/"{blake2b(repr((state, servers)).encode(), digest_size=8).hexdigest()}"'
-        return self.request.headers.get("if-none-match") == self.version
+        return not for_query(self.headers).passes_if_none_match(self.version)
 
-    def fail(self, error: errors.DistinvError | FormError) -> None:
-        """The form is shown again, with what went wrong."""
+    def not_modified(self) -> Response:
+        return Response(status_code=304, headers={**_HEADERS, "ETag": self.version})
+
+    def fail(self, error: errors.DistinvError | FormError | Refused) -> None:
+        """Show the error, and answer with its status."""
         if isinstance(error, FormError):
             self._problem, self._status = str(error), 400
-        else:
-            self._problem, self._status = self.explain(error), status_of(error)
+            return
+        key = self.form.get("key")
+        error = self._keys.checked(key, error)
+        if isinstance(error, Refused):
+            self._problem, self._status = error.detail, error.status
+            return
+        if isinstance(error, errors.OutcomeUnknown):
+            self._keys.may_be_applied(key)  # a scan is sent under a key derived from this one
+        self._problem, self._status = self.explain(error), status_of(error)
+
+    def may_send_again(self) -> bool:
+        return self._status >= 500 and "key" in self.form
 
     def render(self, template: str, status: int = 0, **values: Any) -> Response:
         if template == "problem":

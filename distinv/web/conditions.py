@@ -1,0 +1,198 @@
+"""ETags and conditional requests (RFC 9110, section 13).
+
+`etag_of` makes the ETag of an item or a level, and `_version_in` reads one. No other code knows
+their form.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from typing import TypeVar
+
+from attrs import frozen
+from starlette.responses import Response
+
+from distinv.client.client import InventoryClient
+from distinv.errors import IdempotencyKeyReused, NotFound, StaleVersion
+from distinv.model import Item, Level, Location
+from distinv.web.problems import Refused
+
+T = TypeVar("T")
+Resource = Item | Level | Location
+Tags = tuple[str, ...]
+
+ANY = ("*",)
+TAGS_MAX = 100
+
+_LISTED_TAG = re.compile(r'((?:W/)?"[^"\x00-\x20]*+")[ \t]*+(?:,[ \t,]*+|\Z)')
+_OWN_TAG = re.compile(r'"(0|[1-9][0-9]{0,17})(?:\.[0-9]{1,19})?"')
+
+
+def etag_of(value: object) -> str | None:
+    """Return the ETag of an item or a level, and None for any other value."""
+    if isinstance(value, Level) and value.reserved:
+        # An expiry takes no seq, so it can change a level and leave its version as it was.
+        return f'"{value.version}.{value.reserved}"'
+    return _etag_of_version(value.version) if isinstance(value, Item | Level) else None
+
+
+def _etag_of_version(version: int) -> str:
+    return f'"{version}"'
+
+
+def _version_in(tag: str) -> int | None:
+    found = _OWN_TAG.fullmatch(tag)
+    return int(found[1]) if found else None
+
+
+@frozen
+class Conditions:
+    """The entity tags that a request lists; None for a header that it does not have."""
+
+    if_match: Tags | None = None
+    if_none_match: Tags | None = None
+
+    def __bool__(self) -> bool:
+        return self.if_match is not None or self.if_none_match is not None
+
+    def passes_if_match(self, tag: str | None) -> bool:
+        """Compare with the ETag of a resource that exists. A weak ETag never matches."""
+        if self.if_match is None or self.if_match == ANY:
+            return True
+        return tag in self.if_match and not str(tag).startswith("W/")
+
+    def passes_if_none_match(self, tag: str | None) -> bool:
+        """Compare weakly with the ETag of a resource that exists."""
+        listed = [each.removeprefix("W/") for each in self.if_none_match or ()]
+        return self.if_none_match != ANY and (tag is None or tag.removeprefix("W/") not in listed)
+
+    def hold_for(self, current: Resource | None) -> bool:
+        if current is None:
+            return self.if_match is None
+        tag = etag_of(current)
+        return self.passes_if_match(tag) and self.passes_if_none_match(tag)
+
+    def versions(self) -> list[int | None]:
+        """Return each `if_version` with which the request's command may be sent."""
+        if self.if_match is None or self.if_match == ANY:
+            return [0 if self.if_none_match == ANY else None]
+        return [each for each in map(_version_in, self.if_match) if each is not None]
+
+    def need_only_a_version(self) -> bool:
+        """Return whether the command's `if_version` checks all that the request asks for."""
+        if self.if_match is None:
+            return self.if_none_match in (None, ANY)
+        bare = [_etag_of_version(each) for each in self.versions() if each]
+        return self.if_none_match is None and len(bare) == 1 and bare == [*self.if_match]
+
+
+_NONE = Conditions()
+
+
+def for_query(headers: Mapping[str, str]) -> Conditions:
+    """Read the conditions of a GET or HEAD request. Raises Refused."""
+    if "if-match" not in headers and "if-none-match" not in headers:
+        return _NONE
+    if_match = _tags(headers, "If-Match")
+    with suppress(Refused):
+        return Conditions(if_match, _tags(headers, "If-None-Match"))
+    return Conditions(if_match)  # a full response is never wrong
+
+
+def for_command(headers: Mapping[str, str], *, supported: bool) -> Conditions:
+    """Read the conditions of a command, and refuse those that it cannot check."""
+    if "if-unmodified-since" in headers and "if-match" not in headers:
+        raise _unsupported("If-Unmodified-Since cannot be checked: use If-Match with an ETag.")
+    if "if-match" not in headers and "if-none-match" not in headers:
+        return _NONE
+    found = Conditions(_tags(headers, "If-Match"), _tags(headers, "If-None-Match"))
+    if supported:
+        return found
+    if not found.passes_if_match(None):
+        raise _mismatch(None)
+    raise _unsupported("This operation cannot check If-Match or If-None-Match: leave them out.")
+
+
+def _tags(headers: Mapping[str, str], name: str) -> Tags | None:
+    text = headers.get(name.lower())
+    if text is None:
+        return None
+    text = text.strip(" \t,")
+    if text == "*":
+        return ANY
+    tags: list[str] = []
+    at = 0
+    while len(tags) < TAGS_MAX and (found := _LISTED_TAG.match(text, at)):
+        tags.append(found[1])
+        at = found.end()
+    if at < len(text):
+        expected = f"* or a list of at most {TAGS_MAX} ETags, each with its quotes"
+        raise Refused(400, "invalid_request", f"{name} must be {expected}.")
+    return tuple(tags)
+
+
+def _unsupported(detail: str) -> Refused:
+    return Refused(400, "unsupported_condition", detail)
+
+
+def _mismatch(tag: str | None) -> Refused:
+    current = f"the current ETag is {tag}" if tag else "this resource has no ETag"
+    return Refused(412, "precondition_failed", f"If-Match does not match: {current}.")
+
+
+def answer_query(conditions: Conditions, response: Response) -> Response:
+    """Return the response to a GET or HEAD request, or 304 in its place. Raises Refused."""
+    if not conditions or response.status_code not in (200, 304):
+        return response
+    tag = response.headers.get("etag")
+    if not conditions.passes_if_match(tag):
+        raise _mismatch(tag)
+    if conditions.passes_if_none_match(tag):
+        return response
+    kept = {name: text for name, text in response.headers.items() if name[:8] != "content-"}
+    return Response(status_code=304, headers=kept)
+
+
+async def send_if_met(
+    conditions: Conditions,
+    client: InventoryClient,
+    key: str | None,
+    read: Callable[[], Awaitable[Resource | None]],
+    send: Callable[[int | None], Awaitable[T]],
+    *,
+    has_if_version: bool = True,
+) -> T:
+    """Call `send` with an `if_version` if the conditions hold. Raises StaleVersion otherwise.
+
+    The version always comes from the request and never from `read`: a retry must be the same
+    command as its first attempt, to get that attempt's result.
+    """
+    versions = conditions.versions()
+    if not conditions or (has_if_version and conditions.need_only_a_version()):
+        return await send(versions[0])
+    current = None
+    with suppress(NotFound):
+        current = await read()
+    if not conditions.hold_for(current):
+        # The first attempt of this very request may be what has changed the resource.
+        is_retry = key is not None and await client.resolve(key) is not None
+        if not (is_retry and versions):
+            raise _stale(current)
+    versions.sort(key=lambda each: current is None or each != current.version)
+    for version in versions[:-1]:
+        with suppress(IdempotencyKeyReused):
+            return await send(version)
+    return await send(versions[-1])
+
+
+def _stale(current: Resource | None) -> StaleVersion:
+    if current is None:
+        return StaleVersion("The condition is not met: the resource does not exist.", current=0)
+    tag = etag_of(current)
+    has = f"the ETag {tag}" if tag else "no ETag"
+    return StaleVersion(
+        f"The condition is not met: the resource exists, with {has}.",
+        current=current if isinstance(current, Level) else current.version,
+    )

@@ -1,0 +1,112 @@
+"""Idempotency keys of requests: reading them, and knowing which may have been applied."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, OrderedDict
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
+
+from distinv.client.attempts import still_unknown
+from distinv.client.client import InventoryClient
+from distinv.errors import (
+    DistinvError,
+    InvalidRequest,
+    PermissionDenied,
+    Unavailable,
+    VersionMismatch,
+)
+from distinv.inventory import asks
+from distinv.inventory.protocol.queries import Fate
+from distinv.web.problems import Refused
+
+KEYS_KEPT = 50_000
+"""The latest keys that were applied: about 6 MB."""
+
+_QUOTED = re.compile(r'"((?:[^"\\]|\\["\\])*+)"')
+_ESCAPE = re.compile(r"\\(.)")
+
+
+def key_as_sent(headers: Mapping[str, str]) -> str | None:
+    """Return the Idempotency-Key. Headers arrive as Latin-1, whatever was sent."""
+    key = headers.get("idempotency-key")
+    if key is None or key.isascii():
+        return key
+    try:
+        return key.encode("latin-1").decode("utf-8")
+    except UnicodeDecodeError:
+        raise Refused(400, "invalid_request", "Idempotency-Key must be ASCII or UTF-8.") from None
+
+
+def unquoted(key: str) -> str:
+    """Return the content of a structured-field string (RFC 8941), and any other key as it is."""
+    found = _QUOTED.fullmatch(key)
+    return _ESCAPE.sub(r"\1", found[1]) if found else key
+
+
+def quoted(key: str) -> str:
+    return '"{}"'.format(key.replace("\\", "\\\\").replace('"', '\\"'))
+
+
+async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = False) -> str:
+    """Return a key without its quotes, unless an earlier release has stored it with them."""
+    key = unquoted(sent)
+    if key != sent:
+        # An import stores a key for each batch, and always one of the first two.
+        for stored in (f"{sent}:0", f"{sent}:1") if is_import else (sent,):
+            if await is_stored(client, stored):
+                return sent
+    return key
+
+
+async def is_stored(client: InventoryClient, key: str) -> bool:
+    with suppress(InvalidRequest):  # its quotes can make a key too long
+        return (await client._ask(asks.resolve(key), {})).fate is not Fate.ABSENT
+    return False
+
+
+class KeysInUse:
+    """Keeps a request from being told "not applied" when another one with its key may have been.
+
+    The clients do that for their own calls. They know neither of a request that has not reached
+    one of them yet, nor whether a response has reached its caller.
+    """
+
+    def __init__(self, client: InventoryClient) -> None:
+        self._client = client
+        self._open = Counter[str]()
+        self._applied: OrderedDict[int, None] = OrderedDict()
+        """By hash: a collision only turns a 503 into a 504."""
+
+    @contextmanager
+    def request(self, key: str | None) -> Iterator[None]:
+        if key is None:
+            yield
+            return
+        self._open[key] += 1
+        try:
+            yield
+        except BaseException:  # a cancellation, or a bug
+            self.may_be_applied(key)
+            raise
+        finally:
+            self._open[key] -= 1
+            if not self._open[key]:
+                del self._open[key]
+
+    def may_be_applied(self, key: str | None) -> None:
+        if key is not None:
+            self._applied[hash(key)] = None
+            if len(self._applied) > KEYS_KEPT:
+                self._applied.popitem(last=False)
+
+    def checked(self, key: str | None, error: DistinvError | Refused) -> DistinvError | Refused:
+        """Return the error to answer with, from inside `request`: OutcomeUnknown if in doubt."""
+        cause = Unavailable() if isinstance(error, Refused) and error.status == 503 else error
+        if key is None or not isinstance(cause, Unavailable | PermissionDenied | VersionMismatch):
+            return error
+        is_open_or_applied = self._open[key] > 1 or hash(key) in self._applied
+        if is_open_or_applied and not isinstance(cause, PermissionDenied):
+            return still_unknown(key, cause)
+        found = self._client._attempts.checked(key, cause)
+        return error if found is cause else found

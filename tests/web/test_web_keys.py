@@ -1,0 +1,193 @@
+"""Idempotency keys over HTTP and on the page: quotes, and outcomes that stay unknown."""
+
+from __future__ import annotations
+
+import re
+import secrets
+from types import SimpleNamespace
+from urllib.parse import urlencode
+
+import anyio
+import pytest
+from asgi_caller import Caller
+
+from distinv import LiveStock, new_key
+from distinv.credentials import make_claims, write_credential
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.web import access, guards, make_app
+from distinv.web.problems import busy
+from distinv.wire.keyring import make_credential
+
+pytestmark = pytest.mark.anyio
+
+KEY = new_key()
+ONE = {"lines": {"MUG": 1}}
+MUG = "/ui/article?sku=MUG"
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@pytest.fixture
+async def shop():
+    async with (
+        MemoryCluster(key=KEY) as cluster,
+        cluster.client(timeout=2) as client,
+        LiveStock(client) as stock,
+    ):
+        await client.put_item("MUG")
+        await client.open_count()
+        await stock.wait((await client.receive({"MUG": 5})).seq)
+        app = make_app(
+            client,
+            open_client=lambda credential: cluster.client(None, key=credential, timeout=2),
+            stock=stock,
+        )
+        async with app.router.lifespan_context(app):
+            yield SimpleNamespace(cluster=cluster, client=client, call=Caller(app))
+
+
+@pytest.fixture
+def key():
+    """A process remembers keys in doubt, so each test needs its own."""
+    return secrets.token_hex(8)
+
+
+def token(name):
+    return write_credential(make_credential(KEY, make_claims(name, "office"))).split()[-1]
+
+
+async def lose_quorum(shop):
+    shop.cluster.cut(*await shop.cluster.followers())
+
+
+def fill_rooms(monkeypatch):
+    def refuse(_):
+        raise busy("Too many.")
+
+    monkeypatch.setattr(guards.Room, "__enter__", refuse)
+
+
+async def post(shop, path, form, **headers):
+    return await shop.call("POST", path, body=urlencode(form).encode(), **headers)
+
+
+# --- quotes ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("sent", "meant"), [(r'"a\"b\\"', 'a"b\\'), (f'"{"k" * 128}"', "k" * 128)])
+async def test_a_quoted_key_is_the_key_without_its_quotes(shop, sent, meant):
+    assert (await shop.call("POST", "/ship", ONE, idempotency_key=sent)).status == 200
+    assert (await shop.client.ship({"MUG": 1}, idempotency_key=meant)).replayed
+    assert (await shop.call("POST", "/ship", ONE, idempotency_key=sent)).json["replayed"]
+
+
+async def test_a_key_that_was_stored_with_its_quotes_is_found(shop, tmp_path):
+    await shop.client.ship({"MUG": 1}, idempotency_key='"old"')
+    assert (await shop.call("POST", "/ship", ONE, idempotency_key='"old"')).json["replayed"]
+    for name in "old", "%22old%22":
+        assert (await shop.call("GET", f"/outcomes/{name}")).json["outcome"] == "applied"
+    rows = b"sku,quantity\nMUG,3\n"
+    (tmp_path / "a.csv").write_bytes(rows)
+    await shop.client.import_file(tmp_path / "a.csv", kind="receive", import_id='"monday"')
+    again = await shop.call("POST", "/imports/receive", body=rows, idempotency_key='"monday"')
+    assert (again.json["applied"], again.json["replayed"]) == (0, 1)
+
+
+# --- unknown outcomes -----------------------------------------------------------------------------
+
+
+async def test_a_retry_after_a_504_is_never_a_503(shop, key, monkeypatch):
+    monkeypatch.setattr(access, "CLIENTS_MAX", 1)
+    ann, bob = ({"authorization": f"Bearer {token(name)}"} for name in ("ann", "bob"))
+
+    async def ship(key, **headers):
+        return await shop.call("POST", "/ship", ONE, idempotency_key=key, **headers)
+
+    await shop.call("PUT", "/items/MUG", {}, **ann)  # opens a session
+    await lose_quorum(shop)
+    assert (await ship(key, **ann)).status == 504
+    for headers in ann, bob, ann, {}:  # each bearer evicts the other one's client
+        for sent in key, f'"{key}"':
+            retry = await ship(sent, **headers)
+            assert (retry.status, retry.json["outcome"]) == (504, f"/outcomes/{key}")
+    assert (await shop.call("GET", f"/outcomes/{key}")).status == 504
+    assert (await ship(key + "-other")).status == 503
+    fill_rooms(monkeypatch)
+    assert [(await ship(each)).status for each in (key, key + "-other")] == [504, 503]
+    monkeypatch.undo()
+    shop.cluster.heal()
+    await anyio.sleep(5)
+    assert (await ship(key)).status == 200
+    assert await shop.client.available("MUG") == 4
+
+
+async def test_a_retry_whose_condition_cannot_be_read_stays_unknown(shop, key):
+    await lose_quorum(shop)
+    for headers in {}, {"if_match": "*"}:
+        put = await shop.call("PUT", "/items/MUG", {}, idempotency_key=key, **headers)
+        assert put.status == 504
+
+
+async def test_a_retry_after_a_lost_response_is_never_a_503(shop, key):
+    """Nothing tells the application whether a response has reached its caller."""
+    await shop.call("POST", "/ship", ONE, idempotency_key=key)
+    await post(shop, MUG, {"quantity": 1, "key": f"{key}-form"})
+    await lose_quorum(shop)
+    await anyio.sleep(5)
+    assert (await shop.call("POST", "/ship", ONE, idempotency_key=key)).status == 504
+    assert (await post(shop, MUG, {"quantity": 1, "key": f"{key}-form"})).status == 504
+
+
+async def test_a_retry_is_no_503_while_the_first_request_is_being_read(shop, key):
+    async def slow_upload(scope, receive, send):
+        await shop.call.app(scope, anyio.sleep_forever, send)
+
+    await lose_quorum(shop)
+    await anyio.sleep(5)
+    async with Caller(slow_upload).stream("POST", "/ship", idempotency_key=key):
+        await anyio.wait_all_tasks_blocked()
+        assert (await shop.call("POST", "/ship", ONE, idempotency_key=key)).status == 504
+
+
+@pytest.mark.parametrize("signed_in", [False, True])
+@pytest.mark.parametrize(
+    ("path", "fields"),
+    [
+        (MUG, {"action": "receive", "quantity": "1"}),
+        ("/ui/stocktakes", {"action": "begin"}),
+        ("/ui/stocktake?id=1", {"action": "apply"}),
+    ],
+)
+async def test_a_form_stays_unknown_and_keeps_its_key(shop, key, path, fields, signed_in):
+    headers = {"cookie": f"distinv-credential={token('ann')}"} if signed_in else {}
+    await post(shop, MUG, {"quantity": 1}, **headers)  # opens a session
+    await lose_quorum(shop)
+    for _ in range(2):
+        page = await post(shop, path, {**fields, "key": key}, **headers)
+        assert page.status == 504
+        assert b"booked only once" in page.body
+        assert page.body.count(f'name="key" value="{key}"'.encode()) == 1
+        await anyio.sleep(3)
+
+
+async def test_a_scan_stays_unknown(shop, key, monkeypatch):
+    record_count = shop.client.record_count
+
+    async def record_in_outage(*arguments, **options):
+        await lose_quorum(shop)
+        return await record_count(*arguments, **options)
+
+    monkeypatch.setattr(shop.client, "record_count", record_in_outage)
+    scan = "/ui/stocktake?id=1", {"action": "scan", "code": "MUG", "key": key}
+    assert [(await post(shop, *scan)).status for _ in range(2)] == [504, 504]
+    fill_rooms(monkeypatch)
+    assert (await post(shop, *scan)).status == 504
+
+
+async def test_a_form_gets_a_new_key_only_when_the_cluster_has_refused_it(shop, key):
+    for quantity, keeps in ("no number", True), ("99", False):
+        page = await post(shop, MUG, {"action": "adjust", "quantity": quantity, "key": key})
+        assert (key in re.findall(r'name="key" value="(.*?)"', page.body.decode())) == keeps
