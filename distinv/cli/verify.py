@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from pathlib import Path
 
 from distinv.cli.options import Commands, add_json, run_on
@@ -42,8 +43,12 @@ def _verify(options: argparse.Namespace) -> int:
     if options.log is not None and not found.problems:
         of_log = run_on("asyncio", lambda: compare_with_log(found.path, options.log))
     status = REFUSED if found.problems or of_log else DONE
+    if found.warning:
+        say(f"distinv: warning: {found.warning}", to=sys.stderr)
     if options.json:
         told = plain(found) | {"path": str(found.path), "verdict": "damaged" if status else "ok"}
+        if not found.warning:
+            del told["warning"]
         print_json(told | ({"verdict": "log_differs", "problems": [of_log]} if of_log else {}))
         return status
     for problem in found.problems[:_SHOWN]:

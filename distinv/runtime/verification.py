@@ -5,19 +5,25 @@ from __future__ import annotations
 import sqlite3
 from contextlib import aclosing
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
-from attrs import frozen
+from attrs import evolve, frozen
 
+from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database.check import every_problem
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import check_copy, read_state
+from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.plugins.manager import Plugins
+from distinv.runtime.backlog import Backlog, read_backlog
 from distinv.runtime.founding import state_of, store_in, telling
+from distinv.runtime.snapshots import STORE_FILE
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogFactory
 from distinv.sharedlog.worker import read_range
+from distinv.storage.tail import read_tail
 
 
 @frozen
@@ -31,21 +37,45 @@ class Verified:
     """Commands in its history, from which everything was derived again."""
     problems: tuple[str, ...]
     """What differs, in plain words; empty when nothing does."""
+    warning: str = ""
+    """Why the last confirmed commands may not have been checked."""
 
 
 def verify(path: Path) -> Verified:
     """Derive levels, reservations, stocktakes, keys and items from the ledger, and compare.
 
-    `path` is a server's data directory, or the file of an `InventoryStore`. All of it is read, at
-    one moment of its life; a server goes on meanwhile. Raises ConfigError when there is no store,
-    StorageError when it cannot be opened: that says nothing about what is in it.
+    `path` is a server's data directory, or the file of an `InventoryStore`. The check covers
+    everything that the server has applied; it goes on meanwhile. Raises ConfigError when there is
+    no store, StorageError when it cannot be opened: that says nothing about what is in it.
     """
     with telling(path):
-        store = path if path.is_file() else store_in(path)
+        if path.is_file():
+            return _verified(path)
+        store = store_in(path)
         try:
-            return read_store(store, lambda database: _compared(store, database))
-        except sqlite3.Error as error:
-            return Verified(store, 0, 0, (str(error),))
+            backlog = read_backlog(path)
+        except StorageError as error:  # the store itself can still be checked, or is the reason
+            backlog = Backlog(warning=str(error))
+        found = _verified(store)
+    if found.problems:
+        return found
+    if backlog.entries:
+        try:
+            with TemporaryDirectory(prefix="distinv-") as folder:
+                copy = Path(folder, STORE_FILE)
+                copy_store(store, copy)
+                backlog.apply_to(copy)
+                found = evolve(_verified(copy), path=store)
+        except (OSError, StorageError) as error:
+            return evolve(found, warning=f"commands after seq {found.seq} are left out: {error}")
+    return evolve(found, warning=backlog.warning)
+
+
+def _verified(store: Path) -> Verified:
+    try:
+        return read_store(store, lambda database: _compared(store, database))
+    except sqlite3.Error as error:
+        return Verified(store, 0, 0, (str(error),))
 
 
 def _compared(store: Path, database: sqlite3.Connection) -> Verified:
@@ -55,7 +85,9 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
         check_copy(database, str(store))
         state = read_state(database)
         (rows,) = database.execute("SELECT count(*) FROM ledger").fetchone()
-        for problem in every_problem(database, state, LIMITS):
+        # A new server writes even the default location only with its first flush.
+        blank = not (state.index or rows or database.execute("SELECT 1 FROM locations").fetchone())
+        for problem in () if blank else every_problem(database, state, LIMITS):
             found.append(problem)  # one by one: what follows may be unreadable
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         found.append(str(error).rstrip("."))
@@ -65,15 +97,22 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
 async def compare_with_log(store: Path, log: str | LogFactory) -> str:
     """Why a store is not of this shared log as it is now; empty when it is.
 
+    Entries that only its server's journal holds so far count as the store's.
     Raises ConfigError when that cannot be told, LogUnavailable.
     """
     state = state_of(store)
-    if state.voters is None or state.voters.voters:
+    last, voters, voters_index = state.position, state.voters, state.voters_index
+    if store.name == STORE_FILE:
+        for entry in read_tail(store.with_name("journal"), last).entries:
+            last = entry.position
+            if entry.kind == EntryKind.VOTERS:
+                voters, voters_index = decode_voters(entry.payload), entry.index
+    if voters is None or voters.voters:
         raise ConfigError(f"{store} is of no server on a shared log: leave --log out")
-    chosen, number = Plugins().log(log, state.voters.cluster_name), state.index - state.voters_index
+    chosen, number = Plugins().log(log, voters.cluster_name), last.index - voters_index
     async with aclosing(await chosen.open()) as opened:
         header = await opened.get(records.HEADER)
-        if header is None or records.decode_header_untrusted(header).voters != state.voters:
+        if header is None or records.decode_header_untrusted(header).voters != voters:
             return f"{chosen.label} is not the log of this store: check the URL"
         if not number:
             return ""
@@ -81,6 +120,6 @@ async def compare_with_log(store: Path, log: str | LogFactory) -> str:
             record = (await read_range(opened, number, number))[0]
             if record.number > number:
                 raise ConfigError(f"{chosen.label} is trimmed beyond this store: start its server")
-            if records.is_source(record, state.position):
+            if records.is_source(record, last):
                 return ""
     return f"{chosen.label} has lost record {number}, which this store holds: see distinv recover"

@@ -18,6 +18,7 @@ from distinv.errors import OutcomeUnknown, StorageError
 from distinv.runtime import backlog
 from distinv.runtime.applied import read_mark
 from distinv.runtime.rescue import back_up, restore
+from distinv.runtime.verification import compare_with_log, verify
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick
 
@@ -128,6 +129,27 @@ async def test_lost_journal_is_reported(tmp_path: Path) -> None:
     saved = back_up(directory, tmp_path / "backup")
     assert saved.seq == SEQ
     assert "cannot be read from the journal" in saved.warning
+
+
+async def test_verify_covers_what_the_store_has_not_flushed(tmp_path: Path) -> None:
+    async with selling(tmp_path, 3) as (servers, _):
+        directory = killed(tmp_path, servers[0])
+        for found in (verify(tmp_path / "node-0"), verify(directory)):
+            assert (found.seq, found.problems, found.warning) == (SEQ, (), "")
+    shutil.rmtree(directory / "journal")
+    assert "cannot be read from the journal" in verify(directory).warning
+
+
+async def test_verify_finds_that_the_log_lost_an_unflushed_record(tmp_path: Path) -> None:
+    service = MemoryLogService()
+    async with selling(tmp_path, 1, log=service.open) as (servers, till):
+        servers[0]._engine.machine.flush()
+        earlier = service.logs["shop"].copy()
+        await till.ship({"a": 1})
+        store = killed(tmp_path, servers[0]) / "store.sqlite3"
+    assert await compare_with_log(store, service.open) == ""
+    service.logs["shop"] = earlier
+    assert "has lost record" in await compare_with_log(store, service.open)
 
 
 async def test_restart_without_a_leader_keeps_the_mark(tmp_path: Path) -> None:
