@@ -16,6 +16,7 @@ from starlette.responses import Response
 
 from distinv.client.client import InventoryClient
 from distinv.errors import IdempotencyKeyReused, NotFound, StaleVersion
+from distinv.inventory.protocol.commands import check_key
 from distinv.model import Item, Level, Location
 from distinv.web.problems import Refused
 
@@ -175,16 +176,21 @@ async def send_if_met(
     current = None
     with suppress(NotFound):
         current = await read()
-    if not conditions.hold_for(current):
-        # The first attempt of this very request may be what has changed the resource.
-        is_retry = key is not None and await client.resolve(key) is not None
-        if not (is_retry and versions):
-            raise _stale(current)
+    # The first attempt of this very request may be what has made the conditions false.
+    if not (conditions.hold_for(current) or (await _was_applied(client, key) and versions)):
+        raise _stale(current)
     versions.sort(key=lambda each: current is None or each != current.version)
     for version in versions[:-1]:
         with suppress(IdempotencyKeyReused):
             return await send(version)
     return await send(versions[-1])
+
+
+async def _was_applied(client: InventoryClient, key: str | None) -> bool:
+    if key is None:
+        return False
+    check_key(key)  # given a session's key, `resolve` may close that session
+    return await client.resolve(key) is not None
 
 
 def _stale(current: Resource | None) -> StaleVersion:

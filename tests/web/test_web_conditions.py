@@ -147,6 +147,11 @@ async def test_a_change_between_the_check_and_the_command_is_a_412(call, monkeyp
     assert not (await call("GET", "/locations")).json[0]["sellable"]
 
 
+async def test_a_false_condition_does_not_resolve_the_key_of_a_session(call):
+    key = (await call("POST", "/ship", {"lines": {"MUG": 1}})).json["idempotency_key"]
+    assert (await call("PUT", "/items/NEW", {}, if_match="*", idempotency_key=key)).status == 400
+
+
 def test_a_condition_on_several_lines_is_one_list():
     fields = [(b"if-match", b'"1"'), (b"host", b"a"), (b"if-match", b'"2"')]
     assert headers_of({"headers": fields}) == {"if-match": '"1","2"', "host": "a"}
