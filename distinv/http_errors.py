@@ -6,6 +6,7 @@ is 504: send it again only with the same idempotency key.
 
 from __future__ import annotations
 
+import re
 from http import HTTPStatus
 from math import ceil
 from typing import Any, NamedTuple
@@ -27,6 +28,8 @@ from distinv.errors import (
 from distinv.json_values import plain_error
 
 RETRY_AFTER_S = 1
+
+_ADDRESS = re.compile(r"(?<![0-9.])[0-9]{1,3}(?:\.[0-9]{1,3}){3}(?::[0-9]{1,5})?(?![0-9])")
 
 _STATUSES: tuple[tuple[type[DistinvError], int], ...] = (
     (IdempotencyKeyReused, 422),
@@ -52,12 +55,22 @@ class Problem(NamedTuple):
 def problem_of(error: DistinvError, status: int | None = None) -> Problem:
     """The answer to an error, by default with the status that fits it."""
     status = status or status_of(error)
-    problem = make_problem(status, error.code, " ".join(str(error).split()))
+    problem = make_problem(status, error.code, detail_of(error))
     problem.body.update(plain_error(error))
     if status == 503:
         after = error.retry_after if isinstance(error, Overloaded) else RETRY_AFTER_S
         problem.headers["Retry-After"] = str(max(1, ceil(after)))
     return problem
+
+
+def detail_of(error: DistinvError) -> str:
+    """Return an error's message on one line, without the addresses of servers.
+
+    The reader may be anybody: one whose credential no server has accepted, for example.
+    """
+    text = " ".join(str(error).split())
+    is_about_the_request = isinstance(error, Rejected | NotFound | InvalidRequest)
+    return text if is_about_the_request else _ADDRESS.sub("(address hidden)", text)
 
 
 def make_problem(status: int, code: str, detail: str) -> Problem:

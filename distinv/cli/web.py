@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import argparse
 import gc
+import logging
 import signal
 import socket
 import sys
+from collections.abc import Mapping
 from contextlib import ExitStack, nullcontext, suppress
 from importlib.util import find_spec
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from distinv.cli.background import output_in_background
 from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
 
     from distinv.client.client import InventoryClient
 
+LOGGER = logging.getLogger("distinv.web")
+
 _STREAMS_END_S = 2
 """After a signal: who watches is cut off then, and comes back."""
 _YOUNG_OBJECTS = 50_000
@@ -43,7 +47,8 @@ def add_to(commands: Commands) -> None:
         "web",
         help="serve the inventory over HTTP, with a live page",
         description="Serve the inventory over HTTP, for programs in any language. On this machine "
-        "whoever asks has the rights of --key; from others a request needs a credential.",
+        "a request without a credential has the rights of --key. With --bind to another address, "
+        "or with --credentials-only, every request needs one.",
     )
     parser.add_argument(
         "--bind",
@@ -54,7 +59,19 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--credentials-only",
         action="store_true",
-        help="also on this machine each request needs a credential, as behind a proxy",
+        help="also on this machine each request needs a credential; use it behind a proxy",
+    )
+    parser.add_argument(
+        "--trust-proxy",
+        action="store_true",
+        help="give the rights of --key to requests through a proxy too: it has a login of its own",
+    )
+    parser.add_argument(
+        "--allow-host",
+        metavar="NAME",
+        action="append",
+        default=[],
+        help="a further Host for requests without a credential, and for /metrics; repeatable",
     )
     parser.add_argument(
         "--no-page",
@@ -72,11 +89,12 @@ def run(options: argparse.Namespace) -> int:
     require_extra("web", "starlette", "uvicorn", "httptools", "jinja2", "prometheus_client")
     with _listen(options.bind) as listening, output_in_background(), ExitStack() as stack:
         set_up_log(options)
+        access = _access(options, listening.getsockname()[0])
         _allow_many_connections()
         if options.traces:
             options.tracer = stack.enter_context(exported_traces("distinv-web"))
         stack.callback(signal.signal, signal.SIGTERM, signal.getsignal(signal.SIGTERM))
-        with_client(options, lambda client: _serve(client, listening, options))
+        with_client(options, lambda client: _serve(client, listening, options, access))
     return DONE
 
 
@@ -90,6 +108,34 @@ def _listen(bind: str) -> socket.socket:
     return listening
 
 
+def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
+    """Return the arguments of `make_app` that say who needs a credential. Raises ConfigError."""
+    from distinv.transport.udp import is_loopback
+    from distinv.web.app import LOOPBACK_HOSTS
+
+    is_local = is_loopback(address)
+    needs_credential = options.credentials_only or not is_local
+    if options.trust_proxy and needs_credential:
+        raise ConfigError("--trust-proxy needs a --bind on loopback, and no --credentials-only")
+    for name in options.allow_host:
+        if not name or set(name) & set(":/* "):
+            raise ConfigError(f"--allow-host takes a name such as shop.example, not {name!r}")
+    if not needs_credential:
+        risk = (
+            "also through a proxy (--trust-proxy): the proxy must authenticate every request"
+            if options.trust_proxy
+            else "and a proxy or a tunnel cannot always be detected: behind one, use "
+            "--credentials-only"
+        )
+        LOGGER.warning("requests without a credential have the rights of this process, %s", risk)
+    hosts = *LOOPBACK_HOSTS, listen_address(options.bind)[0], *options.allow_host
+    return {
+        "needs_credential": needs_credential,
+        "hosts": hosts if is_local or options.allow_host else None,
+        "direct": not options.trust_proxy,
+    }
+
+
 def _allow_many_connections() -> None:
     if sys.platform != "win32":
         import resource
@@ -101,25 +147,24 @@ def _allow_many_connections() -> None:
 
 
 async def _serve(
-    client: InventoryClient, listening: socket.socket, options: argparse.Namespace
+    client: InventoryClient,
+    listening: socket.socket,
+    options: argparse.Namespace,
+    access: Mapping[str, Any],
 ) -> None:
     import uvicorn
 
     from distinv.client.live import LiveStock
-    from distinv.transport.udp import is_loopback
-    from distinv.web.app import LOOPBACK_HOSTS, make_app
+    from distinv.web.app import make_app
     from distinv.web.protocol import HttpProtocol
 
     host, port = listening.getsockname()
-    open_to_all = is_loopback(host) and not options.credentials_only
     async with nullcontext() if options.no_page else LiveStock(client) as stock:
         app = make_app(
             client,
             open_client=lambda credential: make_client(options, credential),
-            needs_credential=not open_to_all,
-            hosts=(*LOOPBACK_HOSTS, listen_address(options.bind)[0]) if open_to_all else None,
-            direct=True,
             stock=stock,
+            **access,
         )
         config = uvicorn.Config(
             _continuing_traces(app) if options.traces else app,
@@ -135,7 +180,8 @@ async def _serve(
         server = uvicorn.Server(config)
         # uvicorn shuts down on SIGTERM and then raises it again, which would lose the last spans.
         signal.signal(signal.SIGTERM, lambda *_: setattr(server, "should_exit", True))
-        who = "for programs on this machine" if open_to_all else "for who sends a credential"
+        is_open = not access["needs_credential"]
+        who = "for programs on this machine" if is_open else "for who sends a credential"
         say(f"http://{host}:{port} serves the cluster {options.cluster!r}, {who}")
         gc.freeze()
         gc.set_threshold(_YOUNG_OBJECTS)

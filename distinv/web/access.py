@@ -71,16 +71,11 @@ class Access:
 
     @asynccontextmanager
     async def client(self, authorization: str | None) -> AsyncIterator[InventoryClient]:
-        """The client to ask for this request. Raises Refused."""
+        """The client for a request; without `authorization`, check `OwnRights` first.
+
+        Raises Refused.
+        """
         if authorization is None:
-            if self._needs_credential:
-                raise Refused(
-                    401,
-                    "credential_needed",
-                    "Send a credential: `Authorization: Bearer …`, with what `distinv credential` "
-                    "has written.",
-                    WHO,
-                )
             yield self._own
             return
         bearer = self._bearer(authorization)

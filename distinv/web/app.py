@@ -22,6 +22,7 @@ from starlette.types import Receive, Scope, Send
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.errors import DistinvError, OutcomeUnknown, Unavailable
+from distinv.http_errors import problem_of
 from distinv.web.access import LOGGER, Access, OpenClient
 from distinv.web.bodies import Upload, announces_body, read_body
 from distinv.web.cluster import cluster
@@ -64,12 +65,13 @@ def make_app(
     Enter `client` around it. `open_client` makes a client of the same cluster with somebody's
     credential, and lets requests bear one; `needs_credential` refuses all others, which else have
     the rights of `client`. `hosts`: the names under which it is reached, by default any: name them
-    where only your network reaches it, or a page of another site may. `direct`: what a proxy
-    forwards needs a credential. With `stock`, entered around it as well, `/` is the live page.
+    where only your network reaches it, or a page of another site may. `direct`: a request
+    with any sign of a proxy needs a credential; not every proxy leaves one. With `stock`, entered
+    around it as well, `/` is the live page.
     """
     access = Access(client, open_client, needs_credential=needs_credential)
     named = None if hosts is None else tuple([host.lower() for host in hosts])
-    own_rights = OwnRights(named, direct)
+    own_rights = OwnRights(named, direct, needs_credential)
     requests, streams = Room(REQUESTS_MAX, "requests"), Room(STREAMS_MAX, "open streams")
     imports = Room(IMPORTS_MAX, "imports")
     keys = KeysInUse(client)
@@ -97,7 +99,7 @@ def make_app(
         _open_route("/openapi.json", _openapi),
         _open_route("/healthz", _healthz),
         _open_route("/readyz", partial(_readyz, client)),
-        _open_route("/metrics", metrics.answer),
+        _open_route("/metrics", partial(_metrics, metrics, own_rights)),
     ]
     if stock is not None:
         routes += Site(stock, access, own_rights, keys, requests).routes()
@@ -143,7 +145,7 @@ class _Place:
 
         try:
             if authorization is None:
-                self.own_rights.check(headers)
+                self.own_rights.check(scope, headers)
                 check_same_origin(headers)
             sent = None if operation.method == "GET" else key_as_sent(headers)
         except Refused as refused:
@@ -316,6 +318,11 @@ async def _openapi(request: Request) -> JSONResponse:
     return JSONResponse({**document(), "servers": servers})
 
 
+async def _metrics(metrics: WebMetrics, own_rights: OwnRights, request: Request) -> Response:
+    own_rights.check_host(request.headers, or_address=True)  # Prometheus often uses addresses
+    return await metrics.answer(request)
+
+
 async def _healthz(request: Request) -> Response:
     return JSONResponse({"status": "ok"})
 
@@ -327,7 +334,7 @@ async def _readyz(client: InventoryClient, request: Request) -> Response:
             raise busy("The cluster has no leader just now.")
         await client.check_commits(timeout=2)
     except DistinvError as error:
-        return problem(error)
+        return JSONResponse(*problem_of(error, 503))
     return JSONResponse({"status": "ok"})
 
 

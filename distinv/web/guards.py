@@ -8,7 +8,9 @@ application, or from no page at all; and its Host has to be one that was named.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import lru_cache
+from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from attrs import frozen
@@ -18,6 +20,13 @@ from distinv.web.access import WHO
 from distinv.web.problems import Refused, busy
 
 Headers = Mapping[str, str]
+
+_PROXY_HEADERS = (
+    *("forwarded", "x-forwarded", "x-original-", "x-real-ip", "via", "x-scheme", "x-varnish"),
+    *("client-ip", "x-client-ip", "true-client-ip", "x-cluster-client-ip", "x-proxyuser-ip"),
+    *("cdn-loop", "cf-connecting-ip", "fastly-client-ip", "x-envoy-", "tailscale-"),
+)
+"""Prefixes of the header names that proxies add."""
 
 
 def headers_of(scope: Scope) -> Headers:
@@ -57,22 +66,45 @@ class OwnRights:
 
     hosts: Sequence[str] | None
     direct: bool
+    needs_credential: bool
 
-    def check(self, headers: Headers) -> None:
-        """Raises Refused."""
-        if self.direct and ("forwarded" in headers or "x-forwarded-for" in headers):
-            raise Refused(
-                401,
-                "credential_needed",
-                "What a proxy forwards needs a credential: `Authorization: Bearer …`.",
-                WHO,
-            )
+    def check(self, scope: Scope, headers: Headers) -> None:
+        """Raise Refused unless this request without a credential may use them."""
+        if self.needs_credential:
+            raise _needs_credential("Send a credential")
+        if self.direct and (sign := _sign_of_proxy(scope, headers)):
+            raise _needs_credential(f"A request through a proxy ({sign}) needs a credential")
+        self.check_host(headers)
+
+    def check_host(self, headers: Headers, *, or_address: bool = False) -> None:
+        """Raise Refused for a host name that another site may have pointed at this machine.
+
+        `or_address`: accept any IP address as well, which no other site can have as its name.
+        """
         host = headers.get("host", "")
-        if self.hosts is not None and _name_in(f"//{host}") not in self.hosts:
-            names = ", ".join(self.hosts)
-            raise Refused(
-                421, "unknown_host", f"This is reached as {names}, and not as {host!r:.100}."
-            )
+        name = _name_in(f"//{host}")
+        if self.hosts is None or name in self.hosts:
+            return
+        if or_address:
+            with suppress(ValueError):
+                ip_address(name or "")
+                return
+        raise Refused(
+            421,
+            "unknown_host",
+            f"The Host {host!r:.100} is not allowed: name it with --allow-host, or in `hosts`.",
+        )
+
+
+def _sign_of_proxy(scope: Scope, headers: Headers) -> str | None:
+    if scope.get("http_version") in ("0.9", "1.0"):  # all that nginx shows by default
+        return f"HTTP/{scope['http_version']}"
+    return next((f"{name:.40}" for name in headers if name.startswith(_PROXY_HEADERS)), None)
+
+
+def _needs_credential(problem: str) -> Refused:
+    how = "`Authorization: Bearer …`, with the last line of a file from `distinv credential`"
+    return Refused(401, "credential_needed", f"{problem}: {how}.", WHO)
 
 
 def check_same_origin(headers: Headers) -> None:

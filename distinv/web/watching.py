@@ -20,6 +20,7 @@ from starlette.types import Send
 
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError
+from distinv.http_errors import detail_of
 from distinv.inventory.protocol.queries import History
 from distinv.inventory.watching import Place, Watch, WatchToken
 from distinv.json_values import plain_error
@@ -82,7 +83,7 @@ async def _events(
                 own.answered = True
             events, caught_up = await _read(client, own)
     except DistinvError as error:
-        body = msgspec.json.encode({**plain_error(error), "detail": str(error)})
+        body = msgspec.json.encode({**plain_error(error), "detail": detail_of(error)})
         yield b"event: problem\ndata: %b\n\n" % body
 
 

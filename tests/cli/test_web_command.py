@@ -15,6 +15,9 @@ from urllib.request import urlopen
 import pytest
 from anyio.from_thread import start_blocking_portal
 
+from distinv.cli import web
+from distinv.cli.main import make_parser
+from distinv.errors import ConfigError
 from distinv.testing.processes import ServerProcesses
 from distinv.web.app import OPERATIONS
 
@@ -86,6 +89,40 @@ def test_it_does_what_its_document_says(address: str, tmp_path: Path) -> None:
 )
 def test_a_place_that_it_cannot_have(shop: CommandLine, bind: str, said: str) -> None:
     assert said in shop("web", "--bind", bind).err
+
+
+@pytest.mark.parametrize(
+    ("words", "needs_credential", "direct", "allowed"),
+    [
+        ("", False, True, False),
+        ("--trust-proxy --allow-host shop.example", False, False, True),
+        ("--credentials-only", True, True, False),
+    ],
+)
+def test_a_warning_whenever_anonymous_requests_have_rights(
+    caplog: pytest.LogCaptureFixture,
+    words: str,
+    needs_credential: bool,
+    direct: bool,
+    allowed: bool,
+) -> None:
+    access = web._access(make_parser().parse_args(f"web --cluster a {words}".split()), "127.0.0.1")
+    assert (access["needs_credential"], access["direct"]) == (needs_credential, direct)
+    assert ("shop.example" in access["hosts"]) == allowed
+    assert ("without a credential" in caplog.text) != needs_credential
+
+
+@pytest.mark.parametrize(
+    ("words", "address"),
+    [
+        ("--trust-proxy --credentials-only", "127.0.0.1"),
+        ("--trust-proxy", "0.0.0.0"),
+        ("--allow-host https://shop.example", "127.0.0.1"),
+    ],
+)
+def test_invalid_access_options_are_refused(words: str, address: str) -> None:
+    with pytest.raises(ConfigError, match=words.split()[0]):
+        web._access(make_parser().parse_args(f"web --cluster a {words}".split()), address)
 
 
 def test_it_says_what_to_install(shop: CommandLine, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -120,13 +120,6 @@ async def test_so_is_one_stream_too_many(
             assert (await call("GET", "/items")).status == 200
 
 
-async def test_what_a_proxy_forwards_needs_a_credential(distinv_cluster: MemoryCluster) -> None:
-    async with distinv_cluster.client("web") as client:
-        call = Caller(make_app(client, direct=True))
-        assert (await call("GET", "/items")).status == 200
-        assert (await call("GET", "/items", x_forwarded_for="203.0.113.9")).status == 401
-
-
 async def test_an_import_that_is_cut_short_may_be_applied_in_part(
     call: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -113,7 +113,7 @@ class Site:
         """Show the view, or the form to sign in."""
         try:
             if token is None:
-                self._own_rights.check(visit.headers)
+                self._own_rights.check(visit.request.scope, visit.headers)
             async with self._access.client(None if token is None else f"Bearer {token}") as client:
                 claims = client._claims if token is None else await self._confirm(client)
                 visit.admit(client, claims, signed_in=token is not None)

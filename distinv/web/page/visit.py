@@ -16,7 +16,7 @@ from distinv import errors
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.credentials import Claims
-from distinv.http_errors import status_of
+from distinv.http_errors import detail_of, status_of
 from distinv.model import MAIN
 from distinv.web.conditions import for_query
 from distinv.web.guards import headers_of
@@ -170,4 +170,4 @@ class Visit:
                 return _("There is no such stocktake.")
             case errors.AlreadyExists():
                 return _("This stocktake is closed.")
-        return str(error)
+        return detail_of(error)
