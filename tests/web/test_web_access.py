@@ -168,6 +168,6 @@ async def test_the_shipped_nginx_block(tmp_path):
             assert changed.json()["sku"] == "A//B"
             large = b"sku,quantity\nMUG,1\n" + (b"," * 1_000 + b"\n") * 1_100
             assert (await web.post("/imports/receive", content=large)).json()["applied"] == 1
-            async with web.stream("GET", "/watch?after=0") as events:
-                async with aclosing(events.aiter_bytes()) as parts:
-                    assert b"event: change" in await anext(parts)
+            watch = web.stream("GET", "/watch?after=0")
+            async with watch as events, aclosing(events.aiter_bytes()) as parts:
+                assert b"event: change" in await anext(parts)
