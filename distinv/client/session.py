@@ -37,6 +37,7 @@ from distinv.wire.messages import (
     Answer,
     Beacon,
     ClusterDissolved,
+    Goodbye,
     KeyAnswer,
     NotTaken,
     Pong,
@@ -51,6 +52,8 @@ from distinv.wire.messages import (
 
 NOTICES_MAX = 16
 """Between two `take_notices`; they repeat themselves."""
+GOODBYE_SINCE = 3
+"""The protocol since which servers understand `Goodbye`."""
 
 
 class ClientSession:
@@ -249,6 +252,14 @@ class ClientSession:
         """This client stops: end every open call by the rule above."""
         for call in self._calls.everything():
             call.expire(now)
+
+    def goodbye(self, now: int) -> list[tuple[Address, bytes]]:
+        """The last datagrams of a client that closes: servers then stop sending to it."""
+        for server in self.servers:
+            if self._endpoint.protocol_of(server.node) >= GOODBYE_SINCE:
+                self._endpoint.send_now(server.node, encode(Goodbye()), now)
+        self._endpoint.acknowledge_all(now)
+        return self._endpoint.flush(now)
 
     def take_completions(self) -> list[Completion]:
         """How calls ended since the last time."""

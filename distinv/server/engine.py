@@ -591,9 +591,14 @@ class Engine:
 
     def _on_client_message(self, incoming: Incoming, message: Any, now: int) -> None:
         if incoming.fresh:
+            self.endpoint.mark_client(incoming.peer)
             if self.front.heard(incoming.peer, now, incoming.claims):
                 self._presence.server_list.welcome(incoming.peer)
             _CLIENT_MESSAGES[type(message)](self, incoming.peer, message, now)
+
+    def _on_goodbye(self, incoming: Incoming, message: messages.Goodbye, now: int) -> None:
+        if incoming.fresh:
+            self.endpoint.suspend(incoming.peer)
 
     def _on_client_open(self, client: NodeId, message: messages.OpenSession, now: int) -> None:
         self._update_situation()
@@ -788,6 +793,7 @@ _CLIENT_MESSAGES: dict[type, Any] = {
 
 _MESSAGES: dict[type, Any] = {
     **dict.fromkeys(_CLIENT_MESSAGES, Engine._on_client_message),
+    messages.Goodbye: Engine._on_goodbye,
     MulticastBody: Engine._on_multicast_body,
     **dict.fromkeys(NEIGHBOUR_MESSAGES, Engine._on_neighbour_message),
     SnapshotPull: Engine._on_server_message,
@@ -799,7 +805,7 @@ _MESSAGES: dict[type, Any] = {
 }
 """Every other one is between the cores of two servers."""
 
-_OF_CLIENTS = frozenset({*_CLIENT_MESSAGES, Seek}) - {messages.KeyRequest}
+_OF_CLIENTS = frozenset({*_CLIENT_MESSAGES, Seek, messages.Goodbye}) - {messages.KeyRequest}
 """All that is taken from who has a credential."""
 
 _EFFECTS: dict[type, Any] = {

@@ -507,6 +507,25 @@ class Endpoint:
             known.restart_sender()
             self._touched[known.id] = known
 
+    def mark_client(self, peer: NodeId) -> None:
+        """`peer` speaks up whenever it waits for something: stop repeating when it is silent."""
+        known = self._peers.get(peer)
+        if known is not None:
+            known.is_client = True
+
+    def suspend(self, peer: NodeId) -> None:
+        """Hold back the ordered messages for `peer` until it is heard again."""
+        known = self._peers.get(peer)
+        if known is not None:
+            known.is_client = known.suspended = True
+            self._touched[peer] = known
+
+    def acknowledge_all(self, now: int) -> None:
+        """Before closing: the next flush sends every acknowledgement that is owed."""
+        for peer in self._peers.values():
+            peer.acknowledge(now)
+            self._touched[peer.id] = peer
+
     def forget(self, peer: NodeId) -> None:
         """Drop all that is known of `peer`, without an event. It may come back by itself."""
         self._peers.pop(peer, None)
@@ -546,6 +565,9 @@ class Endpoint:
                     peer.seek_again(now)
                 if peer.greeting is not None:
                     self._greet(peer, out)
+                if peer.suspended and not peer.urgent and peer.greeting is None:
+                    self._timers.pop(peer.id, None)
+                    continue
                 home, boot = peer.address, peer.handshake.boot
                 if boot and home is not None and peer.wake_at <= now:
                     if peer.path.unproven:

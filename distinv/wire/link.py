@@ -140,6 +140,11 @@ class LinkSender:
         """Segments are taken for lost, and wait to be sent again."""
         return bool(self._repairs)
 
+    @property
+    def timeouts(self) -> int:
+        """Time-outs in a row, since something was last acknowledged."""
+        return self._doublings
+
     # --- what goes out ----------------------------------------------------------------------
 
     def announce(self) -> None:

@@ -504,6 +504,13 @@ class LogStatus(msgspec.Struct, frozen=True, array_like=True):
     """Settings with which the service may lose records."""
 
 
+class DiskSpace(msgspec.Struct, frozen=True, array_like=True):
+    """Of the file system that holds a server's data directory."""
+
+    free_bytes: Number
+    total_bytes: Number
+
+
 class StatusReply(_Message, frozen=True, tag=62):
     number: Number
     node: Number
@@ -537,6 +544,8 @@ class StatusReply(_Message, frozen=True, tag=62):
     """It seals with the first. None: it has none, or does not say."""
     log: LogStatus | None = None
     """None: the servers keep the log themselves."""
+    disk: DiskSpace | None = None
+    """None: it keeps its data in memory, or does not say."""
 
 
 class EndSession(_Message, frozen=True, tag=63):
@@ -562,7 +571,7 @@ class AdminRequest(_Message, frozen=True, tag=65):
     number: Number
     what: Text
     """promote, remove, leave (remove, and let it stop), transfer; revoke, allow, revoked,
-    whoami"""
+    whoami; check (for any server, see `distinv.server.commit_checks`)"""
     server: Number
     """0 for a transfer to the best follower."""
     confirmed: bool = False
@@ -602,6 +611,14 @@ class KeyAnswer(_Message, frozen=True, tag=68):
     """What was to be offered."""
     refusal: Text
     """Why it was not done; empty when it was."""
+
+
+class Goodbye(_Message, frozen=True, tag=80):
+    """Unordered, since protocol 3. The client closes: send it nothing more."""
+
+
+class NoopRequest(_Message, frozen=True, tag=81):
+    """Ordered, since protocol 3. A follower checks that commits happen: append an entry."""
 
 
 # --- delivery -----------------------------------------------------------------------------
@@ -664,6 +681,8 @@ Message: TypeAlias = (
     | Dismissed
     | KeyRequest
     | KeyAnswer
+    | Goodbye
+    | NoopRequest
     | MulticastBody
 )
 
@@ -692,6 +711,7 @@ ORDERED: frozenset[type] = frozenset(
         Dismissed,
         KeyRequest,
         KeyAnswer,
+        NoopRequest,
         MulticastBody,
     }
 )

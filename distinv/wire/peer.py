@@ -26,6 +26,8 @@ from distinv.wire.path import Path
 from distinv.wire.seal import Seal
 
 _MOVES = 2
+_TIMEOUTS_TO_SUSPEND = 4
+"""About a second of repeating."""
 
 
 @frozen
@@ -56,6 +58,10 @@ class Peer:
         self._moves_from = now
         """When it may move again as often as ever."""
         self.heard_at = now
+        self.is_client = False
+        """It speaks up whenever it waits for something, so its silence may suspend the link."""
+        self.suspended = False
+        """The stream to it rests until it is heard again. Nothing is dropped."""
         self.handshake = Handshake(context.random, context.limits.replay_window, context.speaks)
         self.urgent: list[bytes] = []
         """Unordered chunks for the next flush."""
@@ -107,7 +113,7 @@ class Peer:
     def take(self, chunks: Sequence[Chunk], now: int, bodies: list[bytes]) -> bool:
         """Take the chunks of a fresh datagram; False when the peer refuses our stream."""
         sender, receiver = self._sender, self._receiver
-        data = refused = False
+        data = refused = self.suspended = False
         for chunk in chunks:
             if type(chunk) is Data or type(chunk) is Announce:
                 if chunk.epoch > receiver.epoch:
@@ -130,6 +136,11 @@ class Peer:
         if self.wake_at:
             self.wake_at = min(sender.wake_at, receiver.ack_at, receiver.ask_at)
         return not refused
+
+    def acknowledge(self, now: int) -> None:
+        """Send the acknowledgement that is owed at the next flush."""
+        if self._receiver.ack_at < NEVER:
+            self._receiver.ack_at = self.wake_at = now
 
     def take_probe(self, now: int) -> bytes | None:
         """The body of a datagram that probes the path, if one is due. Call it before `flush`."""
@@ -236,6 +247,9 @@ class Peer:
 
     def on_deadline(self, now: int) -> None:
         self._sender.on_deadline(now)
+        if self.is_client and self._sender.timeouts >= _TIMEOUTS_TO_SUSPEND:
+            silent_us = now - self.heard_at
+            self.suspended = silent_us > self._context.timing.link_retransmit_ceiling_us
 
     def seek_again(self, now: int) -> None:
         """At `greet_at`: greet a peer that something is wanted of, again and again."""
