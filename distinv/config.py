@@ -121,6 +121,9 @@ class Timing:
     """The same warning about the same address is given, and answered, once in this time."""
     alarm_us: int = 60 * SECOND
     """What only a person can end is said again after this."""
+    commit_check_us: int = 10 * SECOND
+    """A server with metrics or other observers that has applied nothing for this long asks for an
+    empty entry: so a log that cannot commit is noticed before the next sale."""
     store_flush_us: int = 200 * MILLISECOND
     """The store commits at the latest this long after the first entry of a transaction."""
 

@@ -8,7 +8,7 @@ from attrs import frozen
 
 from distinv.cli.beacon_listener import Heard, HeardServer
 from distinv.cli.status import describe_key
-from distinv.client.status import cluster_status, keys_in_use, other_limits, put_back
+from distinv.client.status import cluster_status, keys_in_use, low_disk, other_limits, put_back
 from distinv.transport.api import Address
 from distinv.wire.events import Notice
 from distinv.wire.frame import SPEAKS, common_protocol, mismatch
@@ -69,6 +69,7 @@ def diagnose(cluster: str, replies: Sequence[StatusReply], heard: Heard = NOTHIN
         found += [_joining(blank)] if blank else []
         found += _clocks(members)
         found += _namesakes(cluster, best.cluster_id, heard)
+    found += map(bad, low_disk(replies))
     found += _other_limits(replies)
     found += [by_the_way(f"{each}. {_HOW_TO_PUT_BACK}") for each in put_back(replies)]
     found += _several_keys(replies)

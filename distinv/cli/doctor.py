@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING
 from distinv.cli.options import Commands, add_client, config_of, servers_of, with_client
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE, REFUSED
-from distinv.errors import DistinvError
+from distinv.cli.status import GLANCE_S, NOT_CHECKED
+from distinv.errors import DistinvError, Unavailable
 
 if TYPE_CHECKING:
     from distinv.cli.beacon_listener import BeaconListener, Heard
@@ -31,7 +32,8 @@ def add_to(commands: Commands) -> None:
         help="say in plain words what is wrong with a cluster",
         description="Look for the cluster's servers for some seconds, and say who is there, who "
         "is missing, how many votes are needed, and what else was heard: other clusters, other "
-        "keys, other versions, copied servers. Exit status 1 when something is wrong.",
+        "keys, other versions, copied servers. Check that the cluster commits, and that its disks "
+        "have room. Exit status 1 when something is wrong.",
     )
     add_client(parser)
     parser.set_defaults(run=_run)
@@ -78,7 +80,30 @@ async def _examine(options: argparse.Namespace, client: InventoryClient) -> list
     heard = await _heard(options, client, listener)
     here = look_around(listener.config.network.port, here_only=heard.here_only)
     names = await names_not_found(heard.asked)
-    return [*diagnose(options.cluster, replies, heard), *names, *here]
+    commits = await _check_commits(client, replies, options.timeout or GLANCE_S)
+    return [*commits, *diagnose(options.cluster, replies, heard), *names, *here]
+
+
+async def _check_commits(
+    client: InventoryClient, replies: list[StatusReply], timeout: float
+) -> list[Finding]:
+    """A leader can answer and still commit nothing. Without one, the other findings say why."""
+    from distinv.cli.diagnosis import bad, by_the_way
+
+    if not any(reply.leader for reply in replies):
+        return []
+    try:
+        return [] if await client.check_commits(timeout=timeout) else [by_the_way(NOT_CHECKED)]
+    except Unavailable as error:
+        return [
+            bad(
+                f"nothing can be sold: an empty test entry was not committed within {timeout:g} s "
+                f"({error.code}). See the servers' logs: do their disks finish writes, and do "
+                "large datagrams pass between them?"
+            )
+        ]
+    except DistinvError as error:
+        return [bad(f"cannot check commits: {error}")]
 
 
 async def _ask(client: InventoryClient, seconds: float) -> list[StatusReply]:

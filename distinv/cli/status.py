@@ -11,6 +11,7 @@ from distinv.cli.problems import DONE, UNAVAILABLE
 from distinv.json_values import plain
 
 if TYPE_CHECKING:
+    from distinv.client.client import InventoryClient
     from distinv.client.status import ClusterStatus, KeyStatus, ServerStatus
 
 COLUMNS = ("name", "role", "vote", "seq", "index", "lag", "quorum", "address", "state_digest")
@@ -21,6 +22,7 @@ GLANCE_S = 5.0
 """Who is there answers in milliseconds, on a busy machine in seconds; a digest takes its time."""
 SHOWN = 16
 """Digits of the state digest: enough for eyes. `--json` has all."""
+NOT_CHECKED = "commits were not checked, since the servers run an earlier release"
 
 
 def add_to(commands: Commands) -> None:
@@ -35,7 +37,7 @@ def add_to(commands: Commands) -> None:
     parser.add_argument(
         "--check",
         action="store_true",
-        help="a health check: one line, and exit status 0 only if a quorum confirms a read",
+        help="a health check: one line, and exit status 0 only if the cluster commits and reads",
     )
     parser.add_argument(
         "--digest",
@@ -51,11 +53,12 @@ def run(options: argparse.Namespace) -> int:
     if timeout is None and not options.digest:
         timeout = GLANCE_S
     if options.check:
-        page = with_client(options, lambda client: client.list_items(limit=1, timeout=timeout))
+        seq, committed = with_client(options, lambda client: _check(client, timeout))
         if options.json:
-            print_json({"status": "ok", "seq": page.as_of})
+            print_json({"status": "ok", "seq": seq})
         else:
-            say(f"ok: the cluster {options.cluster} serves, at seq {page.as_of}")
+            caveat = "" if committed else f"; {NOT_CHECKED}"
+            say(f"ok: the cluster {options.cluster} serves, at seq {seq}{caveat}")
         return DONE
     found = with_client(
         options, lambda client: client.cluster(digest=options.digest, timeout=timeout)
@@ -67,13 +70,30 @@ def run(options: argparse.Namespace) -> int:
     return DONE if found.leader else UNAVAILABLE
 
 
+async def _check(client: InventoryClient, timeout: float | None) -> tuple[int, bool]:
+    """The seq, and whether commits could be checked as well."""
+    page = await client.list_items(limit=1, timeout=timeout)
+    return page.as_of, await client.check_commits(timeout=timeout)
+
+
 def show(found: ClusterStatus, *, digest: bool = False) -> None:
+    from distinv.client.status import size_text
+
     say(headline(found))
     columns = (*COLUMNS, "digest") if digest else COLUMNS
     shown = [at for at, name in enumerate(columns) if not (found.log and name in _OF_CONSENSUS)]
     rows = [[row(server)[at] for at in shown] for server in found.servers]
     print_table([columns[at] for at in shown], rows)
+    free = [
+        f"{server.name} {size_text(server.disk_free_bytes)}"
+        for server in found.servers
+        if server.disk_free_bytes is not None
+    ]
+    if free:
+        say(f"free disk space: {', '.join(free)}")
     for line in (*found.log_problems, *found.log_warnings, *found.other_limits, *found.put_back):
+        say(line)
+    for line in found.low_disk:
         say(line)
     if len(found.keys) > 1:
         say("the cluster key is being changed:", *map(describe_key, found.keys))

@@ -18,6 +18,8 @@ SERVING = ("leader", "relay")
 """The roles that take commands."""
 _JUST_NOW_S = 30
 _NAMED_MAX = 12
+_LOW_DISK_BYTES = (32 << 20, 1 << 30)
+"""Space is low below a tenth of the disk, within these bounds. The alert rule has the same."""
 
 
 @frozen
@@ -64,6 +66,8 @@ class ServerStatus:
     """Of the inventory at `seq`, see `Digest`; empty when it was not computed."""
     state_digest: str | None
     """Of everything replicated at `index`: equal on all servers at one index."""
+    disk_free_bytes: int | None = None
+    """Free space in its data directory; None if it does not say."""
 
 
 @frozen
@@ -125,6 +129,8 @@ class ClusterStatus:
     """A line for each server that cannot use it just now."""
     log_warnings: tuple[str, ...] = ()
     """Settings with which its service may lose records."""
+    low_disk: tuple[str, ...] = ()
+    """A line for each server whose disk is nearly full."""
 
 
 def cluster_status(
@@ -176,6 +182,7 @@ def cluster_status(
             ]
         ),
         tuple({line: None for reply in replies if reply.log for line in reply.log.warnings}),
+        low_disk=low_disk(replies),
     )
 
 
@@ -250,6 +257,25 @@ def put_back(replies: Sequence[StatusReply]) -> tuple[str, ...]:
     )
 
 
+def low_disk(replies: Sequence[StatusReply]) -> tuple[str, ...]:
+    """Which servers will soon be unable to write."""
+    least, most = _LOW_DISK_BYTES
+    return tuple(
+        [
+            f"the disk of {reply.name} is nearly full: {size_text(disk.free_bytes)} of "
+            f"{size_text(disk.total_bytes)} are free. Make room: a server stops when it is full"
+            for reply in replies
+            if (disk := reply.disk) is not None
+            and disk.free_bytes < max(least, min(disk.total_bytes // 10, most))
+        ]
+    )
+
+
+def size_text(size: int) -> str:
+    """A number of bytes, for people."""
+    return f"{size / 10**9:,.1f} GB" if size >= 10**9 else f"{size // 10**6} MB"
+
+
 def other_limits(newest: StatusReply, replies: Sequence[StatusReply]) -> tuple[str, ...]:
     """Which servers have other shared limits than `newest`: by name and both values.
 
@@ -304,6 +330,7 @@ def _answered(
         reply.seq,
         reply.digest,
         reply.state_digest,
+        None if reply.disk is None else reply.disk.free_bytes,
     )
 
 

@@ -28,7 +28,8 @@ from distinv.entry import NodeId, SnapshotHead
 from distinv.errors import DistinvError, StorageError
 from distinv.eventloop import Alarm
 from distinv.inventory.apply.machine import StateMachine
-from distinv.runtime.measuring import Measurements, counters_of, tick_of
+from distinv.inventory.database.schema import MEMORY
+from distinv.runtime.measuring import Measurements, counters_of, disk_space, tick_of
 from distinv.runtime.observers import LOGGER, Audience, Started, Stopped
 from distinv.runtime.resources import Resources
 from distinv.runtime.snapshots import Snapshots
@@ -56,7 +57,7 @@ _ANSWER_US = 1_000
 _CLOCK_US = 10_000
 """How often a busy server looks whether its wall clock was set."""
 _TICK_S = 1.0
-"""How often observers get a `Tick`."""
+"""How often observers get a `Tick`, and the free disk space is measured."""
 _FOREVER_US = 3_600 * _SECOND_US
 """Nothing is due: whoever has set this wakes the loop."""
 
@@ -158,6 +159,9 @@ class Driver:
                     if self._measurements is not None:
                         self._tell_started()
                         self._start(group, self._tick)
+                    machine = self.engine.machine
+                    if isinstance(machine, StateMachine) and machine.path != MEMORY:
+                        self._start(group, self._measure_disk, machine.path)
                     self._start(group, self._read, self._transport, group)
                     if self._group is not None:
                         self._start(group, self._read, self._group, group)
@@ -560,7 +564,15 @@ class Driver:
         while True:
             await anyio.sleep(_TICK_S)
             if not self.renewing:
+                self.engine.control.commits.monitor(monotonic_us())
+                self.wake()
                 self._audience.tell([tick_of(self.engine, len(self._inbox), self.counters())])
+
+    async def _measure_disk(self, path: str) -> None:
+        while True:
+            disk = await self._run_blocking(lambda: disk_space(path), abandon=True)
+            self.engine.control.disk = disk
+            await anyio.sleep(_TICK_S)
 
     def _tell(self, turn: Turn, situation: tuple[Any, ...]) -> None:
         """Spread the news: lines, who leads, and to those who listen how far the log has come."""

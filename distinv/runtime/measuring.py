@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 from collections import deque
 from collections.abc import Callable, Sequence
 from functools import partial
 
 from attrs import asdict, frozen
 
+from distinv.bounds import NUMBER_MAX
 from distinv.core.follower import Follower
 from distinv.entry import NO_BALLOT
 from distinv.inventory.protocol.commands import decode_command_untrusted, kind_of
@@ -16,7 +18,7 @@ from distinv.runtime.observers import CommandAnswered, LeaderElected, Progress, 
 from distinv.server.engine import Engine
 from distinv.sharedlog.relay import Relay
 from distinv.storage.api import EntryRecord, Record, Storage
-from distinv.wire.messages import Request
+from distinv.wire.messages import DiskSpace, Request
 
 
 @frozen
@@ -84,6 +86,15 @@ class Measurements:
         )
 
 
+def disk_space(path: str) -> DiskSpace | None:
+    """Of the file system that holds `path`. May block: call it in a thread."""
+    try:
+        usage = shutil.disk_usage(path)
+    except OSError:
+        return None
+    return DiskSpace(min(usage.free, NUMBER_MAX), min(usage.total, NUMBER_MAX))
+
+
 def counters_of(engine: Engine) -> dict[str, int]:
     endpoint = engine.endpoint
     dropped = {f"dropped: {reason}": count for reason, count in endpoint.dropped.items()}
@@ -107,6 +118,8 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         queues=engine.queues() | {"datagrams": inbox},
         counters=counters,
         log=node.status() if isinstance(node, Relay) else None,
+        stalled_us=engine.control.commits.stalled_us,
+        disk=engine.control.disk,
     )
 
 

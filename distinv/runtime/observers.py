@@ -16,7 +16,7 @@ from distinv.core.events import LeaderChanged, Tell
 from distinv.errors import PluginError
 from distinv.plugins.observer import Observer, ObserverContext, ObserverFactory
 from distinv.transport.api import Address
-from distinv.wire.messages import LogStatus, ServerInfo
+from distinv.wire.messages import DiskSpace, LogStatus, ServerInfo
 
 LOGGER = logging.getLogger("distinv")
 
@@ -81,6 +81,10 @@ class Tick:
     """As `Cluster.counters` returns them."""
     log: LogStatus | None = None
     """The shared log, if there is one: its `label`, `problem` and `warnings`."""
+    stalled_us: int = 0
+    """How long it has waited in vain for a log entry to be committed and applied."""
+    disk: DiskSpace | None = None
+    """The `free_bytes` and `total_bytes` of the data directory's file system."""
 
 
 @frozen

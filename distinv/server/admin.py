@@ -22,6 +22,8 @@ ASK_AGAIN = ("not_leader", "no_leader", "not_yet", "overloaded")
 
 UNKNOWN = "unknown_server"
 
+_NEED_NO_RIGHT = ("whoami", "check")
+
 REVOCATIONS_SINCE = 2
 """The protocol since which a log may hold one."""
 
@@ -45,6 +47,18 @@ class AdminRequests:
         out, self.outbox = self.outbox, []
         return out
 
+    def denies(self, client: NodeId, request: AdminRequest, situation: Situation) -> bool:
+        """Whether the client's credential does not allow the request; then the client is told."""
+        claims = self._permissions.holders.get(client)
+        if claims is None:
+            return False
+        denied = self._permissions.why_not(claims.name, claims)
+        if not denied and request.what not in _NEED_NO_RIGHT and not claims.may("operate"):
+            denied = claims.lacks("operate")
+        if denied:
+            self._deny(client, request, denied, situation, "permission_denied")
+        return bool(denied)
+
     def on_request(
         self, client: NodeId, request: AdminRequest, situation: Situation, term: int | None = None
     ) -> events.VoteChange | events.TransferLeadership | Revocation | None:
@@ -53,15 +67,10 @@ class AdminRequests:
         `term`: of a shared log. A revocation ends it even if it changes nothing, so that no
         earlier request takes effect afterwards through another server.
         """
-        claims = self._permissions.holders.get(client)
-        if claims is not None:
-            denied = self._permissions.why_not(claims.name, claims)
-            if not denied and request.what != "whoami" and not claims.may("operate"):
-                denied = claims.lacks("operate")
-            if denied:
-                self._deny(client, request, denied, situation, "permission_denied")
-                return None
+        if self.denies(client, request, situation):
+            return None
         if request.what == "whoami":
+            claims = self._permissions.holders.get(client)
             known = b"" if claims is None else encode_claims(claims)
             self.outbox.append((client, Answer(request.number, known)))
             return None

@@ -9,6 +9,7 @@ import msgspec
 from distinv.entry import NodeId
 from distinv.server.admin import AdminRequests
 from distinv.server.cluster_keys import ClusterKeys
+from distinv.server.commit_checks import CommitChecks
 from distinv.server.context import Context
 from distinv.server.front import Front
 from distinv.server.machine import StoreDigest
@@ -18,9 +19,11 @@ from distinv.wire.batch import Revocation
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import (
     AdminRequest,
+    DiskSpace,
     KeyRequest,
     Ping,
     Pong,
+    StatusReply,
     StatusRequest,
 )
 
@@ -49,6 +52,14 @@ class Control:
         self._update_situation = update_situation
         self.admin = AdminRequests(context.limits, front.permissions)
         self.keys = ClusterKeys(context, keyring, lambda: presence.announce_by(0))
+        self.commits = CommitChecks(context, front)
+        self.disk: DiskSpace | None = None
+        """Kept up to date by the driver."""
+
+    def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
+        machine = self._permissions.machine  # a snapshot may have replaced the first one
+        status = self._presence.status(machine, number, digest)
+        return msgspec.structs.replace(status, disk=self.disk)
 
     def on_message(
         self, client: NodeId, message: Ping | StatusRequest | AdminRequest | KeyRequest, now: int
@@ -64,7 +75,11 @@ class Control:
                 self._send(client, self.keys.on_request(message), now)
 
     def _on_admin_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
-        if isinstance(self._node, Relay) and message.what != "whoami":
+        if message.what == "check":
+            self._update_situation()
+            if not self.admin.denies(client, message, self._front.situation):
+                self.commits.on_request(client, message.number)
+        elif isinstance(self._node, Relay) and message.what != "whoami":
             # Another server may just have revoked a name, or allowed it again.
             relay, term = self._node, self._node.term
 
@@ -110,8 +125,7 @@ class Control:
             )
 
         def answer(digest: StoreDigest | None, now: int) -> None:
-            machine = self._permissions.machine  # a snapshot may have replaced it meanwhile
-            status = self._presence.status(machine, message.number, digest if may_read() else None)
+            status = self.status(message.number, digest if may_read() else None)
             if claims is not None:
                 status = msgspec.structs.replace(status, keys=())  # they name the other clients
             self._send(client, status, now)

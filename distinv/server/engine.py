@@ -289,7 +289,7 @@ class Engine:
 
     def status(self, number: int = 0, digest: StoreDigest | None = None) -> messages.StatusReply:
         """This server in the words of `distinv status`; with a digest, at that digest's seq."""
-        return self._presence.status(self.machine, number, digest)
+        return self.control.status(number, digest)
 
     def servers(self) -> tuple[messages.ServerInfo, ...]:
         """Every server of the cluster as far as this one knows, itself included."""
@@ -493,6 +493,8 @@ class Engine:
         self._step(events.EntryApplied(index), now)
         if self._watchers.waiting:
             self._watchers.on_applied()
+        if self.control.commits.waiting:
+            self.control.commits.on_applied()
         if self.machine.checkpoint_due:
             self._maintenance.has_work = True
         if front.reads.linearizable or front.reads.behind:
@@ -547,6 +549,8 @@ class Engine:
             self.front.on_refused(incoming.peer, message)
         elif kind is messages.QueryFailed:
             self.leaving.on_refused(message.reason, message.detail)
+        elif kind is messages.NoopRequest:
+            self._step(events.AppendNoop(), now)
         elif message.stop:  # Dismissed
             self.leaving.on_dismissed(incoming.peer)
         else:
@@ -802,6 +806,7 @@ _MESSAGES: dict[type, Any] = {
     messages.NotTaken: Engine._on_server_message,
     messages.QueryFailed: Engine._on_server_message,
     messages.Dismissed: Engine._on_server_message,
+    messages.NoopRequest: Engine._on_server_message,
 }
 """Every other one is between the cores of two servers."""
 

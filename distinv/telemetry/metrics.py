@@ -35,6 +35,8 @@ HANGS_AFTER_S = 10
 """Without a `Tick`, which is due each second."""
 READY_LAG_MAX = 1_000
 """Log entries. A server that keeps up is a few behind."""
+READY_STALL_MAX_S = 5
+"""A commit takes milliseconds. Half of a client's default time-out."""
 CONNECTIONS_MAX = 16
 
 _SECOND_US = 1_000_000
@@ -128,6 +130,8 @@ class ServerMetrics(Collector):
         info.add_metric([*labels.values()], 1)
         yield info
         yield GaugeMetricFamily("distinv_ready", "1 if /readyz says ok.", not self.why_not_ready())
+        healthy = not self.why_not_healthy()
+        yield GaugeMetricFamily("distinv_healthy", "1 if /healthz says ok.", healthy)
         if tick is not None:
             yield from _gauges(tick)
             yield from _counters(tick.counters)
@@ -149,6 +153,8 @@ class ServerMetrics(Collector):
             return "the server is starting"
         if not tick.has_leader:
             return "the server waits for its shared log" if tick.log else "the server has no leader"
+        if (stalled_s := tick.stalled_us // _SECOND_US) >= READY_STALL_MAX_S:
+            return f"the server has waited {stalled_s} s for a commit"
         return f"the server is {tick.lag} log entries behind" if tick.lag > READY_LAG_MAX else ""
 
     @contextmanager
@@ -171,7 +177,7 @@ class ServerMetrics(Collector):
 def _gauges(tick: Tick) -> Iterator[Metric]:
     voters = [server for server in tick.servers if server.votes]
     reached = [server for server in voters if server.role != "unreachable"]
-    log = tick.log
+    log, stalled_s = tick.log, tick.stalled_us / _SECOND_US
     for name, description, value in (
         ("has_leader", "1 if this server knows of a leader, or is a relay.", tick.has_leader),
         ("term", "The term of the last known leader.", tick.term),
@@ -179,6 +185,7 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
         ("applied_index", "The last log entry that is applied here.", tick.progress.applied),
         ("seq", "The last command that is applied here.", tick.progress.seq),
         ("lag_entries", "Committed log entries that are not applied here.", tick.lag),
+        ("commit_stall_seconds", "How long it has waited in vain for a commit.", stalled_s),
         ("voters", "Servers that vote.", len(voters)),
         ("voters_reachable", "Voters that are known to be reachable.", len(reached)),
         ("shared_log_failing", "1 while the shared log cannot be used.", bool(log and log.problem)),
@@ -186,6 +193,9 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
         ("clients", "Connected clients.", tick.clients),
     ):
         yield GaugeMetricFamily(f"distinv_{name}", description, value)
+    free, total = (tick.disk.free_bytes, tick.disk.total_bytes) if tick.disk else (None, None)
+    yield GaugeMetricFamily("distinv_disk_free_bytes", "Free space in the data directory.", free)
+    yield GaugeMetricFamily("distinv_disk_size_bytes", "Size of the data's file system.", total)
     roles = GaugeMetricFamily("distinv_role", "1 for the role of this server.", labels=["role"])
     for role in _ROLES:
         roles.add_metric([role], role == tick.role)

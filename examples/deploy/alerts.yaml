@@ -14,6 +14,36 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has no leader, or cannot use its shared log. Run distinv doctor."
+      - alert: DistinvHangs
+        expr: distinv_healthy == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} answers scrapes, but its server hangs or has stopped. Restart it."
+      - alert: DistinvCommitsStalled
+        expr: distinv_commit_stall_seconds >= 5 and on (job, instance) distinv_has_leader == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a leader, but sees no commits. Run distinv doctor."
+      - alert: DistinvNotReady
+        expr: distinv_ready == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is of no use to clients. Its /readyz says why."
+      - alert: DistinvLowDisk
+        expr: distinv_disk_free_bytes < clamp(distinv_disk_size_bytes / 10, 2^25, 2^30)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is nearly full. Make room: the server stops when it is full."
+      - alert: DistinvDiskFillsUp
+        expr: predict_linear(distinv_disk_free_bytes[6h], 24 * 3600) < 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "At this rate the disk of {{ $labels.instance }} is full within a day. Make room."
       - alert: DistinvAllDown
         expr: max by (job) (up{job=~"distinv.*"}) == 0
         for: 30s

@@ -17,7 +17,7 @@ from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.events import Notice
 from distinv.wire.frame import SPEAKS, mismatch
-from distinv.wire.messages import KeyInUse, KeyUser, ServerInfo, StatusReply
+from distinv.wire.messages import DiskSpace, KeyInUse, KeyUser, ServerInfo, StatusReply
 
 NAMES = {1: "north", 2: "south", 3: "east", 4: "west"}
 VOTERS = (1, 2, 3)
@@ -59,6 +59,23 @@ THREE = [reply(1, "leader"), reply(2, "follower"), reply(3, "follower")]
 
 def test_all_is_well() -> None:
     assert diagnose("shop", THREE) == [Finding(True, "north leads in term 3; voters: 3", "ok")]
+
+
+@pytest.mark.parametrize(
+    ("free_mb", "total_mb", "shown"),
+    [
+        (900, 500_000, "900 MB of 500.0 GB"),
+        (2_000, 500_000, None),
+        (90, 1_000, "90 MB of 1.0 GB"),
+        (110, 1_000, None),
+        (20, 64, "20 MB of 64 MB"),
+    ],
+)
+def test_a_disk_that_is_nearly_full(free_mb: int, total_mb: int, shown: str | None) -> None:
+    disk = DiskSpace(free_mb * 10**6, total_mb * 10**6)
+    found = texts(diagnose("shop", [*THREE[:2], replace(THREE[2], disk=disk)]), good=False)
+    expected = [f"the disk of east is nearly full: {shown}"] if shown else []
+    assert [text.partition(" are free")[0] for text in found] == expected
 
 
 def test_who_still_uses_the_old_key() -> None:

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 from command_line import CommandLine
 
+from distinv import InventoryClient, TimedOut
 from distinv.cli import status
 from distinv.cli.output import print_json, print_table
 from distinv.client.status import ClusterStatus, KeyStatus, ServerStatus, cluster_status
@@ -114,3 +115,22 @@ def test_a_check_succeeds_only_when_the_cluster_serves(shop, distinv, one_server
 def test_the_keys_of_a_cluster_can_be_printed_as_json(capsys) -> None:
     print_json({"keys": [KeyStatus("ab", ("north",), (), (), frozenset({2, 1}))]})
     assert '"having": [1, 2]' in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("command", "exit_status"), [(("status", "--check"), 3), (("doctor",), 1)])
+def test_a_leader_that_commits_nothing_fails_the_checks(
+    command: tuple[str, ...], exit_status: int, shop: CommandLine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def stalled(client: InventoryClient, *, timeout: float) -> bool:
+        raise TimedOut("The cluster did not commit a log entry in time.")
+
+    monkeypatch.setattr(InventoryClient, "check_commits", stalled)
+    monkeypatch.setattr("distinv.cli.doctor.LISTEN_S", 0.6)
+    ran = shop(*command)
+    assert ran.status == exit_status
+    assert "commit" in ran.out + ran.err
+
+
+def test_free_disk_space_is_shown(shop: CommandLine) -> None:
+    assert "free disk space: " in shop("status").out
+    assert shop("status", "--json").json["servers"][0]["disk_free_bytes"] > 0

@@ -28,7 +28,7 @@ from distinv.runtime.observers import (
 )
 from distinv.telemetry import metrics as module
 from distinv.telemetry.metrics import ServerMetrics
-from distinv.testing.cluster import MemoryCluster
+from distinv.testing.cluster import MemoryCluster, quick
 from distinv.testing.processes import ServerProcesses
 
 pytestmark = pytest.mark.anyio
@@ -125,6 +125,18 @@ async def test_metrics_count_what_happened():
     assert value("distinv_has_leader") is None
 
 
+async def test_an_observed_server_checks_that_an_idle_log_commits(monkeypatch):
+    monkeypatch.setattr("distinv.runtime.driver._TICK_S", 0.01)
+    told = Recorder()
+    config = evolve(quick(), timing=evolve(quick().timing, commit_check_us=20_000))
+    async with MemoryCluster(1, plugins=[told], config=config) as shop:
+        (server,) = shop.servers
+        with anyio.fail_after(30):
+            while told.of(server, Progress)[-1].applied < 5:
+                await anyio.sleep(0.01)
+        assert told.of(server, Progress)[-1].seq == 0
+
+
 def test_health_and_readiness(monkeypatch):
     metrics = ServerMetrics()
     well = Tick("follower", 1, True, Progress(9, 9, 9), 0, (), 0, {}, {})
@@ -133,12 +145,15 @@ def test_health_and_readiness(monkeypatch):
         for tick, ready in (
             (evolve(well, has_leader=False), (503, "the server has no leader\n")),
             (evolve(well, lag=5_000), (503, "the server is 5000 log entries behind\n")),
+            (evolve(well, stalled_us=7_000_000), (503, "the server has waited 7 s for a commit\n")),
             (well, (200, "ok\n")),
         ):
             metrics.on_events([tick])
             assert (get(f"{root}/readyz"), get(f"{root}/healthz")[0]) == (ready, 200)
         monkeypatch.setattr(module, "HANGS_AFTER_S", -1)
         assert get(f"{root}/healthz") == (503, "the server's event loop hangs\n")
+        monkeypatch.setattr(module, "_COUNTERS", {})
+        assert metrics.registry.get_sample_value("distinv_healthy") == 0
         assert get(f"{root}/")[0] == 404
         with pytest.raises(ConfigError, match="Give another address"), metrics.serving(host, port):
             pass
@@ -159,6 +174,7 @@ async def test_a_real_server_passes_promtool(anyio_backend):
             await trade(client)
         _, text = get(re.search(r"metrics are at (\S+)", servers.servers[0].log)[1])
     assert 'distinv_commands_total{kind="receive",outcome="accepted"} 1.0' in text
+    assert re.search(r"^distinv_disk_free_bytes [1-9]", text, re.MULTILINE)
     if shutil.which("promtool") is None:
         pytest.skip("promtool is not installed")
     ran = subprocess.run(

@@ -1,0 +1,66 @@
+"""Which rules of examples/deploy/alerts.yaml fire for which metrics, as Prometheus sees it."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+RULES = Path(__file__).parents[2] / "examples" / "deploy" / "alerts.yaml"
+MINUTES = 70
+GB = 10**9
+HEALTHY = {
+    "up": 1,
+    "distinv_healthy": 1,
+    "distinv_ready": 1,
+    "distinv_has_leader": 1,
+    "distinv_commit_stall_seconds": 0,
+    "distinv_disk_free_bytes": 5 * GB,
+    "distinv_disk_size_bytes": 100 * GB,
+}
+CASES = {
+    "all is well": ({}, []),
+    "it hangs": ({"distinv_healthy": 0, "distinv_ready": 0}, ["Hangs", "NotReady"]),
+    "nothing commits": ({"distinv_commit_stall_seconds": "0+60"}, ["CommitsStalled"]),
+    "a commit is slow": ({"distinv_commit_stall_seconds": 2}, []),
+    "no leader": ({"distinv_has_leader": 0, "distinv_commit_stall_seconds": 60}, ["NoLeader"]),
+    "a large disk is full": ({"distinv_disk_free_bytes": GB}, ["LowDisk"]),
+    "a small disk has room": ({"distinv_disk_free_bytes": GB, "distinv_disk_size_bytes": GB}, []),
+    "the disk fills up": ({"distinv_disk_free_bytes": f"{5 * GB}-10000000"}, ["DiskFillsUp"]),
+}
+
+
+def test_each_fault_fires_its_alerts_and_no_others(tmp_path: Path) -> None:
+    if shutil.which("promtool") is None:
+        pytest.skip("promtool is not installed")
+    tests = [
+        {
+            "name": name,
+            "input_series": [
+                {
+                    "series": f'{metric}{{job="distinv",instance="a"}}',
+                    "values": f"{value}x{MINUTES}",
+                }
+                for metric, value in (HEALTHY | changes).items()
+            ],
+            "promql_expr_test": [
+                {
+                    "expr": 'count by (alertname) (ALERTS{alertstate="firing"})',
+                    "eval_time": f"{MINUTES}m",
+                    "exp_samples": [
+                        {"labels": f'{{alertname="Distinv{alert}"}}', "value": 1}
+                        for alert in firing
+                    ],
+                }
+            ],
+            "interval": "1m",
+        }
+        for name, (changes, firing) in CASES.items()
+    ]
+    path = tmp_path / "tests.yaml"
+    path.write_text(json.dumps({"rule_files": [str(RULES)], "tests": tests}))
+    ran = subprocess.run(["promtool", "test", "rules", path], capture_output=True, text=True)
+    assert ran.returncode == 0, ran.stdout + ran.stderr

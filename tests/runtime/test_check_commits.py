@@ -1,0 +1,59 @@
+"""`check_commits` through whole servers and clients, on both kinds of log."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from distinv import PermissionDenied, Unavailable, new_key
+from distinv.credentials import make_claims
+from distinv.server import admin, control
+from distinv.sharedlog.memory import MemoryLogService
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.wire.keyring import make_credential
+
+pytestmark = pytest.mark.anyio
+
+KEY = new_key()
+READER = make_credential(KEY, make_claims("monitor", "read"))
+
+
+@pytest.fixture
+def anyio_backend() -> Any:
+    return jumping_clock("asyncio")
+
+
+@pytest.mark.parametrize("shared", [False, True])
+async def test_a_credential_that_may_only_read_can_check(shared: bool) -> None:
+    service = MemoryLogService()
+    settings = {"log": service.open} if shared else {}
+    async with (
+        MemoryCluster(key=KEY, **settings) as shop,
+        shop.client() as boss,
+        shop.client("monitor", key=READER) as monitor,
+    ):
+        assert await monitor.check_commits()
+        status = await boss.cluster()
+        assert (status.seq, status.sessions) == (0, 0)
+        await boss.revoke_credentials("monitor")
+        await shop.converged()
+        with pytest.raises(PermissionDenied):
+            await monitor.check_commits()
+        if shared:
+            service.stop()
+        else:
+            shop.cut(*shop.servers[:2])
+        with pytest.raises(Unavailable):
+            await boss.check_commits(timeout=1)
+
+
+async def test_an_earlier_release_is_not_taken_for_a_failure(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(control.Control, "_on_admin_request", control.Control._decide_admin_request)
+    monkeypatch.setattr(admin, "_NEED_NO_RIGHT", ("whoami",))
+    async with MemoryCluster(1, key=KEY) as shop:
+        for key in (KEY, READER):
+            async with shop.client("monitor", key=key) as client:
+                assert await client.check_commits() is False
