@@ -12,6 +12,7 @@ import pytest
 from inventory_kit import CheckedStore
 
 from distinv.errors import InvalidRequest, StorageError
+from distinv.inventory.files import writing
 from distinv.inventory.store import InventoryStore
 
 
@@ -132,3 +133,116 @@ def test_a_workbook_keeps_text_as_text_and_is_read_back(tmp_path: Path, grams: i
         assert new.digest().value == report.digest
         with pytest.raises(StorageError, match="Cannot write"):
             old.export(tmp_path / "nowhere" / "stock.xlsx", format="xlsx")
+
+
+# --- nothing is lost or altered silently ------------------------------------------------------
+
+FOR_SPREADSHEETS = pytest.mark.parametrize(
+    "options", [{"format": "xlsx"}, {"for_excel": True}], ids=["xlsx", "csv"]
+)
+
+
+@FOR_SPREADSHEETS
+def test_export_keeps_long_non_ascii_attributes(tmp_path: Path, options: Any) -> None:
+    attributes = {"description": "ж" * 8_000}
+    path = tmp_path / "items"
+    with InventoryStore() as old, InventoryStore() as new:
+        old.put_item("MUG", attributes=attributes)
+        old.export(path, what="items", **options)
+        assert path.stat().st_size < 32_767
+        assert new.import_file(path, kind="items").errors == ()
+        assert new.get_item("MUG").attributes == attributes
+
+
+@FOR_SPREADSHEETS
+def test_export_rejects_text_longer_than_a_cell_and_keeps_the_old_files(
+    shop: CheckedStore, tmp_path: Path, options: Any
+) -> None:
+    shop.export(tmp_path / "items", what="items", **options)
+    before = {path: path.read_bytes() for path in tmp_path.iterdir()}
+    shop.put_item("B", attributes={"raw": "\x01" * 6_000})  # six characters each in JSON
+    with pytest.raises(InvalidRequest, match=r"attributes of 'B'.*32,767 characters"):
+        shop.export(tmp_path / "items", what="items", **options)
+    assert {path: path.read_bytes() for path in tmp_path.iterdir()} == before
+
+
+@pytest.mark.parametrize("name", ["_x0041_x0042_", "_x0041\x01", "<r>\r</r>", "<r>_x0041_</r>"])
+def test_export_rejects_text_that_xlsx_would_alter(
+    shop: CheckedStore, tmp_path: Path, name: str
+) -> None:
+    shop.put_item("A", name=name)
+    with pytest.raises(InvalidRequest, match=r"name of 'A'.*would alter"):
+        shop.export(tmp_path / "stock.xlsx", format="xlsx")
+
+
+def test_export_rejects_more_rows_than_a_sheet_holds(
+    shop: CheckedStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(writing, "_SHEET_ROWS_MAX", 1)
+    with pytest.raises(InvalidRequest, match="rows of a sheet"):
+        shop.export(tmp_path / "stock.xlsx", format="xlsx")
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_write_rows_checks_the_status_of_xlsxwriter(tmp_path: Path) -> None:
+    with pytest.raises(InvalidRequest, match="The note of 'A' does not fit a cell"):
+        writing.write_rows(tmp_path / "t.xlsx", "xlsx", ("sku", "note"), [("A", "x" * 40_000)])
+
+
+@FOR_SPREADSHEETS
+def test_export_keeps_every_digit_and_the_magnitude(tmp_path: Path, options: Any) -> None:
+    path = tmp_path / "stock"
+    levels = {"A": ("each", 0, 2**62 + 1), "B": ("kg", 3, 10**16 + 1)}
+    with InventoryStore() as store:
+        for sku, (unit, scale, on_hand) in levels.items():
+            store.put_item(sku, unit=unit, scale=scale)
+            store.set_on_hand(sku, on_hand, force=True)
+        store.export(path, **options)
+        if "for_excel" in options:  # a spreadsheet would round a bare number to 15 digits
+            assert '"=""4611686018427387905"""' in path.read_text("utf-8")
+            assert '"=""10000000000000.0010"""' in path.read_text("utf-8")
+        report = store.import_file(path, kind="set", dry_run=True)
+        assert (report.errors, report.largest_changes) == ((), ())
+
+
+def test_export_uses_the_scale_of_the_exported_moment(tmp_path: Path) -> None:
+    with Trading() as store:
+        store.put_item("FLOUR", unit="kg", scale=3)
+        store.receive({"FLOUR": 25_000})
+
+        def rescale(page: int) -> None:
+            if page == 1:
+                store.set_on_hand("FLOUR", 0, force=True)
+                store.put_item("FLOUR", scale=1)
+                store.receive({"FLOUR": 250})
+
+        store.trades = rescale
+        store.export(tmp_path / "stock.csv", for_excel=True)
+    assert (tmp_path / "stock.csv").read_text("utf-8").splitlines()[1:] == [
+        '"FLOUR","","main",25,"kg"'
+    ]
+
+
+def test_export_keeps_the_old_file_if_its_summary_cannot_be_written(
+    shop: CheckedStore, tmp_path: Path
+) -> None:
+    (tmp_path / "stock.csv").write_text("old")
+    (tmp_path / "stock.csv.json").mkdir()
+    with pytest.raises(StorageError, match="not a regular file"):
+        shop.export(tmp_path / "stock.csv")
+    assert (tmp_path / "stock.csv").read_text() == "old"
+
+
+def test_concurrent_exports_to_one_path_do_not_mix(
+    shop: CheckedStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    path, write = tmp_path / "out.csv", writing._write
+
+    def interrupted(*arguments: Any) -> int:
+        monkeypatch.undo()
+        shop.export(path, what="items")
+        return write(*arguments)
+
+    monkeypatch.setattr(writing, "_write", interrupted)
+    shop.export(path)
+    assert path.read_text() == '"sku","location","on_hand"\n"A","main",10\n"B","main",5\n'

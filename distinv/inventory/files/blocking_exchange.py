@@ -266,6 +266,12 @@ def read_into(export: ConsistentExport, inventory: BlockingInventory) -> int:
     """Add one consistent cut of an inventory; returns its seq."""
     export.first_seq = None
     after = None
+    while export.needs_items:  # first, so that the history brings them to the same moment
+        items = inventory.list_items(after=after, limit=PAGE_ROWS)
+        export.describe(items, items.as_of)
+        after = items.next
+        if after is None:
+            break
     while True:
         if export.what == "levels":
             page: Any = inventory.list_levels(after=after, limit=PAGE_ROWS)
@@ -280,10 +286,4 @@ def read_into(export: ConsistentExport, inventory: BlockingInventory) -> int:
         history = inventory._ask(asks.history(place, PAGE_ROWS), {})
         export.correct(row for row in history.rows if row.seq <= last)
         place = history.end
-    sku: str | None = None
-    while export.needs_items:  # what the goods are called, as it is now
-        items, sku = inventory._ask(asks.item_rows("", sku, PAGE_ROWS), {})
-        export.describe(items)
-        if sku is None:
-            break
     return int(last)

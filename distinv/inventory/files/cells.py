@@ -18,6 +18,7 @@ from typing import Any, TextIO, TypeAlias
 import msgspec
 
 from distinv.errors import ConfigError, InvalidRequest
+from distinv.inventory.protocol.rules import is_text
 
 ROW_CHARS = 1 << 20
 """Whoever writes a longer one has written something else than rows."""
@@ -41,6 +42,15 @@ class CellRow(msgspec.Struct, frozen=True, gc=False):
 Rows: TypeAlias = Callable[[int, int], Iterator[CellRow]]
 """`rows(heading, width)`: those behind the row of headings that begins in line `heading`, of which
 there are `width`. With 0 and 0 from the first one on."""
+
+
+def check_separator(separator: str | None) -> None:
+    """Raises InvalidRequest."""
+    if separator is not None and (not is_text(separator, 1, 1) or separator in '"\r\n'):
+        raise InvalidRequest(
+            "A separator is one character other than a quotation mark or a line break, not "
+            f"{separator!r:.60}."
+        )
 
 
 def too_long(line: int) -> InvalidRequest:

@@ -11,14 +11,22 @@ from __future__ import annotations
 import json
 import os
 import sqlite3
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
 from typing import Any, Literal, TypeAlias, cast
 
 from distinv.errors import InvalidRequest, StorageError
-from distinv.inventory.files.writing import EXACT_IN_A_CELL, WrittenFormat, as_text, write_rows
+from distinv.inventory.files.cells import check_separator
+from distinv.inventory.files.writing import (
+    EXACT_IN_A_CELL,
+    Numeral,
+    WrittenFormat,
+    replacing,
+    spreadsheet_rows,
+    write_rows,
+)
 from distinv.inventory.protocol.history import Kind, decode_effects
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import HistoryRow
@@ -32,7 +40,7 @@ COLUMNS: dict[ExportKind, tuple[str, ...]] = {
     "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
 }
 """What is written: nothing that differs from one cluster to another with the same goods."""
-_FOR_PEOPLE = ("sku", "name", "location", "on_hand", "unit")
+FOR_PEOPLE = ("sku", "name", "location", "on_hand", "unit")
 """Of levels, for a spreadsheet: what is weighed is in its unit."""
 
 
@@ -51,8 +59,7 @@ class ConsistentExport:
         """Raises InvalidRequest."""
         if format not in ("csv", "jsonl", "xlsx"):
             raise InvalidRequest(f"The format must be csv, jsonl or xlsx, not {format!r:.60}.")
-        if separator is not None and (len(separator) != 1 or separator in '"\r\n'):
-            raise InvalidRequest(f"A separator is one character, not {separator!r:.60}.")
+        check_separator(separator)
         if format == "jsonl" and (for_excel or separator is not None):
             raise InvalidRequest("A spreadsheet reads csv: JSON has no separator.")
         if what not in COLUMNS:
@@ -65,8 +72,6 @@ class ConsistentExport:
             raise InvalidRequest(f"{os.fspath(path)!r} names no file to write.")
         self._format = cast(WrittenFormat, format)
         self._for_excel = for_excel or format == "xlsx"
-        self._as_text: Callable[[str], str] = str if format == "xlsx" else as_text
-        """The cells of a workbook have types: there a text needs no protection."""
         self._separator = separator or ","
         self._rows = sqlite3.connect("", isolation_level=None, check_same_thread=False)
         try:
@@ -104,6 +109,8 @@ class ConsistentExport:
         """What happened since the first page, in order."""
         for entry in history:
             for effect in decode_effects(entry.seq, entry.body):
+                if effect.item is not None and self.needs_items:
+                    self.describe([effect.item], entry.seq)
                 if self.what == "levels":
                     self._put([(line.sku, line.location, line.on_hand) for line in effect.lines])
                 elif effect.item is not None:
@@ -121,34 +128,40 @@ class ConsistentExport:
     def needs_items(self) -> bool:
         return self._for_excel and self.what == "levels"
 
-    def describe(self, items: Iterable[ItemRow]) -> None:
-        """What people want to see beside a code."""
+    def describe(self, items: Iterable[ItemRow | Item], as_of: int) -> None:
+        """Record names, units and scales. Like the levels, they are corrected by the history."""
+        if self.first_seq is None:
+            self.first_seq = as_of
         rows = [(item.sku, item.name, item.unit, item.scale) for item in items]
         self._rows.executemany("REPLACE INTO items VALUES (?, ?, ?, ?)", rows)
 
     def write(self, seq: int) -> ExportReport:
-        """Write the file, and a small one beside it with seq and digest. Raises StorageError."""
-        columns = _FOR_PEOPLE if self.needs_items else COLUMNS[self.what]
+        """Write the file, and a small one beside it with seq and digest.
+
+        Raises StorageError, and InvalidRequest for data that the format cannot hold.
+        """
+        columns = FOR_PEOPLE if self.needs_items else COLUMNS[self.what]
         rows = self._described() if self.needs_items else self._sorted()
-        if self._for_excel and not self.needs_items:
-            rows = (
-                [self._as_text(cell) if isinstance(cell, str) else cell for cell in row]
-                for row in rows
-            )
+        if self._for_excel:
+            rows = spreadsheet_rows(columns, rows, is_csv=self._format == "csv")
+        beside = self._path.with_name(f"{self._path.name}.json")
         try:
-            count = write_rows(
-                *(self._path, self._format, columns, rows),
-                separator=self._separator,
-                mark=self._for_excel,
-            )
-            digest = digest_of(self._stock()) if self.what == "levels" else ""
-            report = ExportReport(os.fspath(self._path), count, seq, digest)
-            told = {"what": self.what, "rows": count, "seq": seq, "digest": digest}
-            beside = self._path.with_name(f"{self._path.name}.json")
-            beside.write_text(json.dumps(told) + "\n", "utf-8")
+            with replacing(beside) as summary, replacing(self._path) as part:
+                count = write_rows(
+                    *(part, self._format, columns, rows),
+                    separator=self._separator,
+                    mark=self._for_excel,
+                )
+                digest = digest_of(self._stock()) if self.what == "levels" else ""
+                told = {"what": self.what, "rows": count, "seq": seq, "digest": digest}
+                summary.write_text(json.dumps(told) + "\n", "utf-8")
+                # A crash between the two renames must not leave the old summary with new rows.
+                beside.unlink(missing_ok=True)
         except OSError as error:
-            raise StorageError(f"Cannot write {self._path}: {error.strerror}.") from None
-        return report
+            raise StorageError(
+                f"Cannot write {self._path} and {beside.name}: {error.strerror}."
+            ) from None
+        return ExportReport(os.fspath(self._path), count, seq, digest)
 
     def _sorted(self) -> Iterator[Sequence[Any]]:
         rows = self._rows.execute(
@@ -166,8 +179,7 @@ class ConsistentExport:
             " WHERE row <> 0 ORDER BY sku, location"
         )
         for sku, name, place, on_hand, unit, scale in rows:
-            many = self._in_units(on_hand, scale or 0)
-            yield *map(self._as_text, (sku, name or "", place)), many, self._as_text(unit or "")
+            yield sku, name, place, self._in_units(on_hand, scale), unit
 
     def _in_units(self, on_hand: int, scale: int) -> int | float | str:
         """`1.25`, with the mark that goes with the separator: where ; is used, it is the comma."""
@@ -180,7 +192,7 @@ class ConsistentExport:
         if len(decimals) == 3:
             decimals += "0"  # 1.125 might be a thousand and more
         mark = "," if self._separator == ";" else "."
-        return f"{whole}{mark}{decimals}" if decimals else whole
+        return Numeral(f"{whole}{mark}{decimals}") if decimals else whole
 
     def _stock(self) -> Iterator[tuple[str, int]]:
         for sku, group in groupby(self._sorted(), itemgetter(0)):

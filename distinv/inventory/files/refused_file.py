@@ -10,7 +10,7 @@ from typing import Any
 from distinv.errors import StorageError
 from distinv.inventory.files.notation import clean
 from distinv.inventory.files.table import Table
-from distinv.inventory.files.writing import as_text, write_rows
+from distinv.inventory.files.writing import as_text, replacing, write_rows
 
 
 def write_refused(path: Path, table: Table, refused: Mapping[int, str], *, in_units: bool) -> None:
@@ -21,7 +21,8 @@ def write_refused(path: Path, table: Table, refused: Mapping[int, str], *, in_un
     headings = [as_text(heading) for heading in table.headings]
     rows = _rows(table, refused, in_units=in_units)
     try:
-        write_rows(path, "csv", [*headings, "problem"], rows, mark=True)
+        with replacing(path) as part:
+            write_rows(part, "csv", [*headings, "problem"], rows, mark=True)
     except OSError as error:
         raise StorageError(f"Cannot write {str(path)!r}: {error.strerror}.") from None
 
