@@ -246,3 +246,22 @@ def test_concurrent_exports_to_one_path_do_not_mix(
     monkeypatch.setattr(writing, "_write", interrupted)
     shop.export(path)
     assert path.read_text() == '"sku","location","on_hand"\n"A","main",10\n"B","main",5\n'
+
+
+def test_an_exported_workbook_is_imported_literally(tmp_path: Path) -> None:
+    texts = [" A", "A", "a", "'1", '="7"', "N/A", "two\nlines "]
+    with InventoryStore() as old, InventoryStore() as new:
+        for number, text in enumerate(texts, 1):
+            old.put_item(text, name=text)
+            old.receive({text: number})
+        old.export(tmp_path / "items.xlsx", what="items", format="xlsx")
+        report = old.export(tmp_path / "stock.xlsx", format="xlsx")
+        assert new.import_file(tmp_path / "items.xlsx", kind="items").errors == ()
+        assert new.import_file(tmp_path / "stock.xlsx", kind="set").errors == ()
+        assert [new.get_item(text).name for text in texts] == texts
+        assert new.digest().value == report.digest
+
+        book = openpyxl.load_workbook(tmp_path / "stock.xlsx")
+        book.active.append(["'1 ", "", "main", 1])
+        book.save(tmp_path / "edited.xlsx")
+        assert new.import_file(tmp_path / "edited.xlsx", kind="set", dry_run=True).errors

@@ -1,4 +1,4 @@
-"""A file as rows of cells: CSV in all its forms, JSON, a spreadsheet.
+"""A file as rows of cells: CSV in all its forms, and JSON. Spreadsheets are in `workbook`.
 
 Nothing here knows what a cell means. A row that cannot be read costs that row: those behind it are
 read all the same.
@@ -11,19 +11,20 @@ import json
 import re
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
-from datetime import date, datetime
 from pathlib import Path
 from typing import Any, TextIO, TypeAlias
 
 import msgspec
 
-from distinv.errors import ConfigError, InvalidRequest
+from distinv.errors import InvalidRequest
+from distinv.inventory.files.encodings import open_text
 from distinv.inventory.protocol.rules import is_text
 
 ROW_CHARS = 1 << 20
 """Whoever writes a longer one has written something else than rows."""
 CELL_LINES = 200
 """A quotation mark that is not closed within so many lines was not meant to open a cell."""
+COLUMNS_MAX = 1_000
 SEPARATORS = ",;\t|"
 
 
@@ -36,7 +37,7 @@ class CellRow(msgspec.Struct, frozen=True, gc=False):
     problem: str = ""
     """Why the cells are not to be trusted."""
     quoted: bool = False
-    """The first cell stands in quotation marks: a program wrote it so."""
+    """A program wrote the row: its first cell is quoted, or its workbook is an export."""
 
 
 Rows: TypeAlias = Callable[[int, int], Iterator[CellRow]]
@@ -70,6 +71,7 @@ class _Lines:
         self._again: deque[str] = deque()
         self.taken: list[str] = []
         """Since it was cleared."""
+        self._taken_chars = 0
         self.number = 0
 
     def __iter__(self) -> Iterator[str]:
@@ -81,7 +83,8 @@ class _Lines:
             raise StopIteration
         if len(text) > ROW_CHARS:
             raise too_long(self.number + 1)
-        if len(self.taken) == CELL_LINES:
+        self._taken_chars = len(text) + (self._taken_chars if self.taken else 0)
+        if len(self.taken) == CELL_LINES or self._taken_chars > ROW_CHARS:
             self._again.appendleft(text)
             raise csv.Error
         self.taken.append(text)
@@ -95,7 +98,7 @@ class _Lines:
 
 def csv_rows(path: Path, encoding: str, separator: str) -> Rows:
     def rows(heading: int, width: int) -> Iterator[CellRow]:
-        with path.open(encoding=encoding, newline="") as file:
+        with open_text(path, encoding, newline="") as file:
             yield from _csv_rows(_Lines(file), separator, heading, width)
 
     return rows
@@ -177,7 +180,7 @@ def json_rows(path: Path, encoding: str) -> Rows:
     """One object a line, or an array of them."""
 
     def rows(heading: int, width: int) -> Iterator[CellRow]:
-        with path.open(encoding=encoding) as file:
+        with open_text(path, encoding) as file:
             is_array = _ARRAY.match(file.read(4_096))
             file.seek(0)
             yield from _array(file) if is_array else _json_lines(file)
@@ -214,7 +217,10 @@ def _array(file: TextIO) -> Iterator[CellRow]:
     """The objects of an array, without ever holding all of it."""
     text, number, ended = file.read(1 << 16), 0, False
     at = text.index("[") + 1
+    reparsed = 0
     while True:
+        if at > 1 << 16:  # every JSONDecodeError counts the lines before its position
+            text, at = text[at:], 0
         match = _WHITE.match(text, at)
         at = match.end() if match else at
         if text[at : at + 1] == "]":
@@ -228,7 +234,7 @@ def _array(file: TextIO) -> Iterator[CellRow]:
         problem = ""
         try:
             value, end = _decoder.raw_decode(text, at)
-        except (json.JSONDecodeError, RecursionError) as error:
+        except (ValueError, RecursionError) as error:
             if not ended and _is_cut(error, len(text)):
                 if len(text) - at > ROW_CHARS:
                     raise too_long(number + 1) from None
@@ -241,6 +247,13 @@ def _array(file: TextIO) -> Iterator[CellRow]:
             following = _NEXT.search(text, at)
             end = len(text) if following is None else following.end()
             value = {}
+            # Parsing resumes inside the invalid object, so nested ones are parsed again and again.
+            reparsed += max(0, getattr(error, "pos", len(text)) - end)
+            if reparsed > 2 * ROW_CHARS:
+                raise InvalidRequest(
+                    f"The file is not valid JSON at object {number + 1}, and the following objects "
+                    "cannot be told apart: correct it."
+                ) from None
         number += 1
         yield CellRow(number, {}, problem) if problem else _json_row(number, value)
         at = end
@@ -251,48 +264,3 @@ def _is_cut(error: Exception, length: int) -> bool:
     if not isinstance(error, json.JSONDecodeError):
         return False
     return error.pos > length - 10 or error.msg.startswith("Unterminated")
-
-
-# --- spreadsheets -----------------------------------------------------------------------------
-
-
-def sheets(path: Path, wanted: str | None) -> dict[str, Rows]:
-    """The visible sheets of a workbook, or the one that is wanted. Raises InvalidRequest."""
-    try:
-        from python_calamine import CalamineError, CalamineWorkbook, SheetVisibleEnum
-    except ImportError:
-        raise ConfigError(
-            f"{str(path)!r} is a spreadsheet: pip install 'distinv[excel]', or save it as "
-            "CSV UTF-8."
-        ) from None
-    try:
-        book = CalamineWorkbook.from_path(str(path))
-        shown = [
-            each.name for each in book.sheets_metadata if each.visible is SheetVisibleEnum.Visible
-        ]
-        if wanted is not None and wanted not in book.sheet_names:
-            names = ", ".join(map(repr, book.sheet_names))
-            raise InvalidRequest(f"There is no sheet {wanted!r:.60}: there are {names}.")
-    except CalamineError as error:
-        raise InvalidRequest(f"{str(path)!r} cannot be read as a spreadsheet: {error}.") from None
-
-    def rows_of(name: str) -> Rows:
-        def rows(heading: int, width: int) -> Iterator[CellRow]:
-            sheet = book.get_sheet_by_name(name)
-            for at, row in enumerate(sheet.iter_rows(), 1):
-                if at > heading:
-                    cells = [_cell(value) for value in row]
-                    if any(cell != "" for cell in cells):
-                        yield CellRow(at, cells)
-
-        return rows
-
-    return {name: rows_of(name) for name in ([wanted] if wanted is not None else shown)}
-
-
-def _cell(value: Any) -> Any:
-    if type(value) is float and value.is_integer():
-        return int(value)  # a spreadsheet knows no other numbers
-    if isinstance(value, datetime) and (value.hour or value.minute):
-        return value.isoformat(" ")
-    return value.strftime("%Y-%m-%d") if isinstance(value, date) else value

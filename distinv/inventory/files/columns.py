@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
+from functools import lru_cache
 
 from attrs import evolve, frozen
 
@@ -15,11 +16,17 @@ from distinv.inventory.files.words import PIECES, words_of
 # --- headings ---------------------------------------------------------------------------------
 
 _OTHER = re.compile(r"[\W_]+")
+_HEADING_CHARS = 500
+"""Only this prefix of a heading is interpreted, which bounds the work and the caches."""
 
 
 def heading_of(cell: object) -> str:
     """`On hand`, `on_hand` and `ON-HAND:` are one heading."""
-    text = str(cell)
+    return _normalized(str(cell)[:_HEADING_CHARS])
+
+
+@lru_cache(2_048)
+def _normalized(text: str) -> str:
     if not text.isascii():
         text = unicodedata.normalize("NFKD", text)
         text = "".join([char for char in text if not unicodedata.combining(char)])
@@ -31,7 +38,9 @@ _ASIDE = re.compile(r"[(\[]\s*([^\W\d_]+)\.?\s*[)\]]")
 
 def _short(cell: object) -> str:
     """`Qty (pcs)` without what says nothing. `Qty (boxes)` or `Stock (min)` is something else."""
-    text = str(cell).casefold()
+    text = str(cell)[:_HEADING_CHARS].casefold()
+    if "(" not in text and "[" not in text:
+        return heading_of(text)
     return heading_of(_ASIDE.sub(lambda found: "" if found[1] in PIECES else found[0], text))
 
 
@@ -214,7 +223,8 @@ def find_columns(
     by_location: dict[str, tuple[int, ...]] = {name: (at,) for at, name in places.items()}
     if "on_hand" in wanted.needed and not by_location and "on_hand" not in cells:
         by_location = _locations(headings, free, locations, create=create)
-    free = [at for at in free if (at,) not in by_location.values()]
+    taken = set(by_location.values())
+    free = [at for at in free if (at,) not in taken]
     for column in wanted.all:
         if column in cells or (by_location and column in ("on_hand", "location")):
             continue
@@ -315,7 +325,7 @@ def _locations(
     new = {
         at: str(headings[at]).strip()
         for at in names
-        if at not in found and names[at] not in _NO_LOCATION | _SAID_OTHERWISE
+        if at not in found and names[at] not in _NO_LOCATION and names[at] not in _SAID_OTHERWISE
     }
     if new and not create:
         listed = ", ".join([repr(name) for name in new.values()])
@@ -379,7 +389,7 @@ def _of_system(
 
 def _behind(start: str, heading: str) -> str:
     """The rest of a heading, as it is written: `Harbour` of `inventory_Harbour`."""
-    for at in range(len(heading)):
+    for at in range(min(len(heading), _HEADING_CHARS)):
         if heading_of(heading[:at]) == start and heading[at].isalnum():
             return heading[at:].strip()
     return heading

@@ -9,17 +9,24 @@ from itertools import islice
 from pathlib import Path
 
 from distinv.errors import InvalidRequest
-from distinv.inventory.files.cells import SEPARATORS, Rows, csv_rows, json_rows, sheets
+from distinv.inventory.files.cells import (
+    COLUMNS_MAX,
+    SEPARATORS,
+    Rows,
+    check_separator,
+    csv_rows,
+    json_rows,
+)
 from distinv.inventory.files.columns import BESIDE_SCANS, Columns, Wanted, heading_of, other_use
 from distinv.inventory.files.encodings import Content, look_at
-from distinv.inventory.files.exporting import COLUMNS
+from distinv.inventory.files.exporting import COLUMNS, FOR_PEOPLE
 from distinv.inventory.files.notation import Marks
 from distinv.inventory.files.table import ReadingOptions, Table
+from distinv.inventory.files.workbook import sheets
 
 FORMATS = ("csv", "json", "jsonl", "xlsx")
 HEADING_ROWS = 20
 """The headings are in one of the first rows."""
-COLUMNS_MAX = 1_000
 
 
 def check_options(options: ReadingOptions) -> None:
@@ -28,8 +35,7 @@ def check_options(options: ReadingOptions) -> None:
         raise InvalidRequest(
             f"The format must be {', '.join(FORMATS)}; not {options.format!r:.60}."
         )
-    if options.separator is not None and len(options.separator) != 1:
-        raise InvalidRequest(f"A separator is one character, not {options.separator!r:.60}.")
+    check_separator(options.separator)
     if options.decimal not in (None, ".", ","):
         raise InvalidRequest(f"decimal must be '.' or ',', not {options.decimal!r:.60}.")
 
@@ -52,10 +58,8 @@ def open_table(
         table.is_json = table.is_exact = True
     else:
         ways = _ways(path, content, options)
-        # What distinv writes for spreadsheets has a mark, and texts that are not to the letter.
-        marked = content.encoding != "utf-8"
         table = _with_headings(
-            ways, wanted, options, locations, marks, marked=marked
+            ways, wanted, options, locations, marks, encoding=content.encoding
         ) or _without_headings(ways, wanted, options, locations, marks)
     table.digest = hashlib.sha256(f"{content.digest} {table.sheet}".encode()).hexdigest()[:16]
     if not table.sheet:
@@ -96,7 +100,7 @@ def _ways(path: Path, content: Content, options: ReadingOptions) -> dict[str, Ro
     if not content.encoding:
         return sheets(path, options.sheet)
     separators = options.separator or SEPARATORS
-    marked = re.match(r"\ufeff?\"?sep=(.)", content.start)  # so a file tells a spreadsheet
+    marked = re.match(r'\ufeff?"?sep=([^"\r\n\0])', content.start)  # Excel's convention
     if marked is not None and options.separator is None:
         separators = marked[1]
     return {each: csv_rows(path, content.encoding, each) for each in separators}
@@ -109,11 +113,14 @@ def _with_headings(
     locations: Sequence[str],
     marks: Marks,
     *,
-    marked: bool,
+    encoding: str,
 ) -> Table | None:
     """The table below the row of headings that says the most; None when no row is one."""
     if isinstance(options.columns, Sequence):
         return None
+    # CSV that distinv writes for spreadsheets has a byte-order mark, and its text is not literal.
+    marked = encoding not in ("utf-8", "")
+    exported = [*COLUMNS.values()] if encoding else [COLUMNS["items"], FOR_PEOPLE]
     best: Table | None = None
     most = 0
     serving: dict[str, None] = {}
@@ -143,8 +150,9 @@ def _with_headings(
             if found > most:
                 best, most = table, found
                 table.heading_line = row.line
-                table.is_own = row.quoted and tuple(headings) in COLUMNS.values() and not marked
-                table.is_exact = row.quoted and set(headings) <= set(wanted.all) and not marked
+                table.is_own = row.quoted and tuple(headings) in exported and not marked
+                is_literal = table.is_own or set(headings) <= set(wanted.all)
+                table.is_exact = row.quoted and is_literal and not marked
                 table.sheet = "" if name in SEPARATORS else name
     if len(serving) > 1 and not serving.keys() <= set(SEPARATORS):
         names = ", ".join(map(repr, serving))
@@ -182,7 +190,7 @@ def _without_headings(
     listed = options.columns
     if not isinstance(listed, Sequence):
         filled_cells = [cell.strip() for cell in cells if cell.strip()]
-        if len(filled_cells) > 1 or not re.fullmatch(r"\d{6,}", filled_cells[0]):
+        if len(filled_cells) != 1 or not re.fullmatch(r"\d{6,}", filled_cells[0]):
             raise _no_headings(filled[widest].line, cells, wanted)
         listed = ("sku",)
     strange = [name for name in listed if name not in ("", *wanted.all)]

@@ -5,8 +5,11 @@ from __future__ import annotations
 import codecs
 import hashlib
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from io import BytesIO, TextIOWrapper
 from pathlib import Path
+from typing import TextIO
 
 from attrs import frozen
 
@@ -21,8 +24,11 @@ _MARKS = (
 _SPREADSHEETS = (b"PK\x03\x04", b"\xd0\xcf\x11\xe0")
 """How workbooks begin: they are archives."""
 _CHUNK_BYTES = 1 << 20
+_NOT_FOR_FILES = ("idna", "punycode", "raw-unicode-escape", "undefined", "unicode-escape", "utf-7")
+"""Python's codecs that take quadratic time, or produce lone surrogates."""
 
-_WORD = re.compile(r"[^\s;,|\"]*[^\x00-\x7f][^\s;,|\"]*")
+_WORD = re.compile(r"(?<![^\s;,|\"])[^\s;,|\"]*[^\x00-\x7f][^\s;,|\"]*")
+"""A word with a non-ASCII character. Without the lookbehind, a long word takes quadratic time."""
 _NOT_WESTERN = re.compile(
     # What other alphabets and code pages look like, read as Windows-1252: a symbol between two
     # letters or behind one, a capital behind a small letter, or three accented letters in a row.
@@ -49,12 +55,7 @@ class Content:
 def look_at(path: Path, purpose: str, encoding: str | None) -> Content:
     """Raises InvalidRequest when it cannot be read, or when nobody can see how."""
     if encoding is not None:
-        try:
-            TextIOWrapper(BytesIO(), encoding).close()
-        except LookupError:
-            raise InvalidRequest(
-                f"There is no encoding {encoding!r:.60}: give one such as utf-8, cp1252 or utf-16."
-            ) from None
+        _check_encoding(encoding)
     digest = hashlib.sha256()
     decoder = codecs.getincrementaldecoder("utf-8")()
     odd: bytes | None = None
@@ -82,6 +83,8 @@ def look_at(path: Path, purpose: str, encoding: str | None) -> Content:
                     odd = start[-200:]
     except OSError as error:
         raise InvalidRequest(f"Cannot read {str(path)!r}: {error.strerror}.") from None
+    except ValueError as error:  # a NUL or a lone surrogate in the name
+        raise InvalidRequest(f"Cannot read {str(path)!r}: {error}.") from None
     digest.update(purpose.encode())
     if encoding is None:
         encoding, note = _encoding_of(start, odd)
@@ -89,6 +92,45 @@ def look_at(path: Path, purpose: str, encoding: str | None) -> Content:
         encoding, note = "" if start.startswith(_SPREADSHEETS) else encoding, ""
     text = start[:4096].decode(encoding, "replace") if encoding else ""
     return Content(encoding, digest.hexdigest(), text, note)
+
+
+def _check_encoding(encoding: str) -> None:
+    with suppress(LookupError, ValueError, TypeError):
+        if codecs.lookup(encoding).name not in _NOT_FOR_FILES:
+            TextIOWrapper(BytesIO(), encoding).close()  # rejects codecs such as base64
+            return
+    raise InvalidRequest(
+        f"There is no encoding {encoding!r:.60}: give one such as utf-8, cp1252 or utf-16."
+    )
+
+
+@contextmanager
+def open_text(path: Path, encoding: str, newline: str | None = None) -> Iterator[TextIO]:
+    """Open a file for reading. Errors in reading or decoding it raise InvalidRequest."""
+    try:
+        try:
+            with path.open(encoding=encoding, newline=newline) as file:
+                yield file
+        except UnicodeError:
+            raise InvalidRequest(
+                f"The file is not in the encoding {encoding!r}: line {_bad_line(path, encoding)} "
+                'cannot be decoded. Save it as "CSV UTF-8", or give its encoding with encoding= '
+                "(--encoding)."
+            ) from None
+    except OSError as error:
+        raise InvalidRequest(f"Cannot read {str(path)!r}: {error.strerror}.") from None
+
+
+def _bad_line(path: Path, encoding: str) -> int:
+    """Find the first line that cannot be decoded."""
+    line = 1
+    with suppress(UnicodeError), path.open(encoding=encoding, errors="replace") as file:
+        while text := file.read(_CHUNK_BYTES):
+            before, bad, _ = text.partition("\ufffd")
+            line += before.count("\n")
+            if bad:
+                break
+    return line
 
 
 def _encoding_of(start: bytes, odd: bytes | None) -> tuple[str, str]:

@@ -95,7 +95,8 @@ async def import_file(
         show(0, job.lines)
         strict = dry_run or on_error == "stop"
         await _look_ahead(inventory, job, locations, stocktake, strict=strict, dry_run=dry_run)
-        top = await inventory._ask(asks.level_rows(job.preview.largest()), {})
+        largest = await inventory._run_blocking(job.preview.largest)
+        top = await inventory._ask(asks.level_rows(largest), {})
         changes = job.preview.changes(top)
         if not dry_run and not (job.tally.refused and on_error == "stop"):
             await _send(inventory, job, show, skip=on_error == "skip")
@@ -130,21 +131,21 @@ async def _look_ahead(
     """Before anything is sent: which names mean nothing, and what would change? If `strict`, what
     would be refused now?
     """
-    names = job.names(locations)
+    names = await inventory._run_blocking(partial(job.names, locations))
     if len(names.items) > ASKED_SINGLY:
         await _show_items(inventory, names.note_known)
     else:
         for sku in tuple(names.items):
             found, _ = await inventory._ask(asks.item_rows(sku, None, 1), {})
             names.note_known(found)
-    if names.new:  # what is new may be a slip for any other
+    if names.has_new:  # what is new may be a slip for any other
         await _show_items(inventory, names.note_alike)
     for number in () if dry_run or not job.has_keys else (0, 1):
         job.again = job.again or await _was_used(inventory, job.key_of(number))
     counted = () if stocktake is None else [line.sku for line in stocktake.lines]
     await inventory._run_blocking(partial(job.judge, counted, rehearses=strict))
     parts = job.parts()
-    while part := await inventory._run_blocking(partial(next, parts, None)):
+    while job.has_preview and (part := await inventory._run_blocking(partial(next, parts, None))):
         for keys in _parts(await inventory._run_blocking(partial(job.unknown_levels, part))):
             job.preview.learn(await inventory._ask(asks.level_rows(keys), {}))
         await inventory._run_blocking(partial(job.weigh, part))
@@ -173,7 +174,10 @@ async def _send(inventory: AsyncInventory, job: Import, show: ShowProgress, *, s
     under_way: deque[tuple[Batch, Any]] = deque()
     most = 1 if job.again else UNDER_WAY  # where another file turns up, nothing more may be sent
     has_begun = False
-    for batch in job.batches():
+    parts = job.parts()
+    ready: deque[Batch] = deque()
+    while ready or (ready := deque(await inventory._run_blocking(partial(next, parts, ())))):
+        batch = ready.popleft()
         if len(under_way) == most:
             await _settle(inventory, job, *under_way.popleft(), skip=skip)
             show(job.tally.settled, job.lines)

@@ -11,7 +11,7 @@ from distinv.inventory.files.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.inventory.files.notation import is_total, total_of
 from distinv.inventory.files.preview import Key, key_of
 from distinv.inventory.files.spool import Spool
-from distinv.inventory.files.table import Row, Table
+from distinv.inventory.files.table import CARRIED_CHARS, Row, Table
 from distinv.inventory.files.tally import Tally
 from distinv.inventory.files.words import WEIGHED
 
@@ -50,7 +50,7 @@ class FirstPass:
         orders: dict[str, int] = {}
         levels: dict[Key, list[ImportRow]] = {}
         last, reference = 0, ""
-        for row in _decoded(table.rows()):
+        for row in table.rows():
             if row.line != last:
                 self.lines += 1
                 last = row.line
@@ -82,7 +82,7 @@ class FirstPass:
         if "reference" not in row.values and last and not row.problem and not self.table.is_json:
             row.values["reference"] = last
             self.notes["lines without a reference belong to the order above them"] = None
-        return str(row.values.get("reference", last))
+        return str(row.values.get("reference", last))[:CARRIED_CHARS]
 
     def _is_cancelled(self, row: Row) -> bool:
         try:
@@ -140,7 +140,9 @@ class FirstPass:
 
     def _sum_of(self, rows: Sequence[ImportRow]) -> ImportRow:
         if not any(row.written for row in rows):
-            return msgspec.structs.replace(rows[0], quantity=sum([row.quantity for row in rows]))
+            total = sum([row.quantity for row in rows])
+            self.kind.check(total)
+            return msgspec.structs.replace(rows[0], quantity=total)
         parts = [self.table.marks.read(row.written or str(row.quantity)) for row in rows]
         return msgspec.structs.replace(rows[0], written=total_of(parts))
 
@@ -158,10 +160,3 @@ class FirstPass:
                 self.tally.refuse(first, InvalidRequest.code, message)
             return
         self._spool.add(row, part)
-
-
-def _decoded(rows: Iterator[Row]) -> Iterator[Row]:
-    try:
-        yield from rows
-    except UnicodeError as error:
-        raise InvalidRequest(f"The file is not in the encoding {error.args[0]!r}.") from None

@@ -43,6 +43,7 @@ ImportKind: TypeAlias = Literal["items", "receive", "adjust", "set", "orders", "
 
 _encode = msgspec.msgpack.Encoder().encode
 _WHOLE = re.compile(r"[+-]?[0-9]{1,19}")
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
 _ABOUT = ("reason", "reference", "note")
 
 
@@ -85,9 +86,14 @@ def _amount(row: Row, column: str) -> tuple[int, str]:
     value = row.values.get(column)
     if type(value) is int:
         return value, ""
-    if type(value) is str and _WHOLE.fullmatch(value):
-        return int(value), ""
-    if type(value) is str:
+    if type(value) is str and _WHOLE.fullmatch(digits := value.removeprefix("=")):
+        return int(digits), ""
+    if type(value) is str and value.startswith("="):  # only `exact` may produce this prefix
+        raise InvalidQuantity(
+            f"{column} is a formula, {value!r:.60}, and formulas are not evaluated: enter its "
+            "result."
+        )
+    if type(value) is str and _is_unicode(value):
         return 0, value
     if type(value) is float and abs(value) < 1e15:
         return 0, exact(value)
@@ -96,6 +102,8 @@ def _amount(row: Row, column: str) -> tuple[int, str]:
 
 def _text(row: Row, column: str) -> str | None:
     value = row.values.get(column)
+    if isinstance(value, str) and not _is_unicode(value):
+        raise InvalidRequest(f"{column} is not valid Unicode: {value!r:.60}.")
     if value is None or isinstance(value, str):
         return value
     if type(value) is int or (column != "sku" and type(value) is float):
@@ -103,6 +111,11 @@ def _text(row: Row, column: str) -> str | None:
     raise InvalidRequest(
         f"{column} is text, not {value!r:.60}. In a spreadsheet, format the column as text."
     )
+
+
+def _is_unicode(text: str) -> bool:
+    """JSON can contain lone surrogates, which cannot be encoded."""
+    return text.isascii() or _SURROGATE.search(text) is None
 
 
 def _sku(row: Row) -> str:

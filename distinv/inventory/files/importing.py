@@ -112,7 +112,7 @@ class Import:
         self._names = Names((), (), ())
         self._units: Units | None = None
         self.preview = Preview(kind.name, rehearses=False)
-        self._has_preview = False
+        self.has_preview = False
         self.has_keys = True
         """Each batch takes effect once; else it may be sent again, and says the same."""
         self.again = False
@@ -161,7 +161,7 @@ class Import:
         table, names = self._first.table, self._names
         self._units = Units(table.marks, names.items, self._in_units, is_plain=table.is_plain)
         self._units.look(self._spool)
-        self._has_preview = self.kind.name not in ("items", "count") and not self.again
+        self.has_preview = self.kind.name not in ("items", "count") and not self.again
         self.preview = Preview(self.kind.name, rehearses=rehearses)
         items, places = names.judge(table, receives=self.kind.name == "receive")
         for sku in names.items:
@@ -197,14 +197,12 @@ class Import:
             since_total += row.quantity
 
     def parts(self) -> Iterator[list[Batch]]:
-        """All batches that change stock, some at a time, to be weighed."""
-        if not self._has_preview:
-            return
+        """Yield all batches, some at a time, so that a worker thread can prepare them."""
         part: list[Batch] = []
         rows = 0
         for batch in self.batches():
             part.append(batch)
-            rows += len(batch.rows)
+            rows += len(batch.rows) or 1
             if rows >= PART_ROWS:
                 yield part
                 part, rows = [], 0
@@ -215,7 +213,7 @@ class Import:
         """What `preview` has to learn before these are weighed; what is new has no level yet."""
         places = self._names.new_locations
         keys = self.preview.unknown([row for batch in part for row in batch.rows])
-        if not places and not self._names.new:
+        if not places and not self._names.has_new:
             return keys
         return [
             (sku, place)
@@ -265,7 +263,7 @@ class Import:
 
     def new_items(self, batch: Batch) -> list[str]:
         """What has to be created before a batch of levels."""
-        if self.kind.name != "set" or not self._names.new:
+        if self.kind.name != "set" or not self._names.has_new:
             return []
         skus = dict.fromkeys(row.sku for row in batch.rows)
         return [sku for sku in skus if self._names.is_new(sku)]
@@ -420,7 +418,7 @@ class Import:
 
     def _new(self) -> list[str]:
         """The items that it creates."""
-        if self.kind.name not in ("items", "set") or not self._names.new:
+        if self.kind.name not in ("items", "set") or not self._names.has_new:
             return []
         used = {row.sku for batch in self.batches() for row in batch.rows}
         return [sku for sku in self._names.new if sku in used]

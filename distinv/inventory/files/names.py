@@ -74,9 +74,13 @@ class Names:
                 alike[key] = item.sku
 
     @property
+    def has_new(self) -> bool:
+        return self._found < len(self.items)
+
+    @property
     def new(self) -> list[str]:
         """Codes of which there is no item, as far as it was looked for."""
-        if self._found == len(self.items):
+        if not self.has_new:
             return []
         return [sku for sku, item in self.items.items() if item is None]
 

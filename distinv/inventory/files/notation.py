@@ -20,7 +20,7 @@ from distinv.inventory.files.words import MONTHS, PIECES, TOTALS
 # --- text -------------------------------------------------------------------------------------
 
 _EDGE = "\ufeff\u200b\u200e\u2060"
-_FORMULA = re.compile(r'="((?:[^"]|"")*)"')
+_FORMULA = re.compile(r'="((?:[^"]++|"")*+)"')
 _AS_TEXT = re.compile(r"'[\d=+\-@.]")
 
 
@@ -85,7 +85,7 @@ def damage_of(code: str) -> str:
     )
 
 
-_ZEROS = re.compile(r"0*(\d+)(\.0+)?")
+_ZEROS = re.compile(r"(\d+)(\.0+)?")
 _DASHES = str.maketrans("‐‑‒–—−", "------")
 
 
@@ -101,7 +101,7 @@ def folded(code: str) -> str:
         text = "".join(text.split())
     text = text.rstrip(".,;:") or text
     number = _ZEROS.fullmatch(text)
-    return text if number is None else number[1]
+    return text if number is None else number[1].lstrip("0") or "0"
 
 
 def is_total(code: str) -> bool:
@@ -113,10 +113,11 @@ def is_total(code: str) -> bool:
 # --- numbers ----------------------------------------------------------------------------------
 
 _NUMBER = re.compile(
-    r"(?P<sign>[+\-−(]?)\s*(?P<body>[.,]?\d[\d.,'’\s]*?)(?:E(?P<exponent>[+-]?\d{1,3}))?"
-    r"\s*(?P<after>[)\-−]?)\s*(?P<unit>[^\W\d_][^\d\s]{0,15}\.?)?",
+    r"(?P<sign>[+\-−(]?)\s*+(?P<body>[.,]?\d(?:\s*+[\d.,'’]){0,100}+)\s*+"
+    r"(?:E(?P<exponent>[+-]?\d{1,3}))?\s*+(?P<after>[)\-−]?)\s*+(?P<unit>[^\W\d_][^\d\s]{0,15}\.?)?",
     re.IGNORECASE,
 )
+"""The possessive quantifiers keep matching linear: three parts could share one run of blanks."""
 _PRICE = re.compile(r"\d{1,6}([.,])\d\d")
 
 
@@ -207,7 +208,7 @@ class Marks:
         found = _NUMBER.fullmatch(text.strip())
         if found is None:
             raise InvalidQuantity(f"{text!r:.60} is not a number.")
-        body, unit = found["body"].strip(), (found["unit"] or "").strip(".")
+        body, unit = found["body"], (found["unit"] or "").strip(".")
         mark = mark_of(body)
         if mark is None or self.given:
             mark = self.decimal

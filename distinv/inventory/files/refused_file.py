@@ -9,7 +9,7 @@ from typing import Any
 
 from distinv.errors import StorageError
 from distinv.inventory.files.notation import clean
-from distinv.inventory.files.table import Table
+from distinv.inventory.files.table import CARRIED_CHARS, Table
 from distinv.inventory.files.writing import as_text, replacing, write_rows
 
 
@@ -35,7 +35,8 @@ def _rows(table: Table, refused: Mapping[int, str], *, in_units: bool) -> Iterat
     for row in table.cell_rows():
         cells = [*row.cells, *[""] * (len(table.headings) - len(row.cells))]
         if reference is not None:
-            order = cells[reference] = cells[reference] or order
+            cells[reference] = cells[reference] or order
+            order = str(cells[reference])[:CARRIED_CHARS]
         if row.line not in refused:
             continue
         if in_units and amount is not None and str(cells[amount]).strip().isdigit():

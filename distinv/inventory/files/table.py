@@ -11,13 +11,17 @@ import msgspec
 from attrs import define, field, frozen
 
 from distinv.errors import InvalidRequest
-from distinv.inventory.files.cells import CellRow, Rows
+from distinv.inventory.files.cells import COLUMNS_MAX, CellRow, Rows
 from distinv.inventory.files.columns import Columns, Wanted, find_columns
 from distinv.inventory.files.notation import Marks, clean, is_nothing, is_total
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN
 
 _SAMPLED_ROWS = 1_000
 """In which the other columns, too, are looked at for how this file writes numbers."""
+_READERS_MAX = 256
+CARRIED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
+"""A value that later rows inherit is cut here: it is still too long, but cheap to reject again."""
 
 
 @frozen(kw_only=True)
@@ -57,6 +61,17 @@ class RowReader:
         self._more = [(name, ats) for name, ats in columns.cells.items() if len(ats) > 1]
         self._nameless = [at for at, heading in enumerate(headings) if not heading.strip()]
 
+    @property
+    def is_plain(self) -> bool:
+        return self.columns.system is None and all(
+            self.headings[at].strip().lower() == name
+            for name, (at, *_) in self.columns.cells.items()
+        )
+
+    @property
+    def unused(self) -> list[str]:
+        return [self.headings[at] for at in self.columns.unused]
+
     def values(self, cells: Sequence[Any]) -> dict[str, Any]:
         values = {name: cells[at] for name, at in self._one if cells[at] != ""}
         for name, ats in self._more:
@@ -91,6 +106,13 @@ def _first(cells: Sequence[Any], ats: Sequence[int]) -> Any:
     return next((cells[at] for at in ats if not is_nothing(cells[at])), "")
 
 
+def _by_location(row: Row, columns: Columns, cells: Sequence[Any], written: int) -> Iterator[Row]:
+    """Yield a row per location. One row stands for all that lie beyond the `written` cells."""
+    present = [each for each in columns.by_location.items() if min(each[1]) < written]
+    for place, ats in present or [next(iter(columns.by_location.items()))]:
+        yield Row(row.line, row.values | {"location": place, "on_hand": _first(cells, ats)})
+
+
 def _has_torn_number(cells: Sequence[Any]) -> bool:
     """`4,50` without quotation marks is two cells, where commas separate them."""
     texts = [str(cell).strip() for cell in cells]
@@ -119,7 +141,7 @@ def _correct_values(values: dict[str, Any], columns: Columns, name: str) -> str:
         values.pop("sku", None)
     if "sku" in values and name:
         values.setdefault("name", name)
-    return str(values.get("name", name))
+    return str(values.get("name", name))[:CARRIED_CHARS]
 
 
 # --- the whole of it --------------------------------------------------------------------------
@@ -153,23 +175,19 @@ class Table:
     """What to tell of how it is read."""
     digest: str = ""
     _readers: dict[tuple[str, ...], RowReader] = field(factory=dict)
-    """Of JSON, where each object may say something else: by its names."""
+    """For JSON, where each object may have other keys: the recent readers, by keys."""
+    _unused_keys: dict[str, None] = field(factory=dict)
+    _has_plain_keys: bool = True
 
     @property
     def is_plain(self) -> bool:
         """What it says is headed by distinv's own words."""
-        readers = self._readers.values() if self.is_json else [self._reader(self.headings)]
-        return all(
-            each.columns.system is None and each.headings[at].strip().lower() == name
-            for each in readers
-            for name, (at, *_) in each.columns.cells.items()
-        )
+        return self._has_plain_keys if self.is_json else self._reader(self.headings).is_plain
 
     @property
     def unused(self) -> tuple[str, ...]:
         """Headings of what is not needed."""
-        readers = self._readers.values() if self.is_json else [self._reader(self.headings)]
-        names = [each.headings[at] for each in readers for at in each.columns.unused]
+        names = self._unused_keys if self.is_json else self._reader(self.headings).unused
         return tuple(dict.fromkeys(name for name in names if name.strip()))
 
     def cell_rows(self) -> Iterator[CellRow]:
@@ -185,6 +203,7 @@ class Table:
         reader = self._reader(self.headings)
         width, amount = len(self.headings), self.wanted.amount
         name = stray = place = ""
+        elsewhere = self._elsewhere
         for number, row in enumerate(self.source(self.heading_line, width)):
             cells, problem = row.cells, row.problem
             if not row.quoted:
@@ -210,7 +229,7 @@ class Table:
             columns = reader.columns
             values = reader.values(cells)
             if not self.is_json and number < _SAMPLED_ROWS:
-                self._look_at_unused(columns, cells)
+                self._look_at_unused(columns, cells, elsewhere)
             if not self.is_exact:
                 self._clean(values)
                 if reader.is_sum(values, cells, amount):
@@ -226,8 +245,7 @@ class Table:
             if self.has_scans and "sku" in values:
                 values[amount] = 1
             if columns.by_location and not problem:
-                for place, ats in columns.by_location.items():
-                    yield Row(row.line, values | {"location": place, "on_hand": _first(cells, ats)})
+                yield from _by_location(Row(row.line, values), columns, cells, len(row.cells))
             else:
                 yield Row(row.line, values, problem)
 
@@ -240,13 +258,15 @@ class Table:
         if place is not None and is_nothing(place) and place not in self.locations:
             del values["location"]
 
-    def _look_at_unused(self, columns: Columns, cells: Sequence[Any]) -> None:
+    def _look_at_unused(
+        self, columns: Columns, cells: Sequence[Any], elsewhere: frozenset[str]
+    ) -> None:
         """They show how this file writes numbers. Raises InvalidRequest for one with locations."""
         for at in columns.unused:
-            if type(cells[at]) is not str:
+            if type(cells[at]) is not str or not cells[at]:
                 continue
             self.marks.note_price(cells[at])
-            if cells[at] in self._elsewhere and columns.system is None:
+            if cells[at] in elsewhere and columns.system is None:
                 heading = self.headings[at]
                 raise InvalidRequest(
                     f"{heading!r:.60} holds locations, such as {cells[at]!r}. Are they there? "
@@ -272,6 +292,17 @@ class Table:
     def _reader_of(self, names: tuple[str, ...]) -> RowReader:
         reader = self._readers.get(names)
         if reader is None:
-            self.headings += [name for name in names if name not in self.headings]
-            reader = self._readers[names] = RowReader(names, self.find_columns(names))
+            # JSON can contain lone surrogates, which no report could print.
+            headings = [name.encode(errors="backslashreplace").decode() for name in names]
+            self.headings = [*dict.fromkeys([*self.headings, *headings])]
+            if len(self.headings) > COLUMNS_MAX:
+                raise InvalidRequest(
+                    f"The objects have more than {COLUMNS_MAX:,} different keys: remove those that "
+                    "are not needed."
+                )
+            if len(self._readers) == _READERS_MAX:
+                self._readers.clear()
+            reader = self._readers[names] = RowReader(headings, self.find_columns(headings))
+            self._has_plain_keys &= reader.is_plain
+            self._unused_keys |= dict.fromkeys(reader.unused)
         return reader

@@ -8,13 +8,13 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from datetime import datetime
 from pathlib import Path
 from secrets import token_hex
 from typing import Any, Literal, TextIO, TypeAlias
 
 from distinv.errors import InvalidRequest
 from distinv.inventory.files.words import MONTHS, NO, YES
+from distinv.inventory.files.workbook_loader import EXPORTED_AT
 
 WrittenFormat: TypeAlias = Literal["csv", "jsonl", "xlsx"]
 
@@ -171,7 +171,7 @@ def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[
     options = {"constant_memory": True, "use_zip64": True}
     try:
         with path.open("wb") as file, xlsxwriter.Workbook(file, options) as book:
-            book.set_properties({"created": datetime(2000, 1, 1)})  # equal rows, equal bytes
+            book.set_properties({"created": EXPORTED_AT})  # equal rows, equal bytes
             sheet, text = book.add_worksheet(), book.add_format({"num_format": "@"})
             sheet.set_column(0, 1, 30)
             sheet.freeze_panes(1, 0)

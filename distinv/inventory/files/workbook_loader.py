@@ -1,0 +1,190 @@
+"""Load a workbook within limits on memory and time; the child process of `workbook`.
+
+calamine keeps a sheet as a dense rectangle, trusts the counts that a file declares, and aborts the
+process when an allocation fails. A few kilobytes of xlsx, xlsb, xls or ods can ask for terabytes,
+each format in its own ways. Limits enforced by the operating system cover all of them.
+"""
+
+from __future__ import annotations
+
+import os
+import pickle
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from datetime import date, datetime
+from itertools import islice
+from typing import IO, Any, Literal, TypeAlias
+from zipfile import BadZipFile, ZipFile
+
+UNPACKED_BYTES_MAX = 1 << 30
+"""The largest export, a full sheet, unpacks to about a third of this."""
+COMPRESSION_MAX = 200
+"""Real workbooks are compressed 5 to 50 times, zip bombs 1,000 times."""
+SMALL_BYTES = 8 << 20
+"""Up to this unpacked size any compression is accepted."""
+MEMORY_BYTES_MAX = 2 << 30
+SHEET_ROWS_MAX = 1 << 20
+SHEETS_MAX = 256
+EXPORTED_AT = datetime(2000, 1, 1)
+"""The modification time in every export. A spreadsheet program changes it when it saves."""
+TOO_LARGE = (
+    "it is far larger than the size of the file suggests. Delete stray cells and repeated rows "
+    "below or beside the table (Ctrl+End finds the last cell), or save the table as CSV UTF-8"
+)
+
+_CELL_BYTES = 32
+"""calamine's memory for each cell of the rectangle, empty or not."""
+_CHUNK_ROWS = 1_000
+
+Record: TypeAlias = tuple[Literal["export", "sheet", "rows", "error", "end"], Any]
+"""`export`: distinv wrote the file. `sheet`: the name of the sheet that is loaded next. `rows`: a
+pickled list of its (line, cells). `error`: the reason why loading stopped. `end`: nothing
+is missing."""
+
+
+class _Rejected(Exception):
+    """The workbook exceeds a limit, or lacks the requested sheet."""
+
+
+def unpacked_bytes_max(file_bytes: int) -> int:
+    return min(max(SMALL_BYTES, COMPRESSION_MAX * file_bytes), UNPACKED_BYTES_MAX)
+
+
+def cpu_seconds(unpacked_bytes: int) -> int:
+    """Allow about ten times what an ordinary workbook needs."""
+    return 5 + (unpacked_bytes >> 20)
+
+
+def _memory_bytes(unpacked_bytes: int) -> int:
+    return min((256 << 20) + 16 * unpacked_bytes, MEMORY_BYTES_MAX)
+
+
+def load_untrusted(
+    file: IO[bytes], wanted: str | None, restrict: Callable[[int], None] = lambda size: None
+) -> Iterator[Record]:
+    """Yield the visible sheets, or the `wanted` one. `restrict` is given the size to allow for."""
+    try:
+        yield from _load(file, wanted, restrict)
+        yield "end", None
+    except (KeyboardInterrupt, GeneratorExit):
+        raise
+    except _Rejected as error:
+        yield "error", str(error)
+    except MemoryError:
+        yield "error", TOO_LARGE
+    except BaseException as error:  # a Rust panic is not an Exception
+        advice = (
+            "it is damaged, has a password, or has stray cells far from the table "
+            f"({error!s:.200}). Open it in a spreadsheet program, and save the table as CSV UTF-8"
+        )
+        yield "error", advice
+
+
+def _load(file: IO[bytes], wanted: str | None, restrict: Callable[[int], None]) -> Iterator[Record]:
+    from python_calamine import CalamineWorkbook, SheetTypeEnum, SheetVisibleEnum
+
+    file_bytes = file.seek(0, os.SEEK_END)
+    restrict(file_bytes)
+    size, is_export = _inspect_archive(file)
+    size = max(size, file_bytes)
+    if size > unpacked_bytes_max(file_bytes):
+        raise _Rejected(
+            f"it unpacks to {size:,} bytes, and the limit for a file of its size is "
+            f"{unpacked_bytes_max(file_bytes):,}. Save the table as CSV UTF-8"
+        )
+    restrict(size)  # an archive that understates its size runs into these limits
+    if is_export:
+        yield "export", None
+    file.seek(0)
+    book = CalamineWorkbook.from_filelike(file)
+    if wanted is not None and wanted not in book.sheet_names:
+        names = ", ".join(map(repr, book.sheet_names))
+        raise _Rejected(f"it has no sheet {wanted!r:.60}: there are {names:.500}")
+    visible = [
+        each.name
+        for each in book.sheets_metadata
+        if each.visible == SheetVisibleEnum.Visible and each.typ == SheetTypeEnum.WorkSheet
+    ]
+    if wanted is None and len(visible) > SHEETS_MAX:
+        raise _Rejected(f"it has more than {SHEETS_MAX} sheets. Name one with sheet= (--sheet)")
+    output_bytes = (2 << 20) + 4 * size  # ods can repeat one row a million times
+    for name in dict.fromkeys(visible) if wanted is None else [wanted]:
+        yield "sheet", name
+        for chunk in _chunks(book.get_sheet_by_name(name), _memory_bytes(size) // _CELL_BYTES):
+            output_bytes -= len(chunk)
+            if output_bytes < 0:
+                raise _Rejected(TOO_LARGE)
+            yield "rows", chunk
+
+
+def _inspect_archive(file: IO[bytes]) -> tuple[int, bool]:
+    """Return the declared unpacked size, and whether the file is an unchanged export."""
+    try:
+        archive = ZipFile(file)
+    except BadZipFile:  # xls is not compressed
+        return 0, False
+    properties = b""
+    with archive:
+        with suppress(KeyError), archive.open("docProps/core.xml") as part:
+            properties = part.read(4_096)
+        size = sum(each.file_size for each in archive.infolist())
+    return size, f">{EXPORTED_AT.isoformat()}Z</dcterms:modified>".encode() in properties
+
+
+def _chunks(sheet: Any, cells_max: int) -> Iterator[bytes]:
+    if sheet.end is None:
+        return
+    height = sheet.end[0] + 1
+    if height > SHEET_ROWS_MAX or height * sheet.width > cells_max:
+        raise _Rejected(TOO_LARGE)
+    rows = (each for each in enumerate(sheet.iter_rows(), 1) if each[1].count("") < len(each[1]))
+    while True:
+        texts: dict[str, str] = {}  # pickle stores identical strings once
+        chunk = [
+            (line, [texts.setdefault(v, v) if type(v) is str else _cell(v) for v in row])
+            for line, row in islice(rows, _CHUNK_ROWS)
+        ]
+        if not chunk:
+            return
+        yield pickle.dumps(chunk)
+
+
+def _cell(value: Any) -> Any:
+    if type(value) is float and value.is_integer():
+        return int(value)  # a spreadsheet knows no other numbers
+    if isinstance(value, datetime) and (value.hour or value.minute):
+        return value.isoformat(" ")
+    return value.strftime("%Y-%m-%d") if isinstance(value, date) else value
+
+
+def main(wanted: str | None) -> None:
+    """Read a workbook from standard input, and write pickled records to standard output."""
+    import python_calamine  # noqa: F401  (counted as part of the initial address space)
+
+    if sys.platform == "win32":
+        records = load_untrusted(sys.stdin.buffer, wanted)
+    else:
+        records = load_untrusted(sys.stdin.buffer, wanted, _resource_limiter())
+    for record in records:
+        pickle.dump(record, sys.stdout.buffer)
+        sys.stdout.buffer.flush()  # after an abort, the parent can still name the sheet
+
+
+def _resource_limiter() -> Callable[[int], None]:
+    import resource
+
+    kinds = resource.RLIMIT_AS, resource.RLIMIT_CPU, resource.RLIMIT_CORE
+    inherited = [resource.getrlimit(kind) for kind in kinds]
+    used_bytes = 0
+    with suppress(OSError), open("/proc/self/statm") as statm:
+        used_bytes = int(statm.read().split()[0]) * resource.getpagesize()
+
+    def restrict(size: int) -> None:
+        limits = used_bytes + _memory_bytes(size), cpu_seconds(size), 0
+        for kind, limit, (soft, hard) in zip(kinds, limits, inherited):
+            allowed = limit if soft == resource.RLIM_INFINITY else min(limit, soft)
+            with suppress(ValueError, OSError):  # macOS rejects a limit on the address space
+                resource.setrlimit(kind, (allowed, hard))
+
+    return restrict
