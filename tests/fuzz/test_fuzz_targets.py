@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tracemalloc
 from functools import cache
 from pathlib import Path
@@ -18,7 +19,7 @@ from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.queries import Query
 from distinv.testing.fuzzing import __main__ as command
-from distinv.testing.fuzzing import campaign
+from distinv.testing.fuzzing import campaign, files
 from distinv.testing.fuzzing.corpus import captured, questions, work
 from distinv.testing.fuzzing.inbox import Outsider
 from distinv.testing.fuzzing.registry import TARGETS, chosen, untrusted_functions
@@ -32,7 +33,7 @@ LITTLE = settings(
 )
 NAMES = sorted(TARGETS)
 SCENES = [name for name in NAMES if TARGETS[name].remembers]
-DECODERS = [name for name in NAMES if not TARGETS[name].remembers]
+DECODERS = [name for name in NAMES if not TARGETS[name].remembers and TARGETS[name].cost == 1]
 
 
 def test_every_function_for_untrusted_bytes_has_a_target() -> None:
@@ -44,10 +45,11 @@ def test_every_function_for_untrusted_bytes_has_a_target() -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 def test_a_short_campaign(name: str) -> None:
-    report = campaign.run_seed(name, 5, 600)
+    count = 600 // TARGETS[name].cost
+    report = campaign.run_seed(name, 5, count)
     assert [failure.problem for failure in report.failures] == []
-    assert report.inputs == 600
-    assert sum(report.outcomes.values()) == 600
+    assert report.inputs == count
+    assert sum(report.outcomes.values()) == count
 
 
 def test_every_message_of_a_datagram_may_raise_the_term_by_a_step() -> None:
@@ -195,6 +197,16 @@ def test_what_an_outsider_sends_takes_up_no_memory() -> None:
         tracemalloc.stop()
     assert after - before < 1 << 20
     assert peak - before < 4 << 20
+
+
+def test_the_file_targets_interrupt_an_input_at_their_limits(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(files, "CPU_SECONDS", 0.05)
+    with pytest.raises(AssertionError, match="CPU time"), files.limited():
+        re.fullmatch(r"(a+)+b", "a" * 30)
+    with pytest.raises(MemoryError), files.limited():
+        bytes(2 * files.MEMORY_BYTES)
 
 
 def test_a_failure_is_told_with_what_repeats_it(

@@ -223,7 +223,8 @@ def run(
     failed = False
     for each in chosen(target):
         started = time.perf_counter()
-        shares = seeds_of(each, seed, datagrams, per_seed)
+        count = max(1, datagrams // each.cost) if target == "all" else datagrams
+        shares = seeds_of(each, seed, count, per_seed)
         total, first_peak = Report(each.name), 0
         for report in _reports(each, shares, jobs):
             total.add(report)

@@ -12,6 +12,7 @@ from distinv.testing.fuzzing import (
     answering,
     copies,
     decoders,
+    files,
     inbox,
     journals,
     links,
@@ -31,6 +32,7 @@ TARGETS: dict[str, Target] = {
         *links.TARGETS,
         *inbox.TARGETS,
         *answering.TARGETS,
+        *files.TARGETS,
     )
 }
 

@@ -53,6 +53,8 @@ class Target:
     check_every: int
     remembers: bool = False
     """What comes of an input depends on those before it: a reproducer needs them all."""
+    cost: int = 1
+    """A slow target gets this many times fewer inputs in a campaign over all targets."""
 
 
 class Decoding:
