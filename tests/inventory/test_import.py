@@ -394,3 +394,15 @@ def test_progress_is_told(shop: CheckedStore, write: Write) -> None:
 def test_wrong_options_are_refused(shop: CheckedStore, write: Write, options: Any) -> None:
     with pytest.raises(InvalidRequest):
         shop.import_file(write("sku\nA\n"), **options)
+
+
+def test_import_does_not_reopen_a_location_created_meanwhile(
+    shop: CheckedStore, write: Write
+) -> None:
+    def quarantine(done: int, lines: int) -> None:
+        if not done:
+            shop.put_location("damaged", sellable=False)
+
+    path = write("sku,location,on_hand\nA,damaged,3\n")
+    assert shop.import_file(path, kind="set", progress=quarantine).applied == 1
+    assert [each.sellable for each in shop.list_locations() if each.name == "damaged"] == [False]

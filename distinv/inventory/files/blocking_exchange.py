@@ -169,7 +169,7 @@ def _show_items(inventory: BlockingInventory, look: Callable[[Sequence[ItemRow]]
 
 def _send(inventory: BlockingInventory, job: Import, show: ShowProgress, *, skip: bool) -> None:
     for part in _parts(inventory._run_blocking(job.locations_to_create), 1_000):
-        inventory.execute([calls.put_location(name) for name in part])
+        inventory.execute([calls.put_location(name, sellable=None) for name in part])
     under_way: deque[tuple[Batch, Any]] = deque()
     most = 1 if job.again else UNDER_WAY  # where another file turns up, nothing more may be sent
     has_begun = False

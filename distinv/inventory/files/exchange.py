@@ -170,7 +170,7 @@ async def _show_items(inventory: AsyncInventory, look: Callable[[Sequence[ItemRo
 
 async def _send(inventory: AsyncInventory, job: Import, show: ShowProgress, *, skip: bool) -> None:
     for part in _parts(await inventory._run_blocking(job.locations_to_create), 1_000):
-        await inventory.execute([calls.put_location(name) for name in part])
+        await inventory.execute([calls.put_location(name, sellable=None) for name in part])
     under_way: deque[tuple[Batch, Any]] = deque()
     most = 1 if job.again else UNDER_WAY  # where another file turns up, nothing more may be sent
     has_begun = False
