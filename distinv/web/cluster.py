@@ -10,6 +10,7 @@ from datetime import datetime
 from attrs import frozen
 
 from distinv.client.status import ClusterStatus
+from distinv.inventory import asks
 from distinv.rights import RIGHTS
 from distinv.web.operations import Call, operation
 from distinv.web.requests import HandOver, Promotion, Removal
@@ -41,33 +42,47 @@ class Revoked:
     used_lately: bool
 
 
+async def _check_credential(call: Call) -> None:
+    """Raise PermissionDenied for a revoked or expired credential, to which servers list themselves.
+
+    Every valid credential may make this query, and a server answers it without a quorum.
+    """
+    if call.client._claims is not None:
+        await call.client._ask(asks.resolve("-"), {"read": "local"})
+
+
 @operation("GET", "/cluster")
 async def cluster(call: Call) -> ClusterStatus:
     """Who leads, who follows, and how far each server has come."""
+    await _check_credential(call)
     return await call.client.cluster()
 
 
 @operation("POST", "/cluster/hand-over", status=204)
 async def transfer_leadership(call: Call, body: HandOver) -> None:
     """Let another voter lead, by default the best follower."""
+    await _check_credential(call)
     await call.client.transfer_leadership(body.server)
 
 
 @operation("POST", "/cluster/promote", status=204)
 async def promote_server(call: Call, body: Promotion) -> None:
     """Give a server a vote."""
+    await _check_credential(call)
     await call.client.promote_server(body.server)
 
 
 @operation("POST", "/cluster/remove", status=204)
 async def remove_server(call: Call, body: Removal) -> None:
     """Take a server's vote."""
+    await _check_credential(call)
     await call.client.remove_server(body.server, confirmed=body.confirmed)
 
 
 @operation("POST", "/cluster/leave", status=204)
 async def dismiss_server(call: Call, body: Removal) -> None:
     """Take a server's vote, and let it stop."""
+    await _check_credential(call)
     await call.client.dismiss_server(body.server, confirmed=body.confirmed)
 
 

@@ -10,6 +10,7 @@ import subprocess
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
 
+import anyio
 import httpx
 import pytest
 import trustme
@@ -87,13 +88,27 @@ async def test_metrics_are_not_served_under_a_foreign_host_name(needs_credential
 
 
 @in_virtual_time
-async def test_a_foreign_credential_learns_no_address():
+@pytest.mark.parametrize("key", [new_key(), KEY], ids=["foreign", "revoked"])
+async def test_an_invalid_credential_learns_no_address(key):
     async with shop() as app, app.router.lifespan_context(app):
-        call = Caller(app, authorization=f"Bearer {token(new_key())}")
+        await Caller(app)("PUT", "/revocations/ann")
+        call = Caller(app, authorization=f"Bearer {token(key)}")
         for operation, path, value in every_request():
             refused = await call(operation.method, path, value)
             assert refused.status == 403, path
             assert not ADDRESS.search(refused.body), refused.body
+
+
+@in_virtual_time
+async def test_a_valid_credential_sees_the_servers_without_a_quorum():
+    async with MemoryCluster(key=KEY) as cluster:
+        till = make_credential(KEY, make_claims("till", "sell"))
+        async with cluster.client(None, key=till) as client:
+            await client.whoami()
+            for server in await cluster.followers():
+                await cluster.crash(server)
+            await anyio.sleep(3)
+            assert (await Caller(make_app(client))("GET", "/cluster")).json["leader"] is None
 
 
 @in_virtual_time
