@@ -210,7 +210,7 @@ class InventoryClient(AsyncInventory):
             raise _called_outside()
         self._left = True
         if self._driver is not None:
-            self._driver.stop()
+            self._driver.close()
         await close_stack(self._stack, error)
 
     async def _open(self, stack: AsyncExitStack) -> ClientDriver:

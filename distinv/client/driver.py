@@ -9,6 +9,7 @@ that the servers work meanwhile.
 from __future__ import annotations
 
 import logging
+import os
 import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -69,6 +70,7 @@ class ClientDriver:
         """How the command would have ended whose caller was the last to leave before the answer."""
         self.noticed: dict[Notice, None] = {}
         """What a person should know, the last of it."""
+        self._pid = os.getpid()
         self._transport = transport
         self._group = group
         self._new_future = future_maker()
@@ -91,6 +93,13 @@ class ClientDriver:
         """End every open call. The tasks are the group's to cancel."""
         self.session.end_all(monotonic_us())
         self._hand_out()
+
+    def close(self) -> None:
+        """`stop`, and tell the servers so. A forked child must not: it would reuse a nonce."""
+        self.stop()
+        if self.failure is None and os.getpid() == self._pid:
+            with self._ending_calls():
+                self._transport.send(self.session.goodbye(monotonic_us()))
 
     async def call(self, take_in: Callable[[int], int]) -> Completion:
         """See `begin` and `end`."""
