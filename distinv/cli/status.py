@@ -22,7 +22,7 @@ GLANCE_S = 5.0
 """Who is there answers in milliseconds, on a busy machine in seconds; a digest takes its time."""
 SHOWN = 16
 """Digits of the state digest: enough for eyes. `--json` has all."""
-NOT_CHECKED = "commits were not checked, since the servers run an earlier release"
+NOT_CHECKED = "no commit was tested, since the leader runs an earlier release"
 
 
 def add_to(commands: Commands) -> None:

@@ -26,6 +26,8 @@ class CommitChecks:
         """Clients, and the numbers of their requests: the next entry answers them."""
         self.stalled_us = 0
         """How long this server has waited in vain to apply an entry, as of the last `monitor`."""
+        self.leader_last_index = 0
+        """By the leader's last heartbeat."""
         self._applied = -1
         self._expected_since: int | None = None
         self._check_at = 0
@@ -55,7 +57,8 @@ class CommitChecks:
         if node.applied != self._applied:
             self._applied, self._expected_since = node.applied, None
             self._check_at = now + interval_us
-        expected = node.log.last_index > node.applied
+        follows = node.leader not in (None, node.self_id)
+        expected = max(node.log.last_index, self.leader_last_index if follows else 0) > node.applied
         if now >= self._check_at:
             self._check_at = now + interval_us
             expected |= self._request_entry(now)

@@ -525,6 +525,11 @@ class Engine:
             if self.multicaster.wants_acks and type(message) is AppendAck:
                 self.multicaster.on_ack(incoming.peer, message, now)
 
+    def _on_heartbeat(self, incoming: Incoming, message: messages.Heartbeat, now: int) -> None:
+        self._on_core_message(incoming, message, now)
+        if incoming.fresh and message.ballot == self.node.leader_ballot:
+            self.control.commits.leader_last_index = message.last_index
+
     def _on_multicast_body(self, incoming: Incoming, message: MulticastBody, now: int) -> None:
         if (
             incoming.known
@@ -797,6 +802,7 @@ _CLIENT_MESSAGES: dict[type, Any] = {
 
 _MESSAGES: dict[type, Any] = {
     **dict.fromkeys(_CLIENT_MESSAGES, Engine._on_client_message),
+    messages.Heartbeat: Engine._on_heartbeat,
     messages.Goodbye: Engine._on_goodbye,
     MulticastBody: Engine._on_multicast_body,
     **dict.fromkeys(NEIGHBOUR_MESSAGES, Engine._on_neighbour_message),

@@ -7,6 +7,7 @@ from roster_stage import MS, Shop, status
 
 from distinv.client.open_calls import Completion
 from distinv.errors import InvalidRequest
+from distinv.inventory import calls
 from distinv.server import commit_checks
 from distinv.server.engine import Engine
 from distinv.testing.simulator.servers import SimServer
@@ -88,3 +89,16 @@ def test_a_monitored_server_notices_a_stall_in_an_idle_shop(
     assert monitor(shop, server, 16) >= 5
     monkeypatch.undo()
     assert monitor(shop, server, 2) == 0
+
+
+def test_a_follower_notices_entries_that_do_not_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
+    """By the heartbeats: a leader of an earlier release cannot be asked for an entry."""
+    monkeypatch.setattr(commit_checks, "NOOP_REQUESTS_SINCE", 255)
+    shop = Shop(3)
+    shop.settle()
+    shop.put_mugs()
+    follower = next(each for each in shop.servers if not each.leads)
+    assert monitor(shop, follower, 12) == 0
+    drop_appends(monkeypatch)
+    shop.till.submit(calls.receive({"mug": 1}))
+    assert monitor(shop, follower, 8) >= 5
