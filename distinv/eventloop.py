@@ -11,7 +11,7 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable, Generator
-from contextlib import AsyncExitStack
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from threading import get_ident
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -81,6 +81,71 @@ def future_maker() -> Callable[[], Future[Any]]:
     """What makes futures in the running event loop."""
     loop = _asyncio_loop()
     return _EventFuture if loop is None else loop.create_future
+
+
+def threadsafe_scheduler() -> Callable[[Callable[[], object]], object]:
+    """Return a function by which any thread can have a callback run in the present event loop.
+
+    That function does not wait, and raises RuntimeError once the loop has ended.
+    """
+    loop = _asyncio_loop()
+    if loop is not None:
+        return loop.call_soon_threadsafe
+    from trio.lowlevel import current_trio_token
+
+    return current_trio_token().run_sync_soon
+
+
+class Detached:
+    """Keeps an async context manager entered in a task of its own, so any task can close it.
+
+    A task group must be left by the task that entered it, but each cell of a notebook is another
+    task. The context is also left when the event loop ends.
+    """
+
+    def __init__(self, resource: AbstractAsyncContextManager[object]) -> None:
+        self._resource = resource
+        self._entered, self._closing, self._ended = anyio.Event(), anyio.Event(), anyio.Event()
+        self._error: Exception | None = None
+        self._task: object = None
+        """asyncio keeps only weak references to tasks."""
+
+    async def open(self) -> None:
+        """Enter the context, or raise its error."""
+        if (loop := _asyncio_loop()) is not None:
+            self._task = loop.create_task(self._hold())
+        else:
+            from trio.lowlevel import spawn_system_task
+
+            self._task = spawn_system_task(self._hold)
+        try:
+            await self._entered.wait()
+        except BaseException:
+            self._closing.set()
+            raise
+        self._raise_error()
+
+    async def aclose(self) -> None:
+        """Leave the context. A caller that is cancelled does not keep it open."""
+        self._closing.set()
+        await self._ended.wait()
+        self._raise_error()
+
+    async def _hold(self) -> None:
+        try:
+            async with self._resource:
+                self._entered.set()
+                await self._closing.wait()
+        except Exception as error:
+            self._error = error
+        finally:
+            self._entered.set()
+            self._ended.set()
+
+    def _raise_error(self) -> None:
+        error, self._error = self._error, None
+        if error is not None:
+            raise error
 
 
 async def close_stack(stack: AsyncExitStack, error: BaseException | None) -> None:

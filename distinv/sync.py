@@ -8,7 +8,7 @@
 The same methods, values and errors as `distinv.InventoryClient`, blocking. Any thread may call
 them at any time: one client for a whole web application is right. It opens the network with the
 first call, in each process anew, so it may be made at import and before a server forks its
-workers.
+workers. Under gevent a call blocks only its own greenlet.
 """
 
 from __future__ import annotations
@@ -16,21 +16,21 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from concurrent.futures import Future
-from threading import Lock, Thread
 from types import TracebackType
 from typing import Any, Generic, Literal, Self, TypeAlias, TypeVar
 
 import anyio
+import anyio.lowlevel
 from anyio.from_thread import BlockingPortal
 from attrs import frozen
 
 from distinv.client import client, live
+from distinv.client.attempts import Attempts
 from distinv.client.status import ClusterStatus, KnownServer
 from distinv.config import Config
 from distinv.credentials import Claims, RevokedName
 from distinv.discovery.api import DiscoveryFactory
-from distinv.errors import ConfigError
+from distinv.errors import ConfigError, DistinvError
 from distinv.inventory.asks import Ask, ReadOptions
 from distinv.inventory.blocking import BlockingInventory, Stream
 from distinv.inventory.calls import Call
@@ -51,6 +51,7 @@ from distinv.model import (
 )
 from distinv.partitions import client as partitioned
 from distinv.partitions.finishing import FinishReport
+from distinv.runtime.loop_thread import LoopThread
 from distinv.transport.api import Address, TransportFactory
 from distinv.wire.events import Notice
 from distinv.wire.messages import StatusReply
@@ -62,12 +63,12 @@ Key: TypeAlias = bytes | str | os.PathLike[str]
 
 @frozen
 class _Line(Generic[Client]):
-    """The way to the event loop that runs the client, in a thread of its own."""
+    """An asynchronous client, and the way to the event loop that runs it."""
 
-    portal: BlockingPortal
+    portal: LoopThread | BlockingPortal
     client: Client
-    thread: Thread | None
-    """None when the loop belongs to somebody else."""
+    is_borrowed: bool = False
+    """The loop belongs to somebody else, who also closes the client."""
 
 
 class _Threaded(BlockingInventory, Generic[Client]):
@@ -80,12 +81,11 @@ class _Threaded(BlockingInventory, Generic[Client]):
         self._make: Callable[[], Client] = make
         self._backend = backend
         self._closed = False
-        self._locks: dict[int, Lock] = {}
-        """By process: one that was held when the process forked stays locked for ever."""
         self._lines: dict[int, _Line[Client]] = {}
+        """By process: threads do not survive a fork."""
 
     def __enter__(self) -> Self:
-        self._line()
+        self._line().portal.call(lambda: None)  # raises if the network cannot be opened
         return self
 
     def __exit__(
@@ -100,13 +100,10 @@ class _Threaded(BlockingInventory, Generic[Client]):
         """End the calls that are still open in other threads, and close the network."""
         if sys.is_finalizing():
             return  # see `_line`
-        process = os.getpid()
-        with self._locks.setdefault(process, Lock()):
-            self._closed = True
-            line = self._lines.pop(process, None)
-            if line is not None and line.thread is not None:
-                line.portal.call(line.portal.stop)
-                line.thread.join()
+        self._closed = True
+        line = self._lines.get(os.getpid())
+        if line is not None and not line.is_borrowed and isinstance(line.portal, LoopThread):
+            line.portal.stop()
 
     def _line(self) -> _Line[Client]:
         """Raises ConfigError when closed, and in a `__del__` at the very end of the program.
@@ -118,43 +115,34 @@ class _Threaded(BlockingInventory, Generic[Client]):
             raise ConfigError(
                 "the program ends, and its connections have ended: close things before"
             )
+        if self._closed:
+            raise ConfigError(f"this {type(self).__name__} is closed: make another one")
         process = os.getpid()
-        line = self._lines.get(process)
-        if line is not None:
-            return line
-        with self._locks.setdefault(process, Lock()):
+        return self._lines.get(process) or self._open(process)
+
+    def _open(self, process: int) -> _Line[Client]:
+        """Start the loop, unless another thread or greenlet has just done so."""
+        made = self._make()
+        loop = LoopThread(made, self._backend, on_end=lambda: self._lines.pop(process, None))
+        line = self._lines.setdefault(process, _Line(loop, made))
+        if line.portal is loop:
+            loop.start()
             if self._closed:
-                raise ConfigError(f"this {type(self).__name__} is closed: make another one")
-            if process not in self._lines:
-                self._lines[process] = self._open()
-            return self._lines[process]
-
-    def _open(self) -> _Line[Client]:
-        """Run an event loop in a thread. Nothing waits for that when the program ends."""
-        opened: Future[_Line[Client]] = Future()
-
-        async def serve() -> None:
-            async with BlockingPortal() as portal, self._make() as entered:
-                opened.set_result(_Line(portal, entered, thread))
-                await portal.sleep_until_stopped()
-
-        def run() -> None:
-            try:
-                anyio.run(serve, backend=self._backend)
-            except BaseException as error:
-                if opened.done():
-                    raise
-                opened.set_exception(error)
-
-        thread: Thread = Thread(target=run, name="distinv client", daemon=True)
-        thread.start()
-        return opened.result()
+                loop.stop()
+        return line
 
     # --- what it does for the methods ---------------------------------------------------------
 
     def _command(self, call: Call[T], timeout: float | None) -> T:
         line = self._line()
-        return line.portal.call(line.client._command, call, timeout)
+        try:
+            return line.portal.call(line.client._command, call, timeout)
+        except DistinvError:
+            raise
+        except BaseException:  # Ctrl-C, or a time limit of gevent or of a task queue
+            if call.idempotency_key and isinstance(line.client, client.InventoryClient):
+                _leave_in_doubt(line, line.client._attempts, call.idempotency_key)
+            raise
 
     def _begin(self, call: Call[Any], timeout: float | None) -> Any:
         line = self._line()
@@ -182,6 +170,17 @@ class _Threaded(BlockingInventory, Generic[Client]):
     def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
         line = self._line()
         return line.portal.call(lambda: line.client.resolve(key, timeout=timeout))
+
+
+def _leave_in_doubt(line: _Line[Client], attempts: Attempts, key: str) -> None:
+    """Keep the answer to an interrupted call, which nobody will see, from settling its key."""
+
+    async def once_it_has_begun() -> None:
+        await anyio.lowlevel.checkpoint()
+        attempts.doubt(key)
+
+    attempts.doubt(key)
+    line.portal.start_task_soon(once_it_has_begun)
 
 
 class InventoryClient(_Threaded[client.InventoryClient]):
@@ -213,6 +212,7 @@ class InventoryClient(_Threaded[client.InventoryClient]):
         tracer: client.Tracer | None = None,
     ) -> None:
         """What `distinv.InventoryClient` takes; `backend` is the event loop, asyncio or trio.
+        Under gevent it is always asyncio.
 
         Raises ConfigError and PluginError.
         """
@@ -238,11 +238,11 @@ class InventoryClient(_Threaded[client.InventoryClient]):
         super().__init__(make, backend)
 
     @classmethod
-    def _around(cls, entered: client.InventoryClient, portal: BlockingPortal) -> Self:
+    def _around(cls, entered: client.InventoryClient, portal: LoopThread | BlockingPortal) -> Self:
         """The blocking form of a client that is open in the loop of `portal`."""
         made = cls(entered._cluster_name)
         made._claims = entered._claims
-        made._lines[os.getpid()] = _Line(portal, entered, None)
+        made._lines[os.getpid()] = _Line(portal, entered, is_borrowed=True)
         return made
 
     # --- the cluster --------------------------------------------------------------------------
@@ -441,6 +441,7 @@ class LiveStock(live.LiveReads):
     def _live(self) -> live.LiveStock:
         line, process = self._client._line(), os.getpid()
         if process not in self._running:
+            line.portal.call(lambda: None)  # raises if the network cannot be opened
             made = live.LiveStock(line.client)
             if self._running.setdefault(process, made) is made:
                 line.portal.start_task_soon(made._follow)

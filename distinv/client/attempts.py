@@ -19,7 +19,6 @@ move to a Bloom filter, where they stay in doubt: an overflow can only turn "not
 from __future__ import annotations
 
 import os
-import threading
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from hashlib import blake2b
@@ -38,6 +37,7 @@ from distinv.errors import (
 )
 from distinv.inventory.protocol.commands import parse_session_key, session_key
 from distinv.model import Count, Reservation
+from distinv.threads import native_lock
 
 T = TypeVar("T")
 _Name: TypeAlias = tuple[str, str]
@@ -76,7 +76,7 @@ class _Table:
 
     def renew_lock(self) -> None:
         """A lock that another thread held during a fork would stay locked in the child."""
-        self.lock = threading.Lock()
+        self.lock = native_lock()
 
     def enter(self, name: _Name) -> _Key:
         """Return the entry of a key, and make room for it if it is new."""

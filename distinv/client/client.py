@@ -57,7 +57,7 @@ from distinv.errors import (
     Unavailable,
     WrongEventLoop,
 )
-from distinv.eventloop import close_stack, task_check
+from distinv.eventloop import Detached, close_stack, task_check
 from distinv.inventory import asks
 from distinv.inventory.asks import Ask, ReadOptions
 from distinv.inventory.calls import Call
@@ -103,6 +103,8 @@ class Tracer(Protocol):
 
 class InventoryClient(AsyncInventory):
     """A client of the cluster `cluster_name`: an async context manager, entered once.
+
+    Where no `async with` block fits, as in a notebook, use `open` and `aclose`.
 
     It belongs to the event loop in which it was entered. From another one, such as that of a
     second `asyncio.run`, every call raises `WrongEventLoop`, and nothing is sent.
@@ -177,6 +179,7 @@ class InventoryClient(AsyncInventory):
         self._is_called_inside: Callable[[], bool] = lambda: True
         """Whether a task of the event loop calls in which it was entered."""
         self._left = False
+        self._detached: Detached | None = None
         self._endpoint: Endpoint | None = None
         self._attempts = Attempts(self._cluster_name, self._cluster_id)
 
@@ -212,6 +215,30 @@ class InventoryClient(AsyncInventory):
         if self._driver is not None:
             self._driver.close()
         await close_stack(self._stack, error)
+
+    async def open(self) -> Self:
+        """Open the network without `async with`, and return this client.
+
+        It stays open until any task of this event loop awaits `aclose`, or the loop ends. Raises
+        ConfigError for an address that cannot be bound, or if the client was opened before.
+        """
+        detached = Detached(self)
+        await detached.open()
+        self._detached = detached
+        return self
+
+    async def aclose(self) -> None:
+        """End the open calls and close the network. Closing a closed client does nothing.
+
+        Raises ConfigError inside `async with`, which closes the client itself.
+        """
+        if self._left or self._driver is None:
+            return
+        if self._detached is None:
+            raise ConfigError("aclose() is for a client from open(): leave `async with` instead")
+        if not self._is_called_inside():
+            raise _called_outside()
+        await self._detached.aclose()
 
     async def _open(self, stack: AsyncExitStack) -> ClientDriver:
         config = self._config
@@ -638,7 +665,9 @@ class InventoryClient(AsyncInventory):
         if self._left:
             raise ConfigError("this InventoryClient is closed: make another one")
         if driver is None:
-            raise ConfigError("use the client inside its context: async with InventoryClient(…)")
+            raise ConfigError(
+                "use the client inside its context, async with InventoryClient(…), or open() it"
+            )
         if driver.failure is not None:
             raise driver.failure
         return driver

@@ -87,8 +87,8 @@ CALLS: dict[str, Callable[[InventoryClient], Any]] = {
 
 def test_every_method_is_tried() -> None:
     public = inspect.getmembers(InventoryClient, inspect.isfunction)
-    sends_nothing = "counters"
-    assert sorted([*CALLS, sends_nothing]) == [
+    send_nothing = "counters", "open", "aclose"
+    assert sorted([*CALLS, *send_nothing]) == [
         name for name, _ in public if not name.startswith("_")
     ]
 

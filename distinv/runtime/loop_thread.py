@@ -1,0 +1,180 @@
+"""An event loop in a thread of its own, which blocking callers hand their coroutines to.
+
+anyio's `BlockingPortal` does the same, but waits with the locks of `threading`, which gevent
+replaces. Nothing here takes a lock, so a caller can be interrupted at any point.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import AbstractAsyncContextManager, suppress
+from contextvars import copy_context
+from functools import partial
+from importlib import import_module
+from inspect import isawaitable
+from threading import Thread
+from typing import Any, TypeVar, overload
+
+import anyio
+from anyio.abc import TaskGroup
+
+from distinv.errors import ConfigError, WrongEventLoop
+from distinv.eventloop import threadsafe_scheduler
+from distinv.threads import Signal, native_ident, new_signal, start_native_thread, uses_gevent
+
+T = TypeVar("T")
+
+
+class _Job:
+    """A function to call in the loop, with the context variables of its caller."""
+
+    def __init__(self, function: Callable[[], Any], done: Signal | None) -> None:
+        self.context = copy_context()
+        self.value: Any = None
+        self.error: BaseException | None = None
+        self._function = function
+        self._done = done
+
+    async def run(self) -> None:
+        try:
+            value = self._function()
+            self.value = await value if isawaitable(value) else value
+        except Exception as error:
+            self.finish(error)
+        except BaseException:
+            self.finish(ConfigError("the client's event loop was stopped during this call"))
+            raise
+        else:
+            self.finish(None)
+
+    def finish(self, error: BaseException | None) -> None:
+        self.error = error
+        if self._done is not None:
+            self._done.set()
+
+
+class LoopThread:
+    """Keeps the async context manager `resource` entered, from `start` until `stop`."""
+
+    def __init__(
+        self,
+        resource: AbstractAsyncContextManager[object],
+        backend: str,
+        *,
+        on_end: Callable[[], object],
+    ) -> None:
+        """`on_end` is called when the loop has ended or cannot start, before callers learn it."""
+        self._on_end = on_end
+        self._failure: BaseException | None = None
+        """The error of every call, once the loop has ended."""
+        self._resource = resource
+        self._backend = "asyncio" if uses_gevent() else backend  # gevent removes trio's epoll.
+        self._inbox: deque[_Job] = deque()
+        self._wake: Callable[[], object] = lambda: None
+        self._stopping = False
+        self._thread: Thread | None = None
+        self._ident: int | None = None
+
+    def start(self) -> None:
+        """Start the thread. Calls wait until the resource is entered, or raise its error."""
+        try:
+            self._thread = start_native_thread(self._run, "distinv client")
+        except RuntimeError as error:  # The system has no thread to spare.
+            self._end(error)
+
+    def stop(self) -> None:
+        """Leave the resource, and wait until all calls and the loop have ended."""
+        self._stopping = True
+        self._wait_for(lambda: None)  # This job is not run any more: `_end` finishes it.
+        if self._thread is not None:
+            self._thread.join()
+
+    @overload
+    def call(self, function: Callable[..., Awaitable[T]], /, *arguments: Any) -> T: ...
+    @overload
+    def call(self, function: Callable[..., T], /, *arguments: Any) -> T: ...
+    def call(self, function: Callable[..., Any], /, *arguments: Any) -> Any:
+        """Call a function in the loop and wait for it. It goes on if the wait is interrupted."""
+        job = self._wait_for(partial(function, *arguments))
+        if job.error is not None:
+            raise job.error
+        return job.value
+
+    def start_task_soon(self, function: Callable[[], Awaitable[object]], /) -> None:
+        """Call a function in the loop without waiting for it. Its result is dropped."""
+        self._submit(_Job(function, None))
+
+    def _wait_for(self, function: Callable[[], Any]) -> _Job:
+        if native_ident() == self._ident:
+            raise WrongEventLoop("a blocking client cannot be called from its own event loop")
+        job = _Job(function, done := new_signal())
+        self._submit(job)
+        done.wait()
+        return job
+
+    def _submit(self, job: _Job) -> None:
+        # The loop sets `_wake` or `_failure` before it empties the inbox, so no job is lost.
+        self._inbox.append(job)
+        with suppress(RuntimeError):  # The loop has just ended.
+            self._wake()
+        if self._failure is not None:
+            self._fail_jobs()
+
+    def _take_jobs(self) -> Iterator[_Job]:
+        with suppress(IndexError):
+            while self._failure is not None or not self._stopping:
+                yield self._inbox.popleft()
+
+    def _end(self, failure: BaseException) -> None:
+        self._ident = None  # Another thread may get the same id.
+        self._on_end()
+        self._failure = failure
+        self._fail_jobs()
+
+    def _fail_jobs(self) -> None:
+        for job in self._take_jobs():
+            job.finish(self._failure)
+
+    # --- in the thread ------------------------------------------------------------------------
+
+    def _run(self) -> None:
+        self._ident = native_ident()
+        options = {"loop_factory": _gevent_loop} if uses_gevent() else {}
+        try:
+            anyio.run(self._serve, backend=self._backend, backend_options=options)
+        except BaseException as error:
+            while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
+                error = error.exceptions[0]
+            self._end(error)
+        else:
+            name = type(self._resource).__name__
+            self._end(ConfigError(f"this {name} is closed: make another one"))
+
+    async def _serve(self) -> None:
+        stopped = anyio.Event()
+
+        def start_jobs() -> None:
+            for job in self._take_jobs():
+                job.context.run(self._start, group, job)
+            if self._stopping:
+                stopped.set()
+
+        # The resource is left first: that ends the calls that the group waits for.
+        async with anyio.create_task_group() as group, self._resource:
+            self._wake = partial(threadsafe_scheduler(), start_jobs)
+            start_jobs()
+            await stopped.wait()
+
+    def _start(self, group: TaskGroup, job: _Job) -> None:
+        if (sniffio := sys.modules.get("sniffio")) is not None:
+            # The context of a caller that runs an event loop itself may name another library.
+            sniffio.current_async_library_cvar.set(self._backend)
+        group.start_soon(job.run)
+
+
+def _gevent_loop() -> asyncio.AbstractEventLoop:
+    """Return a loop that lets other greenlets run: threads started from it are greenlets."""
+    return asyncio.SelectorEventLoop(import_module("gevent.selectors").GeventSelector())

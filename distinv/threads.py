@@ -1,0 +1,98 @@
+"""Threads and waits that also work after gevent's monkey patching.
+
+gevent turns threads into greenlets of the main thread. An event loop cannot run in one of those:
+asyncio records the running loop per thread, so every other greenlet would seem to be inside it.
+
+gevent is looked for at each use and not at import, because `gunicorn --preload` imports the
+application first and patches its workers later.
+"""
+
+from __future__ import annotations
+
+import _thread
+import sys
+import threading
+from collections.abc import Callable
+from importlib import import_module
+from typing import Any, Protocol
+
+
+def uses_gevent() -> bool:
+    """Return whether gevent has patched this process."""
+    monkey = sys.modules.get("gevent.monkey")
+    return monkey is not None and any(map(monkey.is_module_patched, ("threading", "socket")))
+
+
+def _unpatched(name: str) -> Any:
+    if uses_gevent():
+        return import_module("gevent.monkey").get_original("_thread", name)
+    return getattr(_thread, name)
+
+
+def native_lock() -> _thread.LockType:
+    """Return a lock of the operating system. Its holder must not switch greenlets."""
+    lock: _thread.LockType = _unpatched("allocate_lock")()
+    return lock
+
+
+def native_ident() -> int:
+    """Return the id of the calling thread of the operating system, never that of a greenlet."""
+    ident: int = _unpatched("get_ident")()
+    return ident
+
+
+def start_native_thread(run: Callable[[], None], name: str) -> threading.Thread | None:
+    """Call `run` in a daemon thread of the operating system; under gevent it has no `Thread`."""
+    if not uses_gevent():
+        thread = threading.Thread(target=run, name=name, daemon=True)
+        thread.start()
+        return thread
+
+    def run_with_hub() -> None:
+        hub = import_module("gevent").get_hub()
+        try:
+            run()
+        finally:
+            hub.destroy(destroy_loop=True)
+
+    _unpatched("start_new_thread")(run_with_hub, ())
+    return None
+
+
+class Signal(Protocol):
+    """Its creator waits for it, and any thread sets it, once."""
+
+    def set(self) -> None: ...
+    def wait(self) -> None: ...
+
+
+def new_signal() -> Signal:
+    """Return a signal whose `wait` blocks only the calling thread, or only the calling greenlet."""
+    return _GreenletSignal() if uses_gevent() else _ThreadSignal()
+
+
+class _ThreadSignal:
+    def __init__(self) -> None:
+        self._lock = _thread.allocate_lock()
+        self._lock.acquire()
+
+    def set(self) -> None:
+        self._lock.release()
+
+    def wait(self) -> None:
+        self._lock.acquire()
+
+
+class _GreenletSignal:
+    def __init__(self) -> None:
+        self._hub = import_module("gevent").get_hub()
+        self._event = import_module("gevent.event").Event()
+
+    def set(self) -> None:
+        if (loop := self._hub.loop) is not None:  # None: the thread of the waiter has ended.
+            loop.run_callback_threadsafe(self._event.set)
+
+    def wait(self) -> None:
+        # Without a timer, a hub that has nothing else to do reports a deadlock (LoopExit).
+        while not self._event.wait(60):
+            pass

@@ -1,0 +1,173 @@
+"""The clients where applications run: gevent workers, notebooks, and threads with an event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Iterator
+from contextvars import ContextVar
+from pathlib import Path
+from typing import Any
+from urllib.request import ProxyHandler, build_opener
+
+import anyio
+import pytest
+from anyio.from_thread import start_blocking_portal
+from attrs import evolve
+from client_shop import Shop
+
+from distinv import Cluster, sync
+from distinv.errors import ConfigError, NoServer, OutcomeUnknown, WrongEventLoop
+from distinv.runtime.loop_thread import LoopThread
+from distinv.testing.cluster import quick
+from distinv.testing.ports import free_port
+from distinv.threads import _ThreadSignal
+from distinv.transport.api import TransportContext
+from distinv.transport.udp import open_udp
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[str]:
+    """The address of a server that has 100 mugs."""
+    config = evolve(quick(), network=evolve(quick().network, beacon_port=free_port()))
+    cluster = Cluster(
+        "shop", data_dir=tmp_path / "node", expect=1, bind="127.0.0.1:0", config=config
+    )
+    with start_blocking_portal() as portal, portal.wrap_async_context_manager(cluster):
+        portal.call(cluster.ready)
+        with sync.InventoryClient("shop", servers=[cluster.address]) as client:
+            client.put_item("MUG")
+            client.receive({"MUG": 100})
+        yield f"localhost:{cluster.address[1]}"
+
+
+@pytest.mark.parametrize("start", ["in the worker", "preloaded, used", "patched, preloaded, used"])
+def test_blocking_client_in_a_gevent_worker_of_gunicorn(
+    server: str, start: str, tmp_path: Path
+) -> None:
+    settings = tmp_path / "gunicorn.conf.py"
+    patch = "from gevent import monkey; monkey.patch_all()" if "patched" in start else ""
+    settings.write_text(f"{patch}\ncontrol_socket_disable = True\ngraceful_timeout = 1")
+    environment = os.environ | {"SHOP_SERVER": server}
+    if "used" in start:
+        environment["SHOP_USED_AT_IMPORT"] = "1"
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        command = [sys.executable, "-m", "gunicorn", "-k", "gevent", "gevent_shop"]
+        command += ["--bind", f"fd://{listener.fileno()}", "--config", str(settings)]
+        command += ["--preload"] if "preloaded" in start else []
+        url = f"http://127.0.0.1:{listener.getsockname()[1]}"
+        gunicorn = subprocess.Popen(
+            command, cwd=Path(__file__).parent, env=environment, pass_fds=[listener.fileno()]
+        )
+
+    def get(page: str) -> Any:
+        with build_opener(ProxyHandler({})).open(f"{url}/{page}", timeout=60) as response:
+            return json.load(response)
+
+    with gunicorn:
+        try:
+            assert get("sell") == {"queries": 20, "left": 80}
+            assert get("wait") == {"query": 1, "waits": True, "retry": "outcome_unknown"}
+        finally:
+            gunicorn.send_signal(signal.SIGINT)
+
+
+@pytest.mark.parametrize("caller", ["asyncio", "trio"])
+def test_blocking_client_is_called_from_a_running_event_loop(
+    server: str, caller: str, anyio_backend: str
+) -> None:
+    async def cell() -> int:
+        with sync.InventoryClient("shop", servers=[server], backend=anyio_backend) as client:
+            stock = sync.LiveStock(client)
+            stock.wait(client.ship({"MUG": 1}).seq)
+            return stock.available("MUG")
+
+    assert anyio.run(cell, backend=caller) == 99
+
+
+def test_interrupted_blocking_call_leaves_its_key_in_doubt(
+    server: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The client's thread gets the receipt, but the caller never does."""
+    wait = _ThreadSignal.wait
+
+    def interrupted(done: _ThreadSignal) -> None:
+        wait(done)
+        raise KeyboardInterrupt
+
+    with sync.InventoryClient("shop", servers=[server]) as client, monkeypatch.context() as patch:
+        patch.setattr(_ThreadSignal, "wait", interrupted)
+        with pytest.raises(KeyboardInterrupt):
+            client.ship({"MUG": 1}, idempotency_key="interrupted")
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
+        silent.bind(("127.0.0.1", 0))
+        with sync.InventoryClient("shop", servers=[silent.getsockname()], timeout=0.01) as client:
+            with pytest.raises(OutcomeUnknown):
+                client.ship({"MUG": 1}, idempotency_key="interrupted")
+            with pytest.raises(NoServer):
+                client.ship({"MUG": 1}, idempotency_key="never sent")
+
+
+def test_blocking_client_that_could_not_open_tries_again(server: str, anyio_backend: str) -> None:
+    problems = [ConfigError("no network yet")]
+
+    async def transport(context: TransportContext) -> Any:
+        if problems:
+            raise problems.pop()
+        return await open_udp(context)
+
+    client = sync.InventoryClient(
+        "shop", servers=[server], transport=transport, backend=anyio_backend
+    )
+    with pytest.raises(ConfigError, match="no network yet"):
+        client.level("MUG")
+    with client:
+        assert client.level("MUG").on_hand == 100
+
+
+def test_loop_thread_passes_context_variables_and_ends_with_stop(anyio_backend: str) -> None:
+    span: ContextVar[str] = ContextVar("span")
+    loop = LoopThread(Shop().client(), anyio_backend, on_end=lambda: None)
+    loop.start()
+    span.set("request 1")
+    assert loop.call(span.get) == "request 1"
+    thread = loop.call(threading.current_thread)
+    with pytest.raises(WrongEventLoop):
+        loop.call(loop.call, span.get)
+    loop.stop()
+    assert not thread.is_alive()
+    with pytest.raises(ConfigError, match="closed"):
+        loop.call(span.get)
+
+
+@pytest.mark.anyio
+async def test_open_and_aclose_work_from_different_tasks() -> None:
+    shop = Shop()
+    inventory = shop.client()
+    async with shop.server():
+        for cell in (inventory.open, lambda: inventory.put_item("MUG"), inventory.aclose):
+            async with anyio.create_task_group() as notebook:
+                notebook.start_soon(cell)
+        assert shop.gate.left
+        await inventory.aclose()
+        with pytest.raises(ConfigError, match="closed"):
+            await inventory.get_item("MUG")
+        with pytest.raises(ConfigError, match="only once"):
+            await inventory.open()
+        async with shop.client() as other:
+            assert (await other.get_item("MUG")).sku == "MUG"
+            with pytest.raises(ConfigError, match="async with"):
+                await other.aclose()
+
+
+def test_client_from_open_is_closed_when_its_loop_ends(anyio_backend: str) -> None:
+    shop = Shop()
+    inventory = anyio.run(shop.client().open, backend=anyio_backend)
+    assert shop.gate.left
+    asyncio.run(inventory.aclose())
