@@ -3,7 +3,7 @@
     from distinv.sync import InventoryClient
 
     inventory = InventoryClient("shop", key="shop.key")
-    inventory.receive({"85123A": 100}, reference="PO-7")
+    inventory.receive({"85123A": 100}, idempotency_key="PO-7")
 
 The same methods, values and errors as `distinv.InventoryClient`, blocking. Any thread may call
 them at any time: one client for a whole web application is right. It opens the network with the

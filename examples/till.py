@@ -2,13 +2,16 @@
 
 Start servers (`server.py` beside this file, or `distinv serve`), then::
 
-    python examples/till.py shop MUG --receive 100                  # goods come in
-    python examples/till.py shop MUG --sell 6 --reference order-1   # and go out
+    python examples/till.py shop MUG --receive 100 --reference PO-7   # goods come in
+    python examples/till.py shop MUG --sell 6 --reference order-1     # and go out
 
 The client finds the servers by itself. What it cannot do is decide for the application what an
 error means; `settle` shows all there is to decide: not enough stock is an answer, `Unavailable`
-means that the command certainly had no effect, and after `OutcomeUnknown` one asks what became
-of it. Whatever network and servers do, nothing is sold twice and nothing is forgotten.
+means that the call had no effect, and after `OutcomeUnknown` only a receipt or a refusal is an
+answer. Whatever network and servers do, nothing is sold twice and nothing is forgotten.
+
+The till itself may crash, and be run again. So it derives an idempotency key from `--reference`:
+for seven days, the same order takes effect once. Without a reference, each run is a new sale.
 
 The last thing printed with `--json` is one JSON object. Exit status: 0 done, 1 not enough stock
 or nobody reached, 2 wrong usage.
@@ -20,6 +23,8 @@ import argparse
 import json
 import sys
 from collections.abc import Awaitable, Callable
+from functools import partial
+from hashlib import sha256
 
 import anyio
 from attrs import frozen
@@ -71,8 +76,13 @@ async def settle(
     inventory: InventoryClient,
     command: Callable[[], Awaitable[Receipt | Reservation]],
     patience_s: float = PATIENCE_S,
+    *,
+    has_key: bool = False,
 ) -> Settled:
     """Call `command` until it is certain what became of it.
+
+    A command that `has_key`, an idempotency key of its own, is simply sent again after an unknown
+    outcome. Any other one is sent again only when `resolve` says that it had no effect.
 
     A call is never cut short by cancelling it: its own time-out ends it, and tells how. Raises
     the last error when `patience_s` seconds were not enough.
@@ -90,6 +100,11 @@ async def settle(
             await anyio.sleep(PAUSE_S)
         except OutcomeUnknown as error:
             unknown += 1
+            if has_key:
+                if anyio.current_time() > until:
+                    raise
+                await anyio.sleep(PAUSE_S)
+                continue
             outcome = await _resolve(inventory, error, until)
             if outcome is not None:
                 return Settled(outcome, unknown)
@@ -109,17 +124,36 @@ async def _resolve(
             await anyio.sleep(PAUSE_S)
 
 
+def key_of(kind: str, sku: str, reference: str | None) -> str | None:
+    """Return the same idempotency key in every run for one line of an order or a delivery.
+
+    It is a hash because a key has at most 128 characters.
+    """
+    if not reference:
+        return None
+    return f"{kind}-{sha256(ascii((sku, reference)).encode()).hexdigest()[:32]}"
+
+
 async def serve_customer(options: argparse.Namespace) -> dict[str, object]:
-    sku, about = options.sku, {"reference": options.reference}
+    sku, reference = options.sku, options.reference
+
+    async def book(kind: str, command: Callable[..., Awaitable[Receipt]], units: int) -> Settled:
+        key = key_of(kind, sku, reference)
+        send = partial(command, {sku: units}, reference=reference, idempotency_key=key)
+        settled = await settle(inventory, send, has_key=key is not None)
+        if isinstance(settled.outcome, Receipt):
+            # Said at once: the queries below can fail, and nobody must take that for a failed sale.
+            before = " already" if settled.outcome.replayed else ""
+            print(f"till: the {kind} is{before} booked, as seq {settled.seq}", file=sys.stderr)
+        return settled
+
     async with InventoryClient(options.cluster, name=options.name, key=options.key) as inventory:
         if options.receive:
             await inventory.put_item(sku, timeout=PATIENCE_S)  # the servers may be starting, too
-            lines = {sku: options.receive}
-            await settle(inventory, lambda: inventory.receive(lines, **about))
+            await book("delivery", inventory.receive, options.receive)
         sold = True
         if options.sell:
-            lines = {sku: options.sell}
-            sold = (await settle(inventory, lambda: inventory.purchase(lines, **about))).accepted
+            sold = (await book("sale", inventory.purchase, options.sell)).accepted
         level = await inventory.level(sku)
         digest = await inventory.digest()
         cluster = await inventory.cluster(digest=True)
@@ -144,7 +178,7 @@ def main() -> int:
     parser.add_argument("sku", help="what is received or sold")
     parser.add_argument("--receive", metavar="N", type=int, default=0, help="units that come in")
     parser.add_argument("--sell", metavar="N", type=int, default=0, help="units that go out")
-    parser.add_argument("--reference", metavar="TEXT", help="the order's number")
+    parser.add_argument("--reference", metavar="TEXT", help="the order's number: booked once")
     parser.add_argument("--name", default="till", help="who sells, for the ledger (till)")
     parser.add_argument("--key", metavar="FILE", help="the cluster key (`distinv keygen`)")
     parser.add_argument("--backend", choices=("asyncio", "trio"), default="asyncio")

@@ -1,8 +1,8 @@
 """`InventoryClient`: the inventory for an application, wherever in the network it is kept.
 
     async with InventoryClient("shop", key="shop.key") as inventory:
-        await inventory.receive({"85123A": 100}, reference="PO-7")
-        receipt = await inventory.ship({"85123A": 6}, reference="536365")
+        await inventory.receive({"85123A": 100}, idempotency_key="PO-7")
+        receipt = await inventory.ship({"85123A": 6}, idempotency_key="order-1")
 
 It finds the servers by itself, retries, and follows the leader. Every call may be made from any
 task of the event loop that entered the context; from another loop it is refused before anything is

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+from argparse import Namespace
 from collections.abc import Iterator
 from pathlib import Path
 from typing import cast
@@ -13,12 +14,14 @@ from attrs import evolve
 from distinv import InventoryClient
 from distinv.errors import (
     DistinvError,
+    IdempotencyKeyReused,
     InsufficientStock,
     NoLeader,
     OutcomeUnknown,
     UnknownItem,
 )
 from distinv.model import Receipt, Reservation, datetime_of
+from distinv.testing import MemoryCluster
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "examples"))
 
@@ -54,8 +57,9 @@ class Scripted:
             raise end
         return end
 
-    async def settle(self, patience_s: float = 60.0) -> till.Settled:
-        return await till.settle(cast(InventoryClient, self), self.ship, patience_s)
+    async def settle(self, patience_s: float = 60.0, *, has_key: bool = False) -> till.Settled:
+        client = cast(InventoryClient, self)
+        return await till.settle(client, self.ship, patience_s, has_key=has_key)
 
 
 @pytest.fixture(autouse=True)
@@ -110,3 +114,28 @@ async def test_patience_ends() -> None:
         await Scripted(NoLeader()).settle(patience_s=-1.0)
     with pytest.raises(OutcomeUnknown):
         await Scripted(UNKNOWN, resolved=(NoLeader(),)).settle(patience_s=-1.0)
+
+
+async def test_a_command_with_a_key_is_sent_again_after_an_unknown_outcome() -> None:
+    shop = Scripted(UNKNOWN, UNKNOWN, RECEIPT)
+    assert await shop.settle(has_key=True) == till.Settled(RECEIPT, 2)
+    assert shop.asked == []
+    with pytest.raises(OutcomeUnknown):
+        await Scripted(UNKNOWN).settle(patience_s=-1.0, has_key=True)
+
+
+async def test_a_till_that_is_run_again_books_an_order_once(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def available(sku: str, receive: int, sell: int, reference: str | None) -> object:
+        options = Namespace(cluster="shop", name="till", key=None, sku=sku, reference=reference)
+        options.receive, options.sell = receive, sell
+        return (await till.serve_customer(options))["available"]
+
+    async with MemoryCluster(1) as cluster:
+        monkeypatch.setattr(till, "InventoryClient", lambda *given, **more: cluster.client())
+        for sku in ("MUG", "MUG", "TEA"):
+            assert await available(sku, 100, 6, "order-1") == 94
+        with pytest.raises(IdempotencyKeyReused):
+            await available("MUG", 0, 5, "order-1")
+        assert [await available("MUG", 0, 1, None) for _ in range(2)] == [93, 92]
