@@ -11,7 +11,7 @@ import anyio
 import anyio.to_thread
 from starlette.responses import StreamingResponse
 
-from distinv.errors import DistinvError
+from distinv.errors import DistinvError, InvalidRequest
 from distinv.model import ImportReport
 from distinv.web.bodies import Upload
 from distinv.web.operations import Call, operation
@@ -51,6 +51,9 @@ async def import_file(call: Call, query: ImportOptions, file: Upload) -> ImportR
             separator=query.separator,
             count=query.count,
         )
+    except InvalidRequest as error:
+        error.args = (str(error).replace(f"{folder}/", ""),)  # the caller knows no such folder
+        raise
     finally:
         rmtree(folder)  # also when cancelled
 

@@ -35,6 +35,13 @@ async def test_every_operation_refuses_unknown_parameters_and_fields(call):
     assert await last_seq(call) == before
 
 
+async def test_an_unreadable_upload_is_a_400_without_a_local_path(call):
+    for query in "format=xlsx", "encoding=none", "encoding=utf-32":
+        refused = await call("POST", f"/imports/receive?{query}", body=b"sku,quantity\nMUG,1\n")
+        assert refused.status == 400
+        assert "/file." not in refused.json["detail"]
+
+
 async def test_an_upload_that_cannot_be_stored_is_a_507(call, monkeypatch):
     async def disk_is_full(*_):
         raise OSError(28, "No space left on device")
