@@ -210,6 +210,25 @@ class NoServer(Unavailable):
     code = "no_server"
 
 
+class HistoryMismatch(NoServer):
+    """The servers' history lacks what this client has seen: it was restored, or is a copy.
+
+    The command was not applied. If the restore was intended, open a new client, and check what the
+    application remembers (seqs, reservation ids, watch tokens) against the ledger.
+    """
+
+    code = "history_mismatch"
+    retryable = False
+
+
+def lost_seq(seq: int) -> str:
+    """The message of a `HistoryMismatch` about one seq."""
+    return (
+        f"Seq {seq} is not in this cluster's history. It may have been lost in a restore: read the "
+        "current state instead, and check the orders confirmed since the backup."
+    )
+
+
 class NoLeader(Unavailable):
     """Servers answer, but they have no leader just now."""
 

@@ -155,6 +155,8 @@ def _on_shared_log(cluster: str, replies: Sequence[StatusReply], heard: Heard) -
             found.append(bad(f"{reply.name} is catching up; if this lasts, see its log and disk"))
     if gone := _list(each.name for each in status.servers if each.role == "unreachable"):
         found.append(by_the_way(f"not reached, and not needed to go on: {gone}"))
+    found += [bad(f"{line}: stop the servers on the copy") for line in status.forks]
+    found += _namesakes(cluster, status.cluster_id, heard) if status.cluster_id else []
     found += map(by_the_way, status.log_warnings)
     relays.sort(key=lambda reply: reply.clock_us)
     slow, fast = relays[0], relays[-1]

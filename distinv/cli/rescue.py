@@ -60,6 +60,11 @@ def add_to(commands: Commands) -> None:
         parser.add_argument("file", metavar="FILE", type=_path)
     restore.add_argument("--log", metavar="URL", help="instead of --data: a new shared log")
     restore.add_argument("--cluster", metavar="NAME", help="its name (the one in the backup)")
+    restore.add_argument(
+        "--keep-numbers",
+        action="store_true",
+        help="continue seqs and ids without a gap; only if nothing happened after the backup",
+    )
     recover = _add(
         commands,
         "recover",
@@ -113,10 +118,13 @@ def _restore(options: argparse.Namespace) -> int:
 
     if (options.data is None) == (options.log is None):
         raise ConfigError("say where to restore to: either --data DIR or --log URL")
-    file, name = options.file, options.cluster
+    file, how = (
+        options.file,
+        {"cluster_name": options.cluster, "keep_numbers": options.keep_numbers},
+    )
     if options.log is None:
-        return _tell(options, restore(file, options.data, cluster_name=name), "restored")
-    found = run_on("asyncio", lambda: restore_to_log(file, options.log, cluster_name=name))
+        return _tell(options, restore(file, options.data, **how), "restored")
+    found = run_on("asyncio", lambda: restore_to_log(file, options.log, **how))
     return _tell(options, found, "began a shared log with")
 
 

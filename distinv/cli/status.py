@@ -93,7 +93,7 @@ def show(found: ClusterStatus, *, digest: bool = False) -> None:
         say(f"free disk space: {', '.join(free)}")
     for line in (*found.log_problems, *found.log_warnings, *found.other_limits, *found.put_back):
         say(line)
-    for line in found.low_disk:
+    for line in (*found.low_disk, *found.forks):
         say(line)
     if len(found.keys) > 1:
         say("the cluster key is being changed:", *map(describe_key, found.keys))

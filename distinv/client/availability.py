@@ -8,6 +8,7 @@ from typing import NamedTuple
 from distinv.client.servers import Server
 from distinv.errors import (
     DistinvError,
+    HistoryMismatch,
     LeaderUnreachable,
     NoLeader,
     NoQuorum,
@@ -39,6 +40,8 @@ class Refusals:
         self._sealed = sealed
         self._denied: Notice | None = None
         self._foreign: str = ""
+        self.other_history: Address | None = None
+        """A server of this name that lacks what the client has seen, while no other answers."""
         self.denied_since: int | None = None
         """When a server first refused the key or the version."""
 
@@ -65,6 +68,13 @@ class Refusals:
 
     def unavailable(self, reason: str, *, connected: bool) -> DistinvError:
         """The error for a call of which certainly no copy was taken."""
+        if self.other_history is not None and not (connected and reason):
+            return HistoryMismatch(
+                f"The cluster {self._cluster_name!r} at {place(self.other_history)} lacks what "
+                "this client has seen: it was restored from a backup, or is a copy. No server with "
+                f"the client's history answers.{self._foreign} If the restore was intended, "
+                "restart this client, and check the orders confirmed since the backup."
+            )
         if connected:
             return self._not_served(reason)
         if self._denied is None:

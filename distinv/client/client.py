@@ -48,6 +48,7 @@ from distinv.discovery.guarded import GuardedDiscovery
 from distinv.errors import (
     ConfigError,
     DistinvError,
+    HistoryMismatch,
     IdempotencyKeyReused,
     InvalidRequest,
     NotFound,
@@ -616,6 +617,8 @@ class InventoryClient(AsyncInventory):
             try:
                 deadline = self._deadline(None)
                 return await self._ask_until(watch.ask(), deadline, False, patience_us=patience_us)
+            except HistoryMismatch:
+                raise
             except Unavailable:
                 await anyio.sleep(RETRY_AFTER)  # it may have been refused at once
 

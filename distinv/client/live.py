@@ -26,6 +26,7 @@ from distinv.client.status import UNREACHABLE, KnownServer
 from distinv.errors import (
     ConfigError,
     DistinvError,
+    HistoryMismatch,
     NoServer,
     PermissionDenied,
     PluginError,
@@ -109,7 +110,7 @@ class LiveStock(LiveReads):
             raise ConfigError("a LiveStock copies one cluster: make one for each of .partitions")
         self._client = client
         self._copy: StockCopy | None = None
-        self._refusal: PermissionDenied | VersionMismatch | None = None
+        self._refusal: DistinvError | None = None
         self._current = False
         self._leader: int | None = None
         self._changed: anyio.Event | None = None
@@ -183,7 +184,7 @@ class LiveStock(LiveReads):
             except (ConfigError, PluginError):
                 self._ended = True
                 return
-            except (PermissionDenied, VersionMismatch) as error:
+            except (HistoryMismatch, PermissionDenied, VersionMismatch) as error:
                 self._refusal = error
             except (Unavailable, WatchCompacted):
                 pass  # the client logs outages
@@ -224,6 +225,7 @@ class LiveStock(LiveReads):
                         self._wake()
                         await anyio.sleep(_PAUSE_S)
             self._current = False
+            self._client._opened().session.check_history()
 
     async def _advance(self, copy: StockCopy, watch: Watch) -> bool:
         """Apply the next part of the history. True if it was all that the server has."""

@@ -18,6 +18,7 @@ from distinv.client.retries import Backoff
 from distinv.config import Limits, Timing
 from distinv.errors import (
     DistinvError,
+    HistoryMismatch,
     InvalidRequest,
     NotFound,
     OutcomeUnknown,
@@ -34,6 +35,7 @@ _FINAL = {
     "invalid_request": InvalidRequest,
     "unknown_server": NotFound,
     "permission_denied": PermissionDenied,
+    "history_mismatch": HistoryMismatch,
 }
 """What the answer stays, however often it is asked."""
 
@@ -185,9 +187,9 @@ class Questions:
         """The present server owes an answer."""
         return bool(self._local.asked or self._strict.asked)
 
-    def next_query(self, now: int) -> Query | AdminRequest | None:
+    def next_query(self, now: int, *, local_only: bool = False) -> Query | AdminRequest | None:
         """The next read to send, as far as the window of its lane allows."""
-        for lane in self._lanes:
+        for lane in (self._local,) if local_only else self._lanes:
             window = len(lane.asked) < self._limits.session_window
             if lane.waiting and window and not lane.pausing(now):
                 return self._take(lane, now)
@@ -279,10 +281,10 @@ class Questions:
         doublings = min(question.silences, PATIENCE_DOUBLINGS)
         return question.asked_at + (self._timing.client_read_us << doublings)
 
-    def deadline(self) -> int | None:
-        """When there is something to send again after a pause, or an answer may be overdue."""
+    def deadline(self, *, paused: bool = True) -> int | None:
+        """When an answer may be overdue, or something that is `paused` is to be sent again."""
         first = self._impatient_at if self.under_way else None
-        for lane in self._lanes:
+        for lane in self._lanes if paused else ():
             if lane.paused and lane.waiting:
                 first = lane.resume_at if first is None else min(first, lane.resume_at)
         return first

@@ -41,7 +41,11 @@ class Requests(Protocol):
 
     @property
     def bound(self) -> bool:
-        """A session is open, and it means nothing in another cluster."""
+        """The client has a session, or has seen stock: neither holds in another cluster."""
+        ...
+
+    def forget_cluster(self) -> None:
+        """The client is not `bound`, and moves to another cluster."""
         ...
 
     def rewind(self, now: int, *, pause: bool = False) -> None:
@@ -109,6 +113,8 @@ class Router:
         self._nearest: Nearest | None = None
         """Only when the servers use a shared log."""
         self._probes: list[Address] = []
+        self._forked: dict[NodeId, int] = {}
+        """Servers that lack this client's history, and when they said so."""
 
     @property
     def ready(self) -> bool:
@@ -188,17 +194,23 @@ class Router:
     def _admit_cluster(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
         """Whether the server belongs to the cluster this client has joined, or may join now.
 
-        A client holds to the first cluster of the name that it finds: a session is worth nothing
-        in another. While it has none, a cluster of which nothing is left is given up.
+        A client holds to the first cluster of the name that it finds: its session and the stock
+        that it has seen are worth nothing in another. Until it has either, it gives up a cluster
+        of which nothing is left.
         """
         endpoint = self._endpoint
         if beacon.cluster_id and endpoint.cluster_id == 0:
             endpoint.cluster_id = beacon.cluster_id
             self._lost_at = now
         if not incoming.foreign and beacon.cluster_id in (0, endpoint.cluster_id):
-            return True
+            return incoming.peer not in self._forked
         self._refusals.foreign(incoming.address, beacon.cluster_id)
-        if self.home is not None or self._requests.bound or not self._nobody_answers(now):
+        if self.home is not None:
+            return False
+        if self._requests.bound:
+            self._refusals.other_history = incoming.address
+            return False
+        if not self._nobody_answers(now):
             return False
         endpoint.cluster_id = beacon.cluster_id
         self._forget_cluster(now)
@@ -226,9 +238,26 @@ class Router:
         self._nearest = None
         self._avoid = None
         self._lost_at = now
+        self._requests.forget_cluster()
+
+    def on_other_history(self, server: Server, now: int) -> None:
+        """The server lacks what this client has seen: leave it, and do not return to it."""
+        self._refusals.other_history = server.address
+        if len(self._forked) >= self._limits.servers_max:
+            del self._forked[next(iter(self._forked))]
+        self._forked[server.node] = now
+        if server.node == self.home:
+            self._leave(now, silent=False)
+        self.table.remove(server.node)
+
+    def on_own_history(self) -> None:
+        """The current server holds what this client has seen."""
+        self._refusals.other_history = None
 
     def heard(self, server: Server, now: int) -> None:
         """A fresh message: the server lives."""
+        if server.node in self._forked:
+            return
         server.heard_at = now
         if server.node == self._missed:
             self._missed = None
@@ -487,6 +516,9 @@ class Router:
             if self._nearest is not None:
                 self._nearest.begin(now)
             return
+        # Without a usable server, ask those again: the right data may have been put back.
+        since = now - self._timing.beacon_us
+        self._forked = {node: at for node, at in self._forked.items() if at > since}
         for server in self.table.everything():
             self.touch(server.node, now)
         pause = self._search_backoff.interval_us()

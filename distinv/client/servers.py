@@ -82,6 +82,11 @@ class ServerTable:
         server.name = name or server.name
         return server
 
+    def remove(self, node: NodeId) -> None:
+        self._servers.pop(node, None)
+        if self.leader == node:
+            self.leader = None
+
     def at_commit(self, server: Server, commit: int) -> None:
         """It says how far it knows the log to be committed."""
         self._commit = max(self._commit, commit)

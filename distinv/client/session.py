@@ -22,6 +22,7 @@ from attrs import asdict
 
 from distinv.client.availability import RETRY_AFTER, Standing
 from distinv.client.cluster_requests import Ending, Endings, Survey, SurveyRequest, Surveys
+from distinv.client.history import HistoryCheck
 from distinv.client.open_calls import Completion, OpenCalls
 from distinv.client.questions import Question, Questions
 from distinv.client.router import Router
@@ -29,7 +30,7 @@ from distinv.client.servers import Server
 from distinv.client.stream import CommandStream, PendingCommand
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
-from distinv.errors import BadDatagram, DistinvError, Overloaded
+from distinv.errors import BadDatagram, DistinvError, HistoryMismatch, Overloaded
 from distinv.transport.api import Address
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Endpoint, Incoming, LinkReset, Notice, PeerSeen
@@ -38,6 +39,7 @@ from distinv.wire.messages import (
     Beacon,
     ClusterDissolved,
     Goodbye,
+    HistoryAnswer,
     KeyAnswer,
     NotTaken,
     Pong,
@@ -81,6 +83,9 @@ class ClientSession:
         self._timing = timing
         self._calls_max = limits.pending_commands + limits.pending_reads
         self._calls = OpenCalls()
+        self._history = HistoryCheck(endpoint, timing)
+        self._checking = False
+        """Calls wait for the history check of the current server."""
         self._router = Router(
             cluster_name=cluster_name,
             endpoint=endpoint,
@@ -97,24 +102,24 @@ class ClientSession:
             limits=limits,
             nonces=nonces or random,
             name=name,
-            unavailable=self._router.unavailable,
+            unavailable=self._unavailable,
         )
         self._questions = Questions(
             calls=self._calls,
             random=random,
             timing=timing,
             limits=limits,
-            unavailable=self._router.unavailable,
+            unavailable=self._unavailable,
         )
         self._surveys = Surveys(
             calls=self._calls,
             patience_us=timing.client_silence_us,
-            unavailable=self._router.unavailable,
+            unavailable=self._unavailable,
         )
         self._endings = Endings(
             calls=self._calls,
             retry_us=timing.client_silence_us,
-            unavailable=self._router.unavailable,
+            unavailable=self._unavailable,
         )
         self.completions = self._calls.completions
         """What `take_completions` returns."""
@@ -127,6 +132,7 @@ class ClientSession:
             Answer: self._on_answer,
             NotTaken: self._on_not_taken,
             QueryFailed: self._on_query_failed,
+            HistoryAnswer: self._on_history_answer,
             SessionOpened: self._on_opened,
             SessionEnded: self._on_ended,
             Servers: self._router.on_servers,
@@ -225,6 +231,15 @@ class ClientSession:
         """
         self._check_room()
         return self._stream.outcome_of(session, number, deadline)
+
+    def check_history(self) -> None:
+        """Raise HistoryMismatch if only servers with another history answer."""
+        error = self._unavailable("")
+        if isinstance(error, HistoryMismatch):
+            raise error
+
+    def _unavailable(self, reason: str) -> DistinvError:
+        return self._router.unavailable(self._history.undecided if self._checking else reason)
 
     def _check_room(self) -> None:
         if len(self._calls) >= self._calls_max:
@@ -325,6 +340,7 @@ class ClientSession:
             self._router.forgive(now)
             self._stream.forgive(now)
             self._questions.forgive(now)
+            self._history.forgive(now)
         self._endpoint.on_deadline(now)
         self._take_events(now)
         self._calls.expire(now)
@@ -350,11 +366,15 @@ class ClientSession:
         return first
 
     def _sending_due(self) -> int | None:
-        parts = (
-            self._stream.deadline() if self._stream.held else None,
-            self._questions.deadline() if self._questions.open else None,
-            self._endings.deadline() if self._endings.open else None,
-        )
+        parts: tuple[int | None, ...]
+        if self._checking:
+            parts = self._history.deadline(), self._questions.deadline(paused=False)
+        else:
+            parts = (
+                self._stream.deadline() if self._stream.held else None,
+                self._questions.deadline() if self._questions.open else None,
+                self._endings.deadline() if self._endings.open else None,
+            )
         return min([due for due in parts if due is not None], default=None)
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:
@@ -365,6 +385,7 @@ class ClientSession:
             self._take_events(now)
         owed = (
             self._stream.under_way
+            or (self._checking and self._history.under_way and bool(self._calls.open))
             or bool(self._surveys.open or self._endings.open)
             or (bool(self._questions.open) and self._questions.under_way)
         )
@@ -379,19 +400,25 @@ class ClientSession:
 
     @property
     def bound(self) -> bool:
-        return self._stream.session != 0
+        return self._stream.session != 0 or self._history.has_data
+
+    def forget_cluster(self) -> None:
+        self._history.forget()
 
     def rewind(self, now: int, *, pause: bool = False) -> None:
+        self._history.restart()
         self._stream.rewind(now, pause=pause)
         self._questions.rewind()
         self._endings.rewind(now)
 
     def silent(self, now: int) -> None:
+        self._history.restart()
         self._stream.silent(now)
         self._questions.rewind()
         self._endings.rewind(now)
 
     def resume(self) -> None:
+        self._history.resume()
         self._stream.resume()
         self._questions.resume()
 
@@ -404,7 +431,7 @@ class ClientSession:
         impatient_at = self._stream.impatient_at()
         if impatient_at is not None and now >= impatient_at:
             self._router.leave_impatient(now, silent=True)
-        if self._questions.lose_patience(now):
+        if self._questions.lose_patience(now) or self._history.lose_patience(now):
             self._router.leave_impatient(now, silent=False)
 
     def _pump(self, now: int) -> None:
@@ -412,17 +439,32 @@ class ClientSession:
         home = self._router.home
         if home is None or not self._router.ready:
             return
-        cut_off = self._router.cut_off(now)
-        sent = self._stream.held > 0 and self._pump_commands(home, now, cut_off)
-        if self._questions.open:
-            sent |= self._pump_queries(home, now)
-        if self._endings.open:
-            sent |= self._pump_endings(home, now, cut_off)
+        if self._history.allows(home):
+            self._checking = False
+            self._router.on_own_history()
+            cut_off = self._router.cut_off(now)
+            sent = self._stream.held > 0 and self._pump_commands(home, now, cut_off)
+            if self._questions.open:
+                sent |= self._pump_queries(home, now)
+            if self._endings.open:
+                sent |= self._pump_endings(home, now, cut_off)
+        else:
+            self._checking = True
+            sent = self._pump_history_check(home, now)
         if self._surveys.open:
             sent = True
             self._pump_surveys(now)
         if sent and not self._endpoint.connected(home):
             self._router.touch(home, now)  # its link was idle, and has been forgotten
+
+    def _pump_history_check(self, home: NodeId, now: int) -> bool:
+        history, stream = self._history, self._stream
+        begun = history.begin(home, now)
+        if begun and self._endpoint.connected(home):
+            self._endpoint.send(home, encode(history.query(stream.session, stream.answered)), now)
+        if history.undecided:
+            begun |= self._pump_queries(home, now, local_only=True)
+        return begun
 
     def _pump_commands(self, home: NodeId, now: int, cut_off: bool) -> bool:
         if not self._stream.session:
@@ -438,10 +480,10 @@ class ClientSession:
                 break
         return sent
 
-    def _pump_queries(self, home: NodeId, now: int) -> bool:
+    def _pump_queries(self, home: NodeId, now: int, *, local_only: bool = False) -> bool:
         sent = False
         next_query, send = self._questions.next_query, self._endpoint.send
-        while (query := next_query(now)) is not None:
+        while (query := next_query(now, local_only=local_only)) is not None:
             sent = True
             if not send(home, encode(query), now):
                 break
@@ -502,14 +544,24 @@ class ClientSession:
             self._router.heard(server, now)
 
     def _on_reply(self, server: Server, message: Reply, now: int) -> None:
+        if message.mark:
+            self._history.saw(server.node, message.mark, checked=True)
         self._stream.reply(message, now)
         if self._router.leaderless:
             self._router.served(now)
 
     def _on_answer(self, server: Server, message: Answer, now: int) -> None:
+        self._history.saw(server.node, message.mark, checked=False)
         self._questions.answer(message)
 
+    def _on_history_answer(self, server: Server, message: HistoryAnswer, now: int) -> None:
+        if not message.held:
+            self._router.on_other_history(server, now)
+        elif server.node == self._router.home:
+            self._history.on_answer(server.node, message)
+
     def _on_opened(self, server: Server, message: SessionOpened, now: int) -> None:
+        self._history.saw(server.node, message.mark, checked=True)
         self._stream.opened(message, now)
 
     def _on_ended(self, server: Server, message: SessionEnded, now: int) -> None:
@@ -525,6 +577,8 @@ class ClientSession:
         )
 
     def _on_query_failed(self, server: Server, message: QueryFailed, now: int) -> None:
+        if not message.number and server.node == self._router.home:
+            self._history.on_failed(message.reason, now)
         self._questions.failed(message, now)
         self._router.on_not_taken(
             server, message.reason, message.leader, message.leader_address, now

@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from attrs import frozen
 
+from distinv.client.availability import place
 from distinv.client.servers import Server
 from distinv.entry import NodeId
 from distinv.limits import differences
@@ -131,6 +132,8 @@ class ClusterStatus:
     """Settings with which its service may lose records."""
     low_disk: tuple[str, ...] = ()
     """A line for each server whose disk is nearly full."""
+    forks: tuple[str, ...] = ()
+    """A line for each server that hears others with this cluster's id but another history."""
 
 
 def cluster_status(
@@ -183,6 +186,7 @@ def cluster_status(
         ),
         tuple({line: None for reply in replies if reply.log for line in reply.log.warnings}),
         low_disk=low_disk(replies),
+        forks=tuple([_describe_forks(reply) for reply in replies if reply.forks]),
     )
 
 
@@ -242,6 +246,17 @@ def _shown(user: KeyUser) -> str:
         return f"{who} ({minutes} min ago)"
     hours = minutes // 60
     return f"{who} ({hours} h ago)" if hours < 48 else f"{who} ({hours // 24} days ago)"
+
+
+def _describe_forks(reply: StatusReply) -> str:
+    others = ", ".join(
+        each.name if each.address is None else f"{each.name} at {place(each.address)}"
+        for each in reply.forks
+    )
+    return (
+        f"another cluster is also named {reply.cluster_name!r}: {reply.name} and {others} have "
+        "one cluster id but different histories. One side uses a copy of the shared log"
+    )
 
 
 def put_back(replies: Sequence[StatusReply]) -> tuple[str, ...]:

@@ -182,6 +182,11 @@ class CommandStream:
         """The present server owes an answer."""
         return self._cursor > self._lowest or self._open_under_way
 
+    @property
+    def answered(self) -> int:
+        """Every number of the session up to this one is known to be decided."""
+        return 0 if self._draining else self._lowest - 1
+
     def next_open(self, now: int, *, pass_on: bool = False) -> OpenSession | None:
         """While there is no session: the one to open, when commands wait for it."""
         if self._open_under_way or not self._waiting or self._pausing(now):

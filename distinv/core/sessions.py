@@ -135,8 +135,8 @@ class SessionTable:
         """The open session that was opened with this nonce."""
         return self._nonces.get(nonce)
 
-    def open(self, nonce: int, name: str, stamp: int, now_us: int) -> int:
-        """Open a session, with `stamp` for its id; the same nonce gets the session it has."""
+    def open(self, nonce: int, name: str, stamp: int, now_us: int, session: int = 0) -> int:
+        """Open `session`, by default with `stamp` as its id. A known nonce gets its own session."""
         known = self._nonces.get(nonce)
         if known is not None:
             state = self._sessions[known]
@@ -145,10 +145,11 @@ class SessionTable:
             return known
         while len(self._sessions) >= self._limits.sessions_max:
             self._remove(next(iter(self._sessions)))
-        self._sessions[stamp] = state = Session(stamp, nonce, name, stamp, now_us)
-        self._nonces[nonce] = stamp
+        session = session or stamp
+        self._sessions[session] = state = Session(session, nonce, name, stamp, now_us)
+        self._nonces[nonce] = session
         self._touch(state)
-        return stamp
+        return session
 
     def admit(self, session: int, number: int, lowest: int, stamp: int, now_us: int) -> Admission:
         """Decide about command `number`, and drop the results below `lowest`."""

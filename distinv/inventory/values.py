@@ -298,6 +298,7 @@ _BY_CODE: dict[str, type[DistinvError]] = {
         errors.AlreadyExists,
         errors.ItemNotEmpty,
         errors.ItemDiscontinued,
+        errors.HistoryMismatch,
     )
 }
 

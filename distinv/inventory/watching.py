@@ -28,7 +28,7 @@ from distinv.inventory.protocol.history import (
     ledger_rows,
 )
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow, ThresholdRow
-from distinv.inventory.protocol.queries import History, HistoryRow
+from distinv.inventory.protocol.queries import History, HistoryRow, row_checksum
 from distinv.inventory.protocol.rules import LIMITS, check_location, check_text
 from distinv.inventory.values import (
     count_of,
@@ -72,10 +72,13 @@ class WatchToken:
     seq: int
     number: int
     parts: int | None = None
+    checksum: int | None = None
+    """Of the last row up to this place. After a restore, the place holds another row."""
 
     def __str__(self) -> str:
         parts = "" if self.parts is None else f".{self.parts}"
-        return f"{self.cluster:x}.{self.seq}.{self.number}{parts}"
+        checksum = "" if self.checksum is None else f"-{self.checksum:08x}"
+        return f"{self.cluster:x}.{self.seq}.{self.number}{parts}{checksum}"
 
     @property
     def place(self) -> tuple[int, int]:
@@ -87,12 +90,12 @@ class WatchToken:
 
 def parse_token(token: str) -> WatchToken:
     """Raises InvalidRequest."""
-    parts = token.split(".") if isinstance(token, str) else []
+    place, dash, checksum = token.partition("-") if isinstance(token, str) else ("", "", "")
     try:
-        cluster, seq, number, *more = parts
+        cluster, seq, number, *more = place.split(".")
         numbers = [int(cluster, 16), *map(int, (seq, number, *more))]
         if len(numbers) <= 4 and all(0 <= each < _END << 1 for each in numbers):
-            return WatchToken(*numbers)
+            return evolve(WatchToken(*numbers), checksum=int(checksum, 16) if dash else None)
     except ValueError:
         pass
     raise InvalidRequest(f"{token!r:.60} is not a watch token: give a change's, or a seq.")
@@ -156,7 +159,7 @@ class Watch:
         if not self._cluster:
             self._cluster = answer.cluster
         if before is not None:
-            self._check(before, answer)
+            self._check(before, answer, first=first)
             if first and before.seq > answer.seq:
                 raise InvalidRequest(
                     f"Nothing has happened at seq {before.seq} yet: the last one is {answer.seq}."
@@ -166,8 +169,8 @@ class Watch:
                 known = before.parts or 0 if same else 0
                 for change, effects in changes_of(self._cluster, row, known):
                     yield (row.seq, row.number), change, effects
-        end = WatchToken(answer.cluster, *answer.end)
-        if before is None or end.place > before.place:
+        end = WatchToken(answer.cluster, *answer.end, checksum=answer.end_checksum)
+        if before is None or end.place > before.place or end.checksum is not None:
             self._token = end
 
     def skip(self, answer: History) -> None:
@@ -180,12 +183,19 @@ class Watch:
         assert self._token is not None
         return self._token
 
-    def _check(self, before: WatchToken, answer: History) -> None:
-        oldest = str(WatchToken(answer.cluster, answer.oldest, 0))
+    def _check(self, before: WatchToken, answer: History, *, first: bool) -> None:
+        oldest = str(WatchToken(answer.cluster, min(answer.oldest, answer.seq), 0))
         if answer.cluster not in (0, self._cluster):  # 0: a server that has yet to learn it
             raise WatchCompacted(
                 "The watch began in another cluster, or before this one was recovered: read the "
                 "stock anew, and watch from the seq at which it was read.",
+                oldest_token=oldest,
+                seq=answer.seq,
+            )
+        if answer.lost or _has_diverged(before, answer, linearizable=first):
+            raise WatchCompacted(
+                f"The history up to seq {before.seq} has been replaced by a restore: read the "
+                "stock again, and watch from the seq at which it was read.",
                 oldest_token=oldest,
                 seq=answer.seq,
             )
@@ -234,6 +244,17 @@ class Watch:
                 return any(map(self._selects, lines))
 
 
+def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> bool:
+    """Whether the server's history differs from the token's. Only a local read may lag."""
+    if token.checksum is None:
+        return False
+    if linearizable and token.seq > answer.seq:
+        return True
+    if token.parts is None:
+        return answer.start_checksum not in (None, token.checksum)
+    return any(row_checksum(row.time_us, row.body) != token.checksum for row in answer.rows[:1])
+
+
 def effects_of(row: HistoryRow) -> tuple[Effect, ...]:
     """Raises VersionMismatch."""
     try:
@@ -251,8 +272,10 @@ def changes_of(
 ) -> Iterator[tuple[Change, tuple[Effect, ...]]]:
     """The changes of one row with their effects, but for the first `known`."""
     parts = _parts(effects_of(row), expired=row.number > 0)
+    checksum = row_checksum(row.time_us, row.body)
     for number, part in enumerate(parts[known:], known + 1):
-        token = WatchToken(cluster, row.seq, row.number, None if number == len(parts) else number)
+        told = None if number == len(parts) else number
+        token = WatchToken(cluster, row.seq, row.number, told, checksum)
         yield _change(str(token), row, part), part
 
 

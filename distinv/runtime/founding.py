@@ -6,6 +6,7 @@ import os
 import shutil
 import sqlite3
 import stat
+import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -14,7 +15,7 @@ from typing import TypeVar
 from attrs import frozen
 
 from distinv.config import Limits
-from distinv.entry import ClusterId, Position, Voter, VoterSet
+from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import is_half_exchanged, sync_directory, sync_file
@@ -25,7 +26,7 @@ from distinv.inventory.state.digest import digest_of, stock_by_sku
 from distinv.runtime.set_aside import is_unfinished
 from distinv.runtime.settings import random_id, text_name
 from distinv.runtime.snapshots import STORE_FILE
-from distinv.storage.api import BaseRecord, IdentityRecord, PromiseRecord, StorageContext
+from distinv.storage.api import BaseRecord, IdentityRecord, PromiseRecord, Record, StorageContext
 from distinv.storage.failures import DISK_FULL
 from distinv.storage.journal import journal_storage
 
@@ -124,7 +125,12 @@ def telling(data_dir: Path) -> Iterator[None]:
 
 
 def found(
-    store: Path, data_dir: Path, server_name: str, cluster_name: str | None = None
+    store: Path,
+    data_dir: Path,
+    server_name: str,
+    cluster_name: str | None = None,
+    *,
+    keep_numbers: bool = False,
 ) -> Rescued:
     """A new directory with a copy of this store, and a journal that begins behind it.
 
@@ -134,19 +140,21 @@ def found(
     voters = VoterSet(name, ClusterId(random_id()), (Voter(node, server_name),))
     data_dir.mkdir(parents=True)
     target = data_dir / STORE_FILE
-    position, time_us = copy_for_cluster(store, target, voters)
-    ballot = position.ballot
+    position, time_us = copy_for_cluster(store, target, voters, keep_numbers=keep_numbers)
     with closing(journal_storage(StorageContext(data_dir))) as storage:
         storage.recover()
-        storage.commit(
-            [
-                IdentityRecord(node, name),
-                PromiseRecord(ballot),
-                BaseRecord(position, time_us, position.index, ballot, voters),
-            ]
-        )
+        storage.commit(first_records(node, voters, position, time_us))
     sync_directory(data_dir)
     return described(target)
+
+
+def first_records(node: NodeId, voters: VoterSet, position: Position, time_us: int) -> list[Record]:
+    """The journal of a restored cluster's first server."""
+    return [
+        IdentityRecord(node, voters.cluster_name),
+        PromiseRecord(position.ballot),
+        BaseRecord(position, time_us, position.index, position.ballot, voters),
+    ]
 
 
 def name_for(store: Path, cluster_name: str | None) -> str:
@@ -161,13 +169,17 @@ def name_for(store: Path, cluster_name: str | None) -> str:
     return state.voters.cluster_name
 
 
-def copy_for_cluster(store: Path, target: Path, voters: VoterSet) -> tuple[Position, int]:
+def copy_for_cluster(
+    store: Path, target: Path, voters: VoterSet, *, keep_numbers: bool = False
+) -> tuple[Position, int]:
     """A checked copy that belongs to a new cluster. Returns its position and its time."""
     _copy_store(store, target)
     with closing(StateMachine(str(target))) as machine:
         problem = next(iter(machine.problems()), None)
         if problem is not None:
             raise StorageError(f"{store} is damaged: {problem}")
+        if machine.voters is not None and not keep_numbers:
+            machine.skip_numbers(time.time_ns() // 1_000)
         machine.begin_cluster(voters)
         return machine.position, machine.time_us
 

@@ -28,10 +28,12 @@ async def restore_to_log(
     log: str | LogFactory,
     *,
     cluster_name: str | None = None,
+    keep_numbers: bool = False,
     plugins: Iterable[object] = (),
 ) -> Rescued:
     """Begin the shared log `log` with a backup, or with the file of an `InventoryStore`.
 
+    `keep_numbers`: see `rescue.restore`.
     Raises ConfigError when that log exists, StorageError, and LogUnavailable: then call it again.
     """
     if not path.is_file():
@@ -46,7 +48,9 @@ async def restore_to_log(
         if await opened.get(records.HEADER) is not None:
             raise taken
         with TemporaryDirectory(prefix="distinv-") as folder:
-            snapshot, told = await anyio.to_thread.run_sync(_prepare, path, Path(folder), header)
+            snapshot, told = await anyio.to_thread.run_sync(
+                _prepare, path, Path(folder), header, keep_numbers
+            )
             with closing(snapshot):
                 if not await _begin(opened, header, snapshot):
                     raise taken
@@ -62,10 +66,12 @@ async def recover_to_log(
         return evolve(await restore_to_log(store, log, plugins=plugins), path=data_dir)
 
 
-def _prepare(path: Path, folder: Path, header: records.Header) -> tuple[Snapshot, Rescued]:
+def _prepare(
+    path: Path, folder: Path, header: records.Header, keep_numbers: bool
+) -> tuple[Snapshot, Rescued]:
     with telling(folder):
         store = folder / "store"
-        copy_for_cluster(path, store, header.voters)
+        copy_for_cluster(path, store, header.voters, keep_numbers=keep_numbers)
         told = described(store)
         return write_snapshot(str(store), folder / "snapshot", durable=False), told
 

@@ -141,10 +141,14 @@ def _beside(path: Path) -> Iterator[Path]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def restore(path: Path, data_dir: Path, *, cluster_name: str | None = None) -> Rescued:
+def restore(
+    path: Path, data_dir: Path, *, cluster_name: str | None = None, keep_numbers: bool = False
+) -> Rescued:
     """Make `data_dir` the first server of a new cluster with what the backup holds.
 
     `path` may be the file of an `InventoryStore`, which needs a `cluster_name`.
+    New seqs and ids skip those that may have been issued after the backup; `keep_numbers`
+    continues without a gap, which is safe only if nothing happened after it.
     Run as root, it gives the files to the owner of `data_dir`, or else of the directory above.
     Raises StorageError for a backup that is damaged, ConfigError when `data_dir` exists.
     """
@@ -160,7 +164,9 @@ def restore(path: Path, data_dir: Path, *, cluster_name: str | None = None) -> R
             Files().make_directory(data_dir.parent)
             give(missing[-1], like=missing[-1].parent)
         with _beside(data_dir) as folder:
-            told = found(path, folder / "made", data_dir.name, cluster_name)
+            told = found(
+                path, folder / "made", data_dir.name, cluster_name, keep_numbers=keep_numbers
+            )
             if data_dir.exists():
                 keep_owner(data_dir, folder / "made")
             give(folder / "made", like=data_dir.parent)

@@ -13,6 +13,7 @@ from attrs import define
 from distinv.config import Limits
 from distinv.credentials import Claims
 from distinv.entry import NodeId
+from distinv.errors import HistoryMismatch, lost_seq
 from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.context import Situation
 from distinv.server.machine import Machine
@@ -23,6 +24,8 @@ from distinv.wire.messages import (
     Query,
     QueryFailed,
 )
+
+_NOBODY = NodeId(0)
 
 
 @define
@@ -92,6 +95,9 @@ class ClientReads:
 
     def on_query(self, client: NodeId, query: Query) -> None:
         claims = self._permissions.holders.get(client)
+        if query.min_seq and self._machine.has_lost(query.min_seq):
+            self._fail_lost(client, query)
+            return
         if not query.linearizable:
             read = _Read(client, query, claims, 0)
             if query.min_seq > self._machine.seq:
@@ -104,10 +110,10 @@ class ClientReads:
             return
         self._ask_core(_Read(client, query, claims))
 
-    def after_barrier(self, client: NodeId, number: int, then: Callable[[], None]) -> None:
+    def after_barrier(self, client: NodeId | None, number: int, then: Callable[[], None]) -> None:
         """Call `then` when all is applied that any server has answered until now. If that fails,
-        so does the client's question `number`."""
-        self._ask_core(_Read(client, Query(number, True, 0, b""), None, then=then))
+        so does the query `number` of the client, if there is one."""
+        self._ask_core(_Read(client or _NOBODY, Query(number, True, 0, b""), None, then=then))
 
     def _ask_core(self, read: _Read) -> None:
         if len(self.linearizable) >= self._limits.pending_reads:
@@ -157,6 +163,8 @@ class ClientReads:
                 self._fail(read.client, read.query, reason)
 
     def _fail(self, client: NodeId, query: Query, reason: str) -> None:
+        if client == _NOBODY:
+            return
         situation = self._situation()
         if reason == "no_leader" and situation.leader is None and not situation.quorum:
             reason = "no_quorum"
@@ -165,11 +173,18 @@ class ClientReads:
         )
         self._send(client, message)
 
+    def _fail_lost(self, client: NodeId, query: Query) -> None:
+        detail = lost_seq(query.min_seq)
+        self._send(client, QueryFailed(query.number, HistoryMismatch.code, detail, 0, None))
+
     def _answer(self, read: _Read) -> None:
         if read.then is not None:
             read.then()
             return
         if self._denies(read.client, read.query, read.claims):
+            return
+        if read.query.min_seq > self._machine.seq:  # linearizable: nobody has come further
+            self._fail_lost(read.client, read.query)
             return
         if self._machine.takes_long(read.query.query):
             self._answer_later(read)

@@ -399,7 +399,7 @@ class Engine:
         if self._presence.server_list.is_changed:
             self._presence.server_list.push(now)
         if front.outbox:
-            for client, message in front.take_messages():
+            for client, message in self._presence.histories.marked(front.take_messages()):
                 self._send(client, self._earlier_clients.fit(client, message, self.machine), now)
         if self._admin.outbox:
             for client, message in self._admin.take_messages():
@@ -631,6 +631,10 @@ class Engine:
         self._update_situation()
         self.front.reads.on_query(client, message)
 
+    def _on_history_query(self, client: NodeId, message: messages.HistoryQuery, now: int) -> None:
+        self._update_situation()
+        self._presence.histories.on_query(client, message, now)
+
     def _on_control_message(self, client: NodeId, message: Any, now: int) -> None:
         self.control.on_message(client, message, now)
 
@@ -797,6 +801,7 @@ _CLIENT_MESSAGES: dict[type, Any] = {
     messages.Request: Engine._on_client_request,
     messages.EndSession: Engine._on_client_end,
     messages.Query: Engine._on_client_query,
+    messages.HistoryQuery: Engine._on_history_query,
     **dict.fromkeys(CONTROL_MESSAGES, Engine._on_control_message),
 }
 

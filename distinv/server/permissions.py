@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from distinv.credentials import Claims, decode_claims
 from distinv.entry import NodeId
 from distinv.server.machine import Machine
-from distinv.wire.batch import OFFSET_BITS
+from distinv.wire.batch import opened_at
 from distinv.wire.frame import SPEAKS
 from distinv.wire.messages import Request
 
@@ -91,7 +91,7 @@ class Permissions:
     def is_ahead(self, session: int) -> bool:
         """Whether the log opens it, if at all, in an entry that is not applied here yet."""
         known = self.machine.session_name(session) is not None
-        return not known and session >> OFFSET_BITS > self.machine.position.index
+        return not known and opened_at(session) > self.machine.position.index
 
     def why_not_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
         """Whether the sender of a command is revoked or has expired: the reason, or None.

@@ -13,6 +13,7 @@ from distinv.rate_limit import RateLimit
 from distinv.server.context import Context
 from distinv.server.dissolving import Dissolving
 from distinv.server.front import Front
+from distinv.server.histories import Histories
 from distinv.server.key_users import KeyUsers
 from distinv.server.machine import Machine, StoreDigest
 from distinv.server.server_list import ServerList
@@ -48,6 +49,7 @@ class Presence:
         self._tell = context.tell
         self.announce_at = now
         self.server_list = ServerList(context, front, now)
+        self.histories = Histories(context, front)
         self._key_users = KeyUsers(front, context.endpoint, self.server_list.name_of)
         self._alarms = RateLimit(timing.alarm_us, limits.servers_max)
         """By the other cluster's id."""
@@ -85,14 +87,14 @@ class Presence:
         return [address for each in others for address in each.addresses]
 
     def answer_seek(self, incoming: Incoming, cluster_name: str, now: int) -> None:
-        """A client, or a server that wants to know."""
-        if cluster_name == self._settings.cluster_name:
-            self._dissolving.on_seek(incoming, now)
-        asked = cluster_name == self._settings.cluster_name and not incoming.foreign
-        if asked and self._node.identified:
+        """Also a client of another cluster of this name: this one may have replaced it."""
+        if cluster_name != self._settings.cluster_name:
+            return
+        self._dissolving.on_seek(incoming, now)
+        if self._node.identified:
             self._endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
 
-    def _beacon(self, now: int) -> Beacon:
+    def _beacon(self, now: int, forked: int = 0) -> Beacon:
         node = self._node
         ends = node.birth is not None or node.log.dissolved is not None
         leader = None if ends else node.leader
@@ -112,6 +114,8 @@ class Presence:
             commit=node.commit,
             no_quorum_us=self.server_list.leaderless.lasts_us(now),
             limits=self._limits,
+            mark=self.histories.mark() if isinstance(node, Relay) else b"",
+            forked=forked,
         )
 
     # --- others -------------------------------------------------------------------------------
@@ -128,6 +132,8 @@ class Presence:
         if own_id and beacon.cluster_id not in (0, own_id):
             self._alarm(incoming, beacon, now)
             return False
+        if own_id and beacon.cluster_id:
+            self.histories.on_beacon(incoming, beacon, now, self._answer_stranger)
         if not endpoint.connected(incoming.peer):
             endpoint.connect(incoming.peer, incoming.address, now, incoming.seal)
         if self.server_list.on_beacon(incoming.peer, beacon, now):
@@ -138,11 +144,15 @@ class Presence:
             endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
         return True
 
+    def _answer_stranger(self, incoming: Incoming, now: int) -> None:
+        """A server with another history may be unable to find this one, or to see the fork."""
+        if self._strangers.allows(incoming.peer, now):
+            body = encode(self._beacon(now, forked=incoming.peer))
+            self._endpoint.send_to(incoming.address, body, now, incoming.seal)
+
     def _alarm(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         """Two clusters of one name never merge: say so, once a minute, and let the other know."""
-        if self._strangers.allows(incoming.peer, now):
-            # Perhaps it cannot find this cluster by itself.
-            self._endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
+        self._answer_stranger(incoming, now)
         if not self._alarms.allows(beacon.cluster_id, now):
             return
         self._tell(
@@ -199,4 +209,5 @@ class Presence:
             settings.put_back_us,
             self._key_users.told(node.now, machine.revoked),
             node.status() if isinstance(node, Relay) else None,
+            forks=self.histories.forks(),
         )

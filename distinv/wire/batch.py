@@ -13,7 +13,7 @@ from distinv.limits import Limit
 
 
 class OpenCommand(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Opens a session; its id is `session_id(entry index, offset in the batch)`."""
+    """Opens a session. Its id is `unique_session_id`, or `session_id` before protocol 3."""
 
     nonce: int
     name: str
@@ -69,8 +69,24 @@ OFFSET_BITS = 12
 
 
 def session_id(index: int, offset: int) -> int:
-    """The id of the session that command `offset` of entry `index` opened."""
+    """The position of command `offset` of entry `index` as one number."""
     return (index << OFFSET_BITS) | offset
+
+
+UNIQUE_SESSIONS_SINCE = 3
+_UNIQUE = 1 << 62
+_HASH_BITS = 20
+
+
+def unique_session_id(index: int, entry_hash: bytes, offset: int) -> int:
+    """A session id that another history is unlikely to issue, although it reuses the index."""
+    salt = (int.from_bytes(entry_hash[:4], "big") + offset) % (1 << _HASH_BITS)
+    return _UNIQUE | (index << _HASH_BITS) % _UNIQUE | salt
+
+
+def opened_at(session: int) -> int:
+    """The index of the entry that opens a session, for either form of id."""
+    return (session - _UNIQUE) >> _HASH_BITS if session >= _UNIQUE else session >> OFFSET_BITS
 
 
 _batch_encoder = msgspec.msgpack.Encoder()

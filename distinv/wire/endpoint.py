@@ -543,6 +543,11 @@ class Endpoint:
         known = self._peers.get(peer)
         return 0 if known is None else known.handshake.protocol
 
+    def boot_of(self, peer: NodeId) -> int:
+        """The boot of the peer's present process; 0 while that is not known."""
+        known = self._peers.get(peer)
+        return 0 if known is None else known.handshake.boot
+
     def connected(self, peer: NodeId) -> bool:
         """Whether the peer's present process is known."""
         known = self._peers.get(peer)

@@ -16,6 +16,7 @@ from distinv.bounds import HASH_BYTES, ITEMS_MAX, NUMBER_MAX, Number, Numbers, P
 from distinv.entry import Ballot, Entry, Position, SnapshotHead, VoterSet
 from distinv.limits import Limit
 from distinv.wire.frame import SPEAKS
+from distinv.wire.mark import EncodedMark
 
 _MANY = Meta(max_length=ITEMS_MAX)
 
@@ -61,6 +62,10 @@ class Beacon(_Message, frozen=True, tag=2):
     clocks differ."""
     limits: Annotated[tuple[Limit, ...], _MANY] = ()
     """Those of `SharedLimits` that differ from the defaults."""
+    mark: EncodedMark = b""
+    """On a shared log: how far it has applied."""
+    forked: Number = 0
+    """In a reply: the id of the receiver, whose history differs from the sender's."""
 
 
 class Claim(_Message, frozen=True, tag=3):
@@ -362,6 +367,8 @@ class OpenSession(_Message, frozen=True, tag=50):
 class SessionOpened(_Message, frozen=True, tag=51):
     nonce: Number
     session: Number
+    mark: EncodedMark = b""
+    """As in `Reply`."""
 
 
 class Request(_Message, frozen=True, tag=52):
@@ -388,6 +395,8 @@ class Reply(_Message, frozen=True, tag=53):
     number: Number
     result: bytes
     """An encoded `distinv.inventory.protocol.outcomes.Outcome`."""
+    mark: EncodedMark = b""
+    """How far the server has applied. Empty when an earlier message has said so."""
 
 
 class NotTaken(_Message, frozen=True, tag=54):
@@ -417,6 +426,8 @@ class Query(_Message, frozen=True, tag=55):
 class Answer(_Message, frozen=True, tag=56):
     number: Number
     result: bytes
+    mark: EncodedMark = b""
+    """As in `Reply`."""
 
 
 class QueryFailed(_Message, frozen=True, tag=57):
@@ -425,6 +436,22 @@ class QueryFailed(_Message, frozen=True, tag=57):
     detail: Text
     leader: Number
     leader_address: Place | None
+
+
+class HistoryQuery(_Message, frozen=True, tag=72):
+    """Does your history hold this mark? A server that cannot decide sends `QueryFailed` 0."""
+
+    mark: EncodedMark
+    server: Number
+    """The last server that was known to hold it."""
+    session: Number
+    answered: Number
+    """All commands of the session up to this number have been answered."""
+
+
+class HistoryAnswer(_Message, frozen=True, tag=73):
+    mark: EncodedMark
+    held: bool
 
 
 class ServerInfo(msgspec.Struct, frozen=True, array_like=True):
@@ -546,6 +573,8 @@ class StatusReply(_Message, frozen=True, tag=62):
     """None: the servers keep the log themselves."""
     disk: DiskSpace | None = None
     """None: it keeps its data in memory, or does not say."""
+    forks: Annotated[tuple[ServerInfo, ...], _MANY] = ()
+    """Running servers that have this cluster's id but another history."""
 
 
 class EndSession(_Message, frozen=True, tag=63):
@@ -670,6 +699,8 @@ Message: TypeAlias = (
     | Query
     | Answer
     | QueryFailed
+    | HistoryQuery
+    | HistoryAnswer
     | Servers
     | Ping
     | Pong
@@ -702,6 +733,8 @@ ORDERED: frozenset[type] = frozenset(
         Query,
         Answer,
         QueryFailed,
+        HistoryQuery,
+        HistoryAnswer,
         Servers,
         StatusRequest,
         StatusReply,

@@ -14,7 +14,13 @@ from distinv.entry import EntryKind
 from distinv.storage.journal import Journal
 from distinv.testing.processes import ServerProcesses
 from distinv.testing.server_process import PATIENCE_S
-from distinv.wire.batch import OpenCommand, Revocation, SessionCommand, decode_batch, session_id
+from distinv.wire.batch import (
+    OpenCommand,
+    Revocation,
+    SessionCommand,
+    decode_batch,
+    unique_session_id,
+)
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
@@ -31,7 +37,7 @@ def story_of_the_till(data_dir: Path) -> list[str]:
     for entry in batches:
         for offset, each in enumerate(decode_batch(entry.payload)):
             if isinstance(each, OpenCommand) and each.name == TILL:
-                sessions.add(session_id(entry.index, offset))
+                sessions.add(unique_session_id(entry.index, entry.hash, offset))
                 story.append("opens")
             elif isinstance(each, SessionCommand) and each.session in sessions and each.command:
                 story.append("sells")

@@ -322,9 +322,11 @@ def test_it_remembers_the_last_ones() -> None:
 def test_a_client_of_a_cluster_that_is_gone_is_told() -> None:
     member = LoneServer(2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
     client, air = Outsider(88), Air(member)
-    assert client.say(member, air, Seek("shop")) == [ClusterDissolved("shop", 88, 77)]
+    dissolved, beacon = client.say(member, air, Seek("shop"))
+    assert (dissolved, beacon.cluster_id) == (ClusterDissolved("shop", 88, 77), 77)
     assert client.say(member, air, Seek("barn")) == []
-    assert Outsider(66).say(member, air, Seek("shop")) == []
+    (beacon,) = Outsider(66).say(member, air, Seek("shop"))
+    assert beacon.cluster_id == 77
 
 
 @pytest.mark.parametrize("case", ["other name", "other cluster", "own member", "no cluster"])

@@ -63,6 +63,9 @@ class Ledger:
     agreement: Agreement = Factory(lambda: Agreement(1))
     sessions: dict[int, Session] = Factory(dict)
 
+    def has_lost(self, seq: int) -> bool:
+        return False
+
     def apply(self, *commands: LogCommand) -> list[Applied]:
         index = self.position.index + 1
         self.position = Position(index, ORIGIN.ballot, b"")

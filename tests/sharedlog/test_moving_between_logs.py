@@ -50,9 +50,9 @@ async def test_nothing_is_lost_on_any_way(way, store_file, tmp_path):
     for step, kind in enumerate(way.split()):
         data_dir, log = tmp_path / f"d{step}", MemoryLogService().open if kind == "log" else None
         if log is None:
-            restore(file, data_dir, cluster_name=name)
+            restore(file, data_dir, cluster_name=name, keep_numbers=True)
         else:
-            await restore_to_log(file, log, cluster_name=name)
+            await restore_to_log(file, log, cluster_name=name, keep_numbers=True)
         async with serving(data_dir, log) as client:
             assert (await client.receive({"MUG": 100}, idempotency_key="delivery")).replayed
             assert (await client.ship({"MUG": 1})).seq == 4 + step

@@ -50,7 +50,16 @@ _FEW_LINES = 100
 
 
 class Execution:
-    __slots__ = ("_keys", "_limits", "_tables", "_transaction", "protocol", "seq", "time_us")
+    __slots__ = (
+        "_keys",
+        "_limits",
+        "_tables",
+        "_transaction",
+        "protocol",
+        "seq",
+        "skipped_to",
+        "time_us",
+    )
 
     def __init__(
         self,
@@ -66,6 +75,8 @@ class Execution:
         self._limits = limits
         self.seq = seq
         """The last that was given."""
+        self.skipped_to = 0
+        """The next seq is above this one as well: see `numbering`."""
         self.time_us = time_us
         """The log's; whoever applies an entry moves it first."""
         self.protocol = protocol
@@ -114,7 +125,12 @@ class Execution:
             else isinstance(first, _ENDINGS)
         )
         transaction = Transaction(
-            self._tables, limits, self.seq + 1, self.time_us, actor, undoable=undoable
+            self._tables,
+            limits,
+            max(self.seq, self.skipped_to) + 1,
+            self.time_us,
+            actor,
+            undoable=undoable,
         )
         try:
             for transaction.at, operation in enumerate(operations):
@@ -210,7 +226,7 @@ class Execution:
 
         `code`: of a reason that does not say it.
         """
-        self.seq += 1
+        self.seq = max(self.seq, self.skipped_to) + 1
         code = code or code_of(reason)
         declined = Declined(self.seq, self.time_us, code, reason, values, detail, operation)
         return declined if self.protocol >= 2 else in_words(declined)

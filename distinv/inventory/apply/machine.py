@@ -87,6 +87,7 @@ from distinv.inventory.protocol.queries import (
 )
 from distinv.inventory.protocol.refusals import reason_of
 from distinv.inventory.protocol.rules import LIMITS
+from distinv.inventory.state import numbering
 from distinv.inventory.state.cells import DIGEST_MODULUS
 from distinv.inventory.state.digest import digest_of, stock_by_sku
 from distinv.inventory.state.keys import KeyTable
@@ -94,9 +95,10 @@ from distinv.inventory.state.ledger_table import Place
 from distinv.inventory.state.reading import Reader
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import Tables
-from distinv.limits import agreed, are_known
+from distinv.limits import agreed, are_known, told
 from distinv.model import Digest
 from distinv.wire.batch import (
+    UNIQUE_SESSIONS_SINCE,
     Agreement,
     CloseSession,
     OpenCommand,
@@ -105,6 +107,7 @@ from distinv.wire.batch import (
     SessionCommand,
     decode_batch,
     session_id,
+    unique_session_id,
 )
 from distinv.wire.frame import SPEAKS
 
@@ -196,6 +199,15 @@ class StateMachine:
         self._session_rows = SessionRows(database)
         self._sessions = SessionTable(limits, self._session_rows.read())
         self._reader = Reader(self._tables, self._keys, self._sessions, limits)
+        self._use_skips(state.skips)
+
+    def _use_skips(self, skips: tuple[numbering.Skip, ...]) -> None:
+        self.skips = self._reader.skips = skips
+        if skips:
+            reservations, counts = self._tables.reservations.rows, self._tables.counts
+            self._execution.skipped_to = skips[-1].seq
+            reservations.last = max(reservations.last, skips[-1].reservation)
+            counts.last = max(counts.last, skips[-1].count)
 
     @classmethod
     def from_snapshot(cls, data: bytes, head: SnapshotHead, limits: Limits | None = None) -> Self:
@@ -283,11 +295,11 @@ class StateMachine:
             if isinstance(command, SessionCommand):
                 applied.append(self._apply_session_command(command, stamp, answers))
             elif isinstance(command, Agreement):
-                self._agree(command, entry)
+                self._agree(command, entry.index)
             elif isinstance(command, Revocation):
                 self._revoke(command)
             else:
-                applied.append(self._open_or_close(command, stamp))
+                applied.append(self._open_or_close(command, entry, stamp))
 
     @property
     def due_us(self) -> int | None:
@@ -296,10 +308,10 @@ class StateMachine:
         first = reservations.first() if reservations.deadlines else None
         return None if first is None else first.deadline_us
 
-    def _agree(self, agreement: Agreement, entry: Entry) -> None:
+    def _agree(self, agreement: Agreement, index: int) -> None:
         """Go on by another protocol and other limits; never by an earlier protocol again."""
         if agreement.protocol > SPEAKS[1] or not are_known(agreement.limits):
-            raise _upgrade_needed(entry.index)
+            raise _upgrade_needed(index)
         if agreement.protocol < self.agreement.protocol or agreement == self.agreement:
             return
         earlier, self.agreement = self.agreement.protocol, agreement
@@ -353,10 +365,30 @@ class StateMachine:
             self._changed = True
             self._voters = self.position.index, self.position.ballot, voters
 
-    def _open_or_close(self, command: OpenCommand | CloseSession, stamp: int) -> Applied:
+    def skip_numbers(self, now_us: int) -> None:
+        """Never issue the numbers that this backup's cluster may have issued until `now_us`."""
+        limits = self.agreement.limits if self.agreement.protocol > 1 else told(self.limits)
+        age_us = now_us - self.time_us if self.time_us else 0
+        with self._guard():
+            self._changed = True
+            self._agree(Agreement(numbering.SKIPS_SINCE, limits), self.position.index)
+            last_ids = self._tables.reservations.rows.last, self._tables.counts.last
+            self._use_skips(numbering.with_skip(self.skips, self.seq, *last_ids, age_us))
+
+    def has_lost(self, seq: int) -> bool:
+        """Whether a seq belongs to a history that a restore has replaced."""
+        return numbering.is_lost(self.skips, seq)
+
+    def _open_or_close(
+        self, command: OpenCommand | CloseSession, entry: Entry, stamp: int
+    ) -> Applied:
         if isinstance(command, OpenCommand):
             name = command.name[: self.limits.name_chars].replace("\0", "")
-            session = self._sessions.open(command.nonce, name, stamp, self.time_us)
+            session = stamp
+            if self.agreement.protocol >= UNIQUE_SESSIONS_SINCE:
+                offset = stamp - session_id(entry.index, 0)
+                session = unique_session_id(entry.index, entry.hash, offset)
+            session = self._sessions.open(command.nonce, name, stamp, self.time_us, session)
             return Applied(session, 0, command.nonce, b"", "opened")
         self._sessions.close(command.session)
         return Applied(command.session, 0, 0, b"", "closed")
@@ -544,8 +576,23 @@ class StateMachine:
         place = _encode((self.position.index, self.time_us, self.seq, self._keys.count))
         if self.revoked:
             place += _encode(tuple(self.revoked.items()))
+        if self.skips:
+            place += _encode(self.skips)
         total = self._tables.digest_sum.to_bytes(16, "big")
         return blake2b(total + place, digest_size=16).hexdigest()
+
+    def ledger_end(self) -> tuple[int, int, int]:
+        """The last seq, the number of expiries after it, and the checksum of the last row."""
+        place = self._tables.ledger.end(self.seq)
+        return *place, self.ledger_checksum(*place) or 0
+
+    def ledger_checksum(self, seq: int, number: int) -> int | None:
+        """Of the last ledger row up to that place; None if the ledger ends before it."""
+        ledger = self._tables.ledger
+        if (seq, number) > ledger.end(self.seq):
+            return None
+        with self._guard():
+            return ledger.checksum((seq, number))
 
     def last_record(self, up_to: int) -> Record | None:
         """The last accepted command in the ledger whose seq is not above `up_to`."""
@@ -667,6 +714,7 @@ class StateMachine:
             self.agreement.limits,
             keys.forgotten_to,
             tuple(self.revoked.items()),
+            self.skips,
         )
         if state.protocol != self._marked_protocol:
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")

@@ -133,7 +133,7 @@ _WRONG = {
     "ledger_references": f"{_is_not('text', 'reference')} OR {_is_no_count('seq')}",
     "keys": f"{_is_not('text', 'key')} OR {_is_not('blob', 'hash')}"
     f" OR {_is_no_count('seq', 'time_us')}",
-    "sessions": f"{_is_not('blob', 'body')} OR {_is_no_count('id')}",
+    "sessions": f"{_is_not('blob', 'body')} OR id < 0",
     "expiries": f"{_is_not('blob', 'body')} OR {_is_no_count('seq', 'number', 'time_us')}",
     "reservations": f"{_is_not('blob', 'body')} OR {_is_no_count('id', 'state')}",
     "counts": f"{_is_not('blob', 'body')} OR {_is_no_count('id', 'state')}",

@@ -16,6 +16,7 @@ import msgspec
 
 from distinv.entry import NO_BALLOT, NO_HASH, Ballot, Position, VoterSet
 from distinv.errors import StorageError
+from distinv.inventory.state.numbering import Skip
 from distinv.limits import Limit
 from distinv.wire.batch import Revoked
 
@@ -114,6 +115,8 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     older, and does not say."""
     revoked: tuple[tuple[str, Revoked], ...] = ()
     """The names that may sign nothing any more."""
+    skips: tuple[Skip, ...] = ()
+    """One for each restore in this store's past."""
 
     @property
     def position(self) -> Position:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from enum import StrEnum
 from typing import TypeAlias
+from zlib import crc32
 
 import msgspec
 
@@ -274,6 +275,11 @@ class HistoryRow(ArrayStruct, frozen=True):
     """See `distinv.inventory.protocol.history`."""
 
 
+def row_checksum(time_us: int, body: bytes) -> int:
+    """Distinguishes a history row from the one at the same place in another history."""
+    return crc32(body, crc32(b"%d" % time_us))
+
+
 class History(ArrayStruct, frozen=True, tag=12):
     seq: int
     cluster: int
@@ -283,6 +289,12 @@ class History(ArrayStruct, frozen=True, tag=12):
     end: tuple[int, int]
     """Everything up to this place was looked at."""
     rows: tuple[HistoryRow, ...]
+    start_checksum: int | None = None
+    end_checksum: int | None = None
+    """The `row_checksum` of the last row up to the place asked for, and up to `end`. None: the
+    server has not come that far, or speaks protocol 2."""
+    lost: bool = False
+    """The place asked for belongs to a history that a restore has replaced."""
 
 
 class Unknown(ArrayStruct, frozen=True, tag=13):

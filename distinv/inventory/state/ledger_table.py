@@ -17,6 +17,7 @@ from typing import Any, TypeAlias
 import msgspec
 
 from distinv.inventory.protocol.history import Record, decode_effects, read_record
+from distinv.inventory.protocol.queries import row_checksum
 from distinv.inventory.state.cells import contribution
 
 Place: TypeAlias = tuple[int, int]
@@ -109,6 +110,23 @@ class LedgerTable:
             _, _, time_us, actor, body = self.new[at]
             return Record(seq, time_us, actor, decode_effects(seq, body))
         return read_record(self._database, seq)
+
+    def checksum(self, place: Place) -> int:
+        """Of the last row at or before a place; 0 if there is none."""
+        for lines in (self.new, self._written):
+            if at := bisect_right(lines, place, key=_place_of):
+                return row_checksum(lines[at - 1][2], lines[at - 1][4])
+        commands = self._database.execute(
+            "SELECT seq, 0, time_us, body FROM ledger WHERE seq <= ? ORDER BY seq DESC LIMIT 1",
+            place[:1],
+        )
+        expiries = self._database.execute(
+            "SELECT seq, number, time_us, body FROM expiries WHERE (seq, number) <= (?, ?)"
+            " ORDER BY seq DESC, number DESC LIMIT 1",
+            place,
+        )
+        last = max([*commands, *expiries], default=None)
+        return 0 if last is None else row_checksum(*last[2:])
 
     def behind(self, place: Place) -> Iterator[Line]:
         """Everything behind a place, in order. To be read at once: it does not follow changes."""

@@ -10,12 +10,14 @@ import msgspec
 from distinv.config import Limits
 from distinv.core.sessions import SessionTable
 from distinv.errors import (
+    HistoryMismatch,
     InvalidRequest,
     NotFound,
     StorageError,
     UnknownCount,
     UnknownItem,
     UnknownReservation,
+    lost_seq,
 )
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.inventory.protocol.history import accepted_again
@@ -66,6 +68,7 @@ from distinv.inventory.state.cells import COUNT_MAX
 from distinv.inventory.state.digest import digest_of, stock_by_sku
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger import ledger_page
+from distinv.inventory.state.numbering import Skip, count_back, is_lost
 from distinv.inventory.state.tables import Tables, decode_attributes
 
 Listed = TypeVar("Listed", ItemRow, LevelRow)
@@ -74,7 +77,7 @@ Listed = TypeVar("Listed", ItemRow, LevelRow)
 class Reader:
     """Answers from what was applied so far: `seq` and `time_us` are the state's."""
 
-    __slots__ = ("_keys", "_limits", "_sessions", "_tables", "cluster", "seq", "time_us")
+    __slots__ = ("_keys", "_limits", "_sessions", "_tables", "cluster", "seq", "skips", "time_us")
 
     def __init__(
         self, tables: Tables, keys: KeyTable, sessions: SessionTable, limits: Limits
@@ -86,6 +89,7 @@ class Reader:
         self.seq = 0
         self.time_us = 0
         self.cluster = 0
+        self.skips: tuple[Skip, ...] = ()
 
     def answer(self, query: Query) -> Answer:
         """Every checked question has an answer; what does not exist is a `Failure`."""
@@ -211,7 +215,10 @@ class Reader:
         ).fetchone()
         return Levels(self.seq, listed, end)
 
-    def ledger(self, query: AskLedger) -> LedgerPage:
+    def ledger(self, query: AskLedger) -> LedgerPage | Failure:
+        for read_to in (query.after[0] if query.after else 0, (query.since_seq or 1) - 1):
+            if is_lost(self.skips, read_to):
+                return Failure(self.seq, HistoryMismatch.code, lost_seq(read_to))
         self._tables.write()
         return ledger_page(self._tables.database, query, self.seq, self._limits)
 
@@ -324,8 +331,11 @@ class Reader:
         """
         ledger = self._tables.ledger
         end = ledger.end(self.seq)
-        oldest = max(0, self.seq - self._limits.watch_commands)
+        oldest = count_back(self.skips, self.seq, self._limits.watch_commands)
         after = query.after if query.after is not None else end
+        if is_lost(self.skips, after[0]):
+            # Clients of protocol 2 do not see `lost`, but give up when they are behind `oldest`.
+            return History(self.seq, self.cluster, max(self.seq, after[0] + 1), end, (), lost=True)
         rows: list[HistoryRow] = []
         room_bytes = self._limits.page_bytes
         if after < end:
@@ -336,7 +346,10 @@ class Reader:
                     break
                 rows.append(HistoryRow(*line))
                 room_bytes -= size
-        return History(self.seq, self.cluster, oldest, max(after, end), tuple(rows))
+        if after > end:
+            return History(self.seq, self.cluster, oldest, after, ())
+        checksums = ledger.checksum(after), ledger.checksum(end)
+        return History(self.seq, self.cluster, oldest, end, tuple(rows), *checksums)
 
     def unknown(self, query: AskUnknown) -> Unknown:
         tables = self._tables

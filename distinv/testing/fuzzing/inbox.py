@@ -334,6 +334,7 @@ class Insider(Siege):
         ]
         sessions = [each.id for each in list(machine._sessions._sessions.values())[-4:]] or [1]
         lasts = [machine.last_number(session) or 0 for session in sessions]
+        mark = engine.neighbours.presence.histories.mark()
         pool.named = {
             "cluster_name": ["shop"],
             "cluster_id": [engine.cluster_id],
@@ -348,6 +349,7 @@ class Insider(Siege):
             ],
             "nonce": [number, 5],
             "copy": [1, 2],
+            "mark": [b"", mark, mark[::-1], bytes(len(mark)), mark[:-1] + b"?"],
             "min_seq": [0, 0, machine.seq + 1, number],
             "what": ["promote", "remove", "leave", "transfer", "transfer", "rule"],
             "server": [0, mad, stranger, node.self_id, *node.voters, number],
@@ -534,7 +536,7 @@ TARGETS = (
     Target(
         "insider",
         "messages of somebody with the key, to a server",
-        (*INBOX, "wire.codec.decode_untrusted"),
+        (*INBOX, "wire.codec.decode_untrusted", "wire.mark.decode_mark_untrusted"),
         Insider,
         8_000,
         4_000,

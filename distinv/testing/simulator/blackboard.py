@@ -54,6 +54,8 @@ class Blackboard:
     """Seqs."""
     moved: dict[int, Moves] = Factory(dict)
     """What each accepted command did to on_hand, by its seq."""
+    skipped_to: tuple[int, int] = (0, 0)
+    """After `distinv restore`, new reservations and stocktakes have ids above these."""
 
     levels_named: set[Level] = Factory(set)
     """Since the copy was made, as are the next two: those in the order of the operations."""
@@ -73,6 +75,7 @@ class Blackboard:
             dict(self.reorder_points),
             set(self.reversed),
             dict(self.moved),
+            self.skipped_to,
         )
 
     # --- what there is ------------------------------------------------------------------------
@@ -182,7 +185,8 @@ class Blackboard:
         self._check(*wanted)
         if any(self.available(level) < quantity for level, quantity in wanted.items()):
             raise Refused("insufficient_stock")
-        self._put(len(self.reservations) + 1, Reservation(wanted, time_us + operation.ttl_us))
+        number = max([self.skipped_to[0], *self.reservations]) + 1
+        self._put(number, Reservation(wanted, time_us + operation.ttl_us))
         self.levels_named |= wanted.keys()
 
     def _extend(self, operation: wire.Extend, time_us: int) -> None:
@@ -241,7 +245,8 @@ class Blackboard:
 
     def _open_count(self, operation: wire.OpenCount, time_us: int) -> None:
         self._check_location(operation.location)
-        self._put_stocktake(len(self.stocktakes) + 1, Stocktake(operation.location))
+        number = max([self.skipped_to[1], *self.stocktakes]) + 1
+        self._put_stocktake(number, Stocktake(operation.location))
 
     def _record_count(self, operation: wire.RecordCount, time_us: int) -> None:
         before = self._stocktake(operation.count)

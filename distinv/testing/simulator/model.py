@@ -15,14 +15,17 @@ from attrs import Factory, define, evolve, frozen
 from distinv.entry import Entry, EntryKind
 from distinv.inventory.protocol import commands as wire
 from distinv.inventory.protocol.outcomes import CountState, State
+from distinv.inventory.state.numbering import Skip
 from distinv.testing.simulator.blackboard import Blackboard, Found, Level, Refused
 from distinv.wire.batch import (
+    Agreement,
     CloseSession,
     OpenCommand,
     Revocation,
     SessionCommand,
     decode_batch,
     session_id,
+    unique_session_id,
 )
 
 Place: TypeAlias = tuple[int, int]
@@ -75,11 +78,16 @@ class PlainModel:
 
     one_by_one: bool = False
     """An entry lets no more than one reservation expire; the others follow with the next."""
+    protocol: int = 1
+    skipped_to: int = 0
+    """After `distinv restore`, the next seq is above this one."""
     place: Place = (0, 0)
     time_us: int = 0
     """Of the last entry."""
     board: Blackboard = Factory(Blackboard)
     sessions: dict[int, _Session] = Factory(dict)
+    owners: dict[int, str] = Factory(dict)
+    """The client of every session, also of those that have ended."""
     nonces: dict[int, int] = Factory(dict)
     outcomes: dict[tuple[int, int], Expected] = Factory(dict)
     keys: dict[str, tuple[Any, Expected]] = Factory(dict)
@@ -99,20 +107,31 @@ class PlainModel:
             return
         for offset, command in enumerate(decode_batch(entry.payload)):
             if isinstance(command, OpenCommand):
-                known = self.nonces.setdefault(command.nonce, session_id(entry.index, offset))
+                new = session_id(entry.index, offset)
+                if self.protocol >= 3:
+                    new = unique_session_id(entry.index, entry.hash, offset)
+                known = self.nonces.setdefault(command.nonce, new)
                 opened = _Session(command.nonce, command.name, self.time_us)
                 session = self.sessions.setdefault(known, opened)
+                self.owners[known] = session.name
                 assert command.name not in self.revoked, "a revoked name opens a session"
                 session.used_us = self.time_us
             elif isinstance(command, SessionCommand):
                 self._numbered(command)
             elif isinstance(command, CloseSession) and command.session in self.sessions:
                 self._close(self.sessions[command.session])
+            elif isinstance(command, Agreement):
+                self.protocol = max(self.protocol, command.protocol)
             elif isinstance(command, Revocation):
                 self.revoked.append(command.name)
                 for session in self.sessions.values():
                     if session.name == command.name:
                         self._close(session)
+
+    def skip(self, skip: Skip) -> None:
+        """`distinv restore` has made a new cluster of this state."""
+        self.protocol = max(self.protocol, 3)
+        self.skipped_to, self.board.skipped_to = skip.seq, (skip.reservation, skip.count)
 
     def _close(self, session: _Session) -> None:
         session.closed = True
@@ -143,9 +162,9 @@ class PlainModel:
             payload, first = self.keys[command.key]
             if payload == command.operations:
                 return evolve(first, replayed=True)
-            self.place = self.seq + 1, 0
+            self.place = max(self.seq, self.skipped_to) + 1, 0
             return Expected("refused", self.seq, "idempotency_key_reused")
-        self.place = self.seq + 1, 0
+        self.place = max(self.seq, self.skipped_to) + 1, 0
         board = self.board.copy()
         try:
             for operation in command.operations:

@@ -1,0 +1,155 @@
+"""Compare this server's history with that of a client or of another server.
+
+Every answer to a client carries a mark (`distinv.wire.mark`). Before the client uses another
+server, it asks whether that server's history holds its latest mark. Relays also put their marks
+into beacons, and so notice when the database or stream under their log has been copied.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from msgspec.structs import replace
+
+from distinv.entry import NodeId
+from distinv.rate_limit import RateLimit
+from distinv.server.context import Context
+from distinv.server.front import Front
+from distinv.server.machine import Machine
+from distinv.wire.endpoint import Incoming
+from distinv.wire.mark import HASH_PREFIX_BYTES, Mark, decode_mark_untrusted
+from distinv.wire.messages import (
+    Answer,
+    Beacon,
+    HistoryAnswer,
+    HistoryQuery,
+    Reply,
+    ServerInfo,
+    SessionOpened,
+)
+
+_MARKED = (Reply, Answer, SessionOpened)
+
+
+class _Fork(NamedTuple):
+    server: ServerInfo
+    heard_at: int
+    commit: int
+    """This server's own, at that time."""
+
+
+class Histories:
+    def __init__(self, context: Context, front: Front) -> None:
+        self._node = context.node
+        self._send = context.send
+        self._log = context.tell
+        self._front = front
+        self._cluster_name = context.settings.cluster_name
+        self._forks_max = context.limits.servers_max
+        self._silence_us = 3 * context.timing.beacon_us
+        self._alarms = RateLimit(context.timing.alarm_us, context.limits.servers_max)
+        self._forks: dict[int, _Fork] = {}
+        """Servers with this cluster's id and another history."""
+        self._mark = 0, b""
+
+    @property
+    def _machine(self) -> Machine:
+        return self._front.permissions.machine  # a snapshot may replace it
+
+    def mark(self) -> bytes:
+        """The encoded mark of everything applied so far; empty before the first entry."""
+        machine = self._machine
+        index, _, entry_hash = machine.position
+        if index != self._mark[0]:
+            mark = Mark(index, entry_hash[:HASH_PREFIX_BYTES], *machine.ledger_end())
+            self._mark = index, mark.encode()
+        return self._mark[1]
+
+    def marked(self, messages: list[tuple[NodeId, Any]]) -> list[tuple[NodeId, Any]]:
+        """Put the mark on each client's first answer of a turn. Links deliver in order."""
+        done: set[NodeId] = set()
+        for at, (client, message) in enumerate(messages):
+            if client not in done and type(message) in _MARKED:
+                done.add(client)
+                messages[at] = client, replace(message, mark=self.mark())
+        return messages
+
+    def _holds(self, mark: Mark) -> bool | None:
+        """Whether this history holds the mark. None: not yet, but this server may lag."""
+        node = self._node
+        if mark.log_index < node.log.base.index:
+            return self._machine.ledger_checksum(mark.seq, mark.number) == mark.checksum
+        own = node.log.position(mark.log_index)
+        if own is not None and own.hash.startswith(mark.hash_prefix):
+            return True
+        return False if mark.log_index <= node.commit else None
+
+    def _check(self, mark: Mark, client: NodeId | None, then: Callable[[bool], None]) -> None:
+        """Call `then` with the verdict. If there is none without a leader, `client` hears that."""
+        held = self._holds(mark)
+        if held is None:
+            self._front.reads.after_barrier(client, 0, lambda: then(bool(self._holds(mark))))
+        else:
+            then(held)
+
+    # --- clients ------------------------------------------------------------------------------
+
+    def on_query(self, client: NodeId, query: HistoryQuery, now: int) -> None:
+        def answer(held: bool) -> None:
+            self._send(client, HistoryAnswer(query.mark, held), max(now, self._node.now))
+
+        mark = decode_mark_untrusted(query.mark)
+        if mark is None or query.server in self._forks:
+            # A client that was idle when the log was copied has a mark that both histories hold.
+            answer(False)
+        elif mark.log_index < self._node.log.base.index and self._lacks_commands(query):
+            answer(False)
+        else:
+            self._check(mark, client, answer)
+
+    def _lacks_commands(self, query: HistoryQuery) -> bool:
+        """Rejected, replayed and cancelled commands leave no trace in the ledger."""
+        last = self._machine.last_number(query.session)
+        return last is not None and last < query.answered
+
+    # --- other servers ------------------------------------------------------------------------
+
+    def on_beacon(
+        self, incoming: Incoming, beacon: Beacon, now: int, on_fork: Callable[[Incoming, int], None]
+    ) -> None:
+        """Check a relay of this cluster; `on_fork` is called, now or later, if it has diverged."""
+
+        def conclude(held: bool) -> None:
+            fork = self._forks.get(incoming.peer)
+            if not held:
+                self._note_fork(incoming, beacon, now)
+                on_fork(incoming, now)
+            elif fork and mark and mark.log_index > max(fork.commit, self._node.log.base.index):
+                del self._forks[incoming.peer]  # it has since read new records of this log
+
+        mark = decode_mark_untrusted(beacon.mark)
+        if beacon.forked == self._node.self_id:
+            conclude(False)
+        elif mark is not None:
+            self._check(mark, None, conclude)
+
+    def _note_fork(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
+        peer, name = incoming.peer, beacon.server_name
+        if self._forks.pop(peer, None) is None and len(self._forks) >= self._forks_max:
+            del self._forks[next(iter(self._forks))]
+        server = ServerInfo(peer, name, incoming.address, beacon.role, beacon.log_index, False)
+        self._forks[peer] = _Fork(server, now, self._node.commit)
+        if self._alarms.allows(peer, now):
+            host, port = incoming.address
+            self._log(
+                f"another cluster is also named {self._cluster_name!r}: server {name} at "
+                f"{host}:{port} has this cluster's id but another history. One of the two uses a "
+                "copy of the shared log. Nothing is merged: stop the servers on the copy",
+                "error",
+            )
+
+    def forks(self) -> tuple[ServerInfo, ...]:
+        """The diverged servers that were heard recently."""
+        since = self._node.now - self._silence_us
+        return tuple([each.server for each in self._forks.values() if each.heard_at >= since])

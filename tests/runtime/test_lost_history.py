@@ -1,0 +1,349 @@
+"""A restore or a copy must not change the meaning of anything that a client remembers."""
+
+import shutil
+from contextlib import AsyncExitStack, asynccontextmanager
+
+import anyio
+import pytest
+from attrs import evolve
+
+from distinv import (
+    Cluster,
+    HistoryMismatch,
+    InventoryClient,
+    InventoryStore,
+    LiveStock,
+    OutcomeUnknown,
+    Unavailable,
+    UnknownCount,
+    UnknownReservation,
+    WatchCompacted,
+    calls,
+)
+from distinv.cli.diagnosis import diagnose
+from distinv.inventory.protocol.commands import session_key
+from distinv.inventory.state.numbering import count_back, is_lost, with_skip
+from distinv.runtime import driver
+from distinv.runtime.recovery import recover
+from distinv.runtime.rescue import back_up, restore
+from distinv.runtime.verification import verify
+from distinv.sharedlog.memory import MemoryLogService
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.testing.clock import loop_time
+from distinv.testing.cluster import CutNetwork, MemoryServer, quick
+from distinv.testing.server_process import wait_until
+from distinv.transport.memory import MemoryNetwork
+
+pytestmark = pytest.mark.anyio
+
+LIVE, COPY = ("127.0.0.1", 4747), ("127.0.0.2", 4747)
+
+
+class Site:
+    """Relays with empty directories, each on the log service that it is given."""
+
+    def __init__(self, group, config):
+        self.group, self.config, self.network = group, config, CutNetwork()
+        self.servers = {}
+
+    async def start(self, address, service):
+        def make(server):
+            return Cluster(
+                "shop",
+                data_dir=server.name,
+                server_name=server.name,
+                bind="{}:{}".format(*address),
+                log=service.open,
+                storage=server.storage,
+                **self.settings(),
+            )
+
+        server = MemoryServer(f"server-{address[0][-1]}", address, make)
+        self.servers[address] = server
+        await self.group.start(server.live)
+        await server.cluster.ready()
+
+    async def stop(self, address):
+        await self.servers.pop(address).end(orderly=False)
+
+    def settings(self, servers=(LIVE, COPY)):
+        return {
+            "servers": servers,
+            "config": self.config,
+            "transport": self.network.open_transport,
+        }
+
+    def client(self, *servers):
+        return InventoryClient("shop", **self.settings(servers or (LIVE, COPY)))
+
+
+def copy_of(service=None):
+    copy = MemoryLogService(lambda: driver.calendar_us())
+    if service is not None:
+        copy.logs = {"shop": service.logs["shop"].copy()}
+    return copy
+
+
+@asynccontextmanager
+async def shop(**limits):
+    """One relay, with 100 mugs and 100 packs of tea."""
+    config = evolve(quick(), limits=evolve(quick().limits, **limits))
+    with loop_time():
+        async with anyio.create_task_group() as group:
+            site, service = Site(group, config), copy_of()
+            await site.start(LIVE, service)
+            async with site.client() as client:
+                await client.put_item("MUG")
+                await client.put_item("TEA")
+                await client.receive({"MUG": 100, "TEA": 100})
+            yield site, service
+            group.cancel_scope.cancel()
+
+
+async def go_back(site, backup, *, sales=12):
+    """Restore the service and lose the server's disk. New clients reuse the lost positions."""
+    await site.stop(LIVE)
+    await site.start(LIVE, backup)
+    for _ in range(sales):
+        async with site.client() as client:
+            await client.ship({"TEA": 1})
+
+
+class TestSharedLog:
+    @pytest.fixture
+    def anyio_backend(self):
+        return jumping_clock("asyncio")
+
+    @pytest.mark.parametrize("sales", [0, 12])
+    async def test_client_that_saw_lost_sales_is_refused(self, sales):
+        async with shop() as (site, service), AsyncExitStack() as stack:
+            backup = copy_of(service)
+            tills = [await stack.enter_async_context(site.client()) for _ in range(3)]
+            for till in tills:
+                await till.ship({"MUG": 1})
+            await go_back(site, backup, sales=sales)
+            for till in tills:
+                with pytest.raises((HistoryMismatch, OutcomeUnknown)):
+                    await till.ship({"MUG": 1})
+                with pytest.raises(HistoryMismatch, match="restored from a backup"):
+                    await till.ship({"MUG": 1})
+                with pytest.raises(HistoryMismatch):
+                    await till.level("MUG", read="local")
+            async with site.client() as fresh:
+                assert await fresh.available("MUG") == 100
+
+    @pytest.mark.parametrize("restored", [True, False])
+    async def test_mark_is_judged_by_the_ledger_after_compaction(self, restored):
+        async with shop(log_keep_entries=3) as (site, service), site.client() as till:
+            backup = copy_of(service)
+            await till.ship({"MUG": 1})
+            seen = site.servers[LIVE].cluster.status().applied
+            await go_back(site, backup if restored else service)
+            log = site.servers[LIVE].cluster._require_driver().engine.node.log
+            await wait_until(lambda: log.base.index > seen, 120, "no compaction")
+            if restored:
+                with pytest.raises(HistoryMismatch):
+                    await till.available("MUG")
+            else:
+                assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
+
+    async def test_client_that_saw_nothing_lost_continues(self):
+        async with shop() as (site, service), site.client() as till:
+            await till.ship({"MUG": 1})
+            await go_back(site, copy_of(service))
+            assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
+
+    async def test_lost_session_key_resolves_to_no_other_sale(self):
+        async with shop() as (site, service):
+            backup = copy_of(service)
+            keys = []
+            for _ in range(4):
+                async with site.client() as till:
+                    await till.ship({"MUG": 1})
+                    keys.append(session_key(till._opened().session.session, 1))
+            await go_back(site, backup)
+            async with site.client() as fresh:
+                for key in keys:
+                    with pytest.raises(OutcomeUnknown):
+                        await fresh.resolve(key)
+
+    async def test_live_stock_and_running_watch_fail(self):
+        async with shop() as (site, service), site.client() as client, LiveStock(client) as stock:
+            backup = copy_of(service)
+            changes = client.watch(after=3)
+            await stock.wait((await client.ship({"MUG": 1})).seq)
+            await anext(changes)
+            await go_back(site, backup)
+            with pytest.raises(HistoryMismatch):
+                await anext(changes)
+            await wait_until(lambda: stock._refusal is not None, 60, "the copy is still served")
+            assert not stock.is_current
+            with pytest.raises(HistoryMismatch):
+                stock.available("MUG")
+
+    @pytest.mark.parametrize("sales", [0, 12])
+    async def test_saved_watch_token_fails_only_if_its_change_is_lost(self, sales):
+        async with shop() as (site, service):
+            backup = copy_of(service)
+            async with site.client() as client:
+                changes = client.watch(after=2)
+                await client.ship({"MUG": 1})
+                kept, lost = (await anext(changes)).token, (await anext(changes)).token
+            await go_back(site, backup, sales=sales)
+            async with site.client() as client:
+                with pytest.raises(WatchCompacted, match="replaced by a restore"):
+                    await anext(client.watch(after=lost))
+                await client.ship({"TEA": 1})
+                changes = client.watch(after=kept)
+                assert (await anext(changes)).seq == 4
+
+    @pytest.mark.parametrize("idle", [False, True])
+    async def test_client_does_not_move_to_a_copy(self, idle):
+        async with shop() as (site, service), site.client() as till:
+            await till.ship({"MUG": 1})
+            copy = copy_of(service)
+            if not idle:
+                await till.ship({"MUG": 99})
+            await site.start(COPY, copy)
+            statuses = [server.cluster.status for server in site.servers.values()]
+            await wait_until(lambda: all(each().forks for each in statuses), 60, "no alarm")
+            await site.stop(LIVE)
+            with pytest.raises(HistoryMismatch):
+                await till.level("MUG")
+            with pytest.raises(HistoryMismatch):
+                await till.ship({"TEA": 1})
+            await site.start(LIVE, service)
+            await till.ship({"TEA": 1})
+            async with site.client(COPY) as staging:
+                assert await staging.available("TEA") == 100
+
+    async def test_servers_and_doctor_report_a_copy(self, caplog):
+        async with shop() as (site, service):
+            await site.start(COPY, copy_of(service))
+            await anyio.sleep(1)
+            replies = [server.cluster.status() for server in site.servers.values()]
+        assert caplog.text.count("another cluster is also named 'shop'") == 2
+        for reply in replies:
+            problems = [each.text for each in diagnose("shop", [reply]) if not each.good]
+            assert any("different histories" in text for text in problems)
+
+    async def test_relays_of_one_log_report_no_copy(self):
+        async with MemoryCluster(3, log=copy_of().open) as cluster, cluster.client() as client:
+            await client.put_item("MUG")
+            for server in cluster.servers:
+                await cluster.restart(server)
+                await client.receive({"MUG": 1})
+            await anyio.sleep(20)
+            assert (await client.cluster()).forks == ()
+
+
+class TestOwnLog:
+    @pytest.fixture
+    def anyio_backend(self):
+        return "asyncio"
+
+    @pytest.fixture
+    def serving(self):
+        network = MemoryNetwork()
+        here = {"transport": network.open_transport, "config": quick(), "servers": [LIVE]}
+
+        @asynccontextmanager
+        async def serving(data_dir):
+            async with Cluster("shop", data_dir=data_dir, bind="127.0.0.1:4747", **here) as server:
+                await server.ready()
+                async with serving.client() as client:
+                    yield client
+
+        serving.client = lambda: InventoryClient("shop", **here)
+        return serving
+
+    @pytest.mark.parametrize("way", ["restore", "recover"])
+    async def test_numbers_of_the_lost_history_are_not_issued_again(self, way, serving, tmp_path):
+        async with serving(tmp_path / "old") as client:
+            await client.put_item("MUG")
+            kept = await client.receive({"MUG": 100})
+            cart = await client.reserve({"MUG": 1}, ttl=3_600)
+        backup = back_up(tmp_path / "old", tmp_path / "backup")
+        lagging = tmp_path / "new"
+        if way == "recover":
+            shutil.copytree(tmp_path / "old", lagging)
+        async with serving.client() as reader:
+            async with serving(tmp_path / "old") as client:
+                lost_cart = await client.reserve({"MUG": 2}, ttl=3_600)
+                lost_count = await client.open_count()
+                lost = await client.ship({"MUG": 1})
+                assert await reader.available("MUG") == 96
+            if way == "restore":
+                restore(backup.path, lagging)
+            else:
+                recover(lagging)
+            async with serving(lagging) as client, LiveStock(client) as stock:
+                changes = client.watch(after=backup.seq)
+                first = await client.ship({"MUG": 5})
+                assert (await anext(changes)).seq == first.seq > lost.seq
+                await client.execute([calls.reserve({"MUG": 3}, ttl=3_600), calls.open_count()])
+                with pytest.raises(UnknownReservation):
+                    await client.commit(lost_cart.id)
+                with pytest.raises(UnknownCount):
+                    await client.apply_count(lost_count.id)
+                with pytest.raises(WatchCompacted, match="replaced by a restore"):
+                    await anext(client.watch(after=lost.seq))
+                with pytest.raises(HistoryMismatch, match=f"Seq {lost.seq} is not in"):
+                    await client.level("MUG", read="local", min_seq=lost.seq)
+                with pytest.raises(HistoryMismatch):
+                    await client.ledger(after=lost.seq)
+                with pytest.raises(HistoryMismatch):
+                    await client.ledger(since=lost.seq + 1)
+                await client.commit(cart.id)
+                last = await client.receive({"MUG": 1})
+                assert [each.seq for each in await client.ledger(after=kept.seq)] == [
+                    first.seq,
+                    last.seq,
+                ]
+                await stock.wait(last.seq)
+                assert stock.available("MUG") == 92
+                with pytest.raises(HistoryMismatch):
+                    await client.level("MUG", min_seq=last.seq + 1)
+                for _ in range(100):  # until it has left its old server and heard the new one
+                    with pytest.raises(Unavailable) as caught:
+                        await reader.available("MUG", timeout=0.6)
+                    if caught.type is HistoryMismatch:
+                        break
+                assert caught.type is HistoryMismatch
+        assert verify(lagging).problems == ()
+
+
+def test_second_restore_of_one_backup_skips_what_the_first_has_issued():
+    (first,) = with_skip((), 50, 7, 2, age_us=3_600_000_000)
+    (second,) = with_skip((), 50, 7, 2, age_us=7_200_000_000)
+    assert is_lost([second], first.seq + 100_000)
+    assert second.reservation > first.reservation + 100_000
+
+
+def test_skips_do_not_count_as_commands():
+    skips = with_skip(with_skip((), 50, 0, 0, 0), 50, 0, 0, 0)
+    skips = with_skip(skips, skips[0].seq + 10, 0, 0, 0)
+    newest = skips[1].seq + 5
+    assert [count_back(skips, newest, n) for n in (5, 15, 20, 99)] == [
+        skips[1].after_seq,
+        50,
+        45,
+        0,
+    ]
+    assert [is_lost(skips, seq) for seq in (50, 51, skips[0].seq + 1, newest)] == [0, 1, 0, 0]
+
+
+def test_watch_token_of_a_store_file_that_was_put_back_fails(tmp_path):
+    path = tmp_path / "shop.db"
+    with InventoryStore(path) as store:
+        store.put_item("MUG")
+    earlier = path.read_bytes()
+    with InventoryStore(path) as store:
+        store.receive({"MUG": 1})
+        token = next(store.watch(after=1)).token
+    path.write_bytes(earlier)
+    with InventoryStore(path) as store:
+        store.receive({"MUG": 2})
+        store.receive({"MUG": 3})
+        with pytest.raises(WatchCompacted):
+            next(store.watch(after=token))
