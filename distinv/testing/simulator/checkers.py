@@ -50,6 +50,7 @@ class History:
         self.has_forked = False
         """A shared log was made to forget: servers may apply different entries until they stop."""
         self.model = PlainModel(one_by_one=limits.reservations_expired == 1)
+        self._entries: list[Entry] = []
         self.hashes: list[bytes] = [b""]
         """Of the committed entry at each index, as first applied anywhere."""
         self._leaders: dict[Ballot, tuple[NodeId, int]] = {}
@@ -93,8 +94,20 @@ class History:
             raise SafetyViolation(f"{who} applied entry {index}: the log's time goes back")
         if entry.kind == EntryKind.VOTERS and not self._shared_log:
             self._on_voters(who, entry)
+        self._entries.append(entry)
         self.model.apply(entry)
         return True
+
+    def rewind(self, index: int) -> None:
+        """The cluster is restored: whatever was committed after this entry is gone."""
+        self.check_denied()
+        del self.hashes[index + 1 :], self._entries[index:]
+        self.model = PlainModel(one_by_one=self.model.one_by_one)
+        for entry in self._entries:
+            self.model.apply(entry)
+        self.told = min(self.told, self.model.place)
+        for remembered in (self._leaders, self._seqs_of, self._digests, self._denied):
+            remembered.clear()
 
     def on_installed(self, who: str, position: Position) -> None:
         """A server took another's store over instead of applying entry after entry."""
@@ -146,6 +159,8 @@ class History:
         what = f"{pledge.client} {session:x}:{number}"
         if expected is None:
             raise SafetyViolation(f"{what} was acknowledged, but no committed entry holds it")
+        if (owner := self.model.owners[session]) != pledge.client:
+            raise SafetyViolation(f"{what} was acknowledged, but the ledger has it from {owner}")
         answer = outcomes.decode_outcome(outcome)
         _compare(what, expected, answer)
         if expected.kind == "voided":

@@ -10,7 +10,7 @@ from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.client.stream import PendingCommand
 from distinv.credentials import Credential, make_claims
-from distinv.errors import OutcomeUnknown, PermissionDenied, Unavailable
+from distinv.errors import HistoryMismatch, OutcomeUnknown, PermissionDenied, Unavailable
 from distinv.inventory import asks
 from distinv.inventory.asks import Ask
 from distinv.inventory.calls import Call
@@ -69,6 +69,8 @@ class SimClient(Process):
         """The cluster key that it uses, or that its credential was made with."""
         self.denied = False
         """Its name is revoked, or its key dropped: it cannot go on in this life."""
+        self.predates_restore = False
+        """In this life it may have seen what is lost, and then no server may serve it."""
         self.winding_up = False
         self.final_done = False
         self.problems: list[str] = []
@@ -101,7 +103,7 @@ class SimClient(Process):
             name=self.who,
             targets=lambda: [BROADCAST],
         )
-        self.denied = False
+        self.denied = self.predates_restore = False
         self.alive = True
         self._due = self.now
         self._calls.clear()
@@ -239,6 +241,25 @@ class SimClient(Process):
         self._final = [self._submit(closing()), self._ask()]
         self.wake(self.world.now)
 
+    def write_and_read(self) -> None:
+        """Once more after `wind_up`; `final_done` says when both calls have ended."""
+        pending = self._final if self.alive else []
+        self.final_done = False
+        self.wind_up()
+        self._final += pending
+
+    def skip_opening(self) -> None:
+        """For a client that comes late: the catalogue exists."""
+        self._life, self.winding_up, self.who = 1, True, self.name
+
+    def on_restore(self) -> None:
+        """The history has been rewound: calls under way may be answered from the restored one."""
+        self.predates_restore = True
+        for call in self._calls.values():
+            call.floor = min(call.floor, self.world.history.told)
+        if self._watch is not None:
+            self._watch.on_restore()
+
     @property
     def session_id(self) -> int:
         """0 while it has none."""
@@ -286,12 +307,14 @@ class SimClient(Process):
             if isinstance(completion.error, OutcomeUnknown) and self._has_expired(command):
                 self._final.append(self._submit(closing()))
                 self.wake(self.world.now + 5)
-            elif completion.error is not None:
+            elif completion.error is not None and not self._is_excused(completion.error):
                 self.problems.append(f"{self.who}: the last call failed: {completion.error!r}")
             self.final_done = not self._final
         else:
             self._call_later()
         if completion.error is not None:
+            if isinstance(completion.error, HistoryMismatch) and not self.predates_restore:
+                raise SafetyViolation(f"{self.who} has a false alarm: {completion.error}")
             if isinstance(completion.error, PermissionDenied) and self.denied:
                 self._begin_anew()
             elif not isinstance(completion.error, (Unavailable, OutcomeUnknown)):
@@ -310,6 +333,10 @@ class SimClient(Process):
         else:
             self._on_answer(call, completion.value)
 
+    def _is_excused(self, error: Exception) -> bool:
+        """A call may fail after a restore, but not by a plain timeout."""
+        return self.predates_restore and isinstance(error, HistoryMismatch | OutcomeUnknown)
+
     def _begin_anew(self) -> None:
         """Somebody gives it another credential."""
         if self.session is not None and not self.winding_up:
@@ -324,7 +351,8 @@ class SimClient(Process):
         """Its session has: by the log's time it was not used for a day, since a clock was wrong.
         Then nobody can say what became of the command, and the client goes on in another one."""
         sessions = self.world.history.model.sessions
-        return command is not None and command.stream.session not in sessions
+        gone = command is not None and command.stream.session not in sessions
+        return gone and not self.predates_restore
 
     def _on_news(self, watch: SimWatch, completion: Completion) -> None:
         if isinstance(completion.value, bytes):

@@ -11,13 +11,15 @@ from typing import Any
 from distinv.core.leader import Leader
 from distinv.core.log import Log
 from distinv.election.api import ElectionFactory
-from distinv.entry import Entry, EntryKind, NodeId, Position, SnapshotHead
+from distinv.entry import Entry, EntryKind, NodeId, Position, SnapshotHead, Voter, VoterSet
 from distinv.errors import CorruptLog, IdentityInUse, StorageError
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.inventory.protocol.commands import decode_command_untrusted
+from distinv.inventory.state.numbering import Skip
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.group import GroupMulticast
+from distinv.runtime.founding import first_records
 from distinv.runtime.reconcile import reconcile
 from distinv.runtime.snapshots import MemorySnapshots
 from distinv.server.background_jobs import BackgroundJob
@@ -296,6 +298,25 @@ class SimServer(Process):
         self.node_id, self._put_back = of.node_id, True
         self.disk.copy(of.disk)
         self._store, self.keys = of._store, of.keys
+
+    def put_back(self, copy: SimServer) -> None:
+        """Replace the directory of this stopped server by an earlier copy of it."""
+        self._snapshots.discard()
+        self.take_copy(copy)
+
+    def restore(self, backup: Snapshot) -> Skip:
+        """As `distinv restore` does, on an empty disk. Returns the numbers that it skips."""
+        world, head = self.world, backup.head
+        self.node_id = node = world.random_id()
+        voters = VoterSet("shop", world.random_id(), (Voter(node, self.name),))
+        machine = StateMachine.from_snapshot(
+            backup.read(0, head.size_bytes), head, world.config.limits
+        )
+        machine.skip_numbers(EPOCH_US + world.now)
+        machine.begin_cluster(voters)
+        self._store = machine.snapshot_writer(Path())()
+        self.disk.format(first_records(node, voters, head.position, head.time_us))
+        return machine.skips[-1]
 
     # --- its store ----------------------------------------------------------------------------
 

@@ -4,6 +4,7 @@ The plan's faults strike as always, and "the leader" is a server that clients us
 log service is as bad as the plan's network: calls fail before or after they took effect, and
 records arrive late, or twice. Some faults strike the service as well: see `LogSimulation._strike`.
 At the end of every fourth run the service forgets records, and all servers have to stop.
+Others end with a restore of the service and the loss of all disks, which only clients can notice.
 """
 
 from __future__ import annotations
@@ -30,6 +31,7 @@ from distinv.testing.simulator.at_stake import AtStake
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.clients import SimClient
 from distinv.testing.simulator.drawing import MS
+from distinv.testing.simulator.restore import Restore
 from distinv.testing.simulator.servers import SimServer
 from distinv.testing.simulator.simulation import PROGRESS_US, Simulation
 from distinv.testing.simulator.world import EPOCH_US, FOREVER_US, World
@@ -243,6 +245,22 @@ class LogSimulation(Simulation):
         if failure or self.world.seed % 4:
             return failure
         return self._forget(Random(f"forgetting {self.world.seed}"))
+
+    def can_back_up(self) -> bool:
+        return True
+
+    def back_up(self, random: Random) -> tuple[int, Restore]:
+        """A copy of the service's data. Record 1 is entry 2."""
+        backup = self.service.logs[_NAME].copy()
+
+        def restore() -> None:
+            self.service.fail_over(0)
+            self.service.logs[_NAME] = backup
+            for server in self._quorum:
+                server.lose_disk()
+                self.start(server)
+
+        return backup.last_index + 1, restore
 
     def _write_once_more(self, witness: RelayServer, patience_us: int) -> bool:
         """A command has to be lost: behind a snapshot nobody misses an empty record."""

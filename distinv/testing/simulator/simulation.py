@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import traceback
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 from random import Random
 
 from attrs import evolve, frozen
@@ -33,10 +34,12 @@ from distinv.storage.api import Record
 from distinv.testing.simulator.at_stake import AtStake
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.clients import SimClient
+from distinv.testing.simulator.drawing import LATER_SEEDS
 from distinv.testing.simulator.faults import LEADER, Fault, Trap
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
+from distinv.testing.simulator.restore import Restore, lose_history
 from distinv.testing.simulator.servers import SimServer
 from distinv.testing.simulator.stage import Overdue, Schedule, SituationMissed, Stage
 from distinv.testing.simulator.world import FOREVER_US, Process, World
@@ -197,6 +200,8 @@ class Simulation:
             failure = self._demand_progress()
             if self._stage is not None and not failure:
                 self._stage.play()
+            elif self.restores and not failure:
+                failure = self._restore()
         except SituationMissed as problem:
             failure = f"situation: {problem}"
         except (Spinning, Overdue) as problem:
@@ -348,13 +353,16 @@ class Simulation:
         for client in self.clients:
             if client.problems:
                 return f"liveness: {client.problems[0]}"
-        world.history.check_denied()
+        self._check_end()
+        return ""
+
+    def _check_end(self) -> None:
+        self.world.history.check_denied()
         for server in self.servers:
             if server.engine is not None:
                 machine = server.engine.machine
                 assert isinstance(machine, StateMachine)
-                world.history.on_end(server.name, machine)
-        return ""
+                self.world.history.on_end(server.name, machine)
 
     @property
     def _evicts(self) -> bool:
@@ -439,6 +447,54 @@ class Simulation:
             f"leaders {leaders}, unanswered {busy}, behind entry {last}: {behind}, "
             f"held for too long: {self._lasting()}"
         )
+
+    # --- phase three, in some runs --------------------------------------------------------------
+
+    @property
+    def restores(self) -> bool:
+        """Half of the runs in which everything heals end with a restore."""
+        seed = self.world.seed
+        return self.plan.heal_all and seed % 2 == 1 and seed >= LATER_SEEDS
+
+    def _restore(self) -> str:
+        for server in self.servers:
+            if server not in self._quorum:
+                server.broken = "its disk is damaged"
+                server.crash()
+        random = Random(f"restore {self.world.seed} {self.plan.stream}")
+        failure = lose_history(self, random, self.plan.patience * PROGRESS_US)
+        if not failure:
+            self._check_end()
+        return failure
+
+    def can_back_up(self) -> bool:
+        return not self._behind() and not any(server.disk.writing for server in self._quorum)
+
+    def back_up(self, random: Random) -> tuple[int, Restore]:
+        """By a copy of every disk, or by `distinv backup`. Returns the last entry in it, too."""
+        index, first = len(self.world.history.hashes) - 1, self._quorum[0]
+        if random.random() < 0.6:
+            copies = [server.beside(COPIES_FROM, "backup") for server in self._quorum]
+            for copy, server in zip(copies, self._quorum):
+                copy.take_copy(server)
+
+            def put_back() -> None:
+                for copy, server in zip(copies, self._quorum):
+                    server.put_back(copy)
+                    self.start(server)
+
+            return index, put_back
+        assert first.engine is not None
+        assert isinstance(first.engine.machine, StateMachine)
+        backup = first.engine.machine.snapshot_writer(Path())()
+
+        def restore() -> None:
+            for server in self._quorum:
+                server.lose_disk()
+            self.world.history.model.skip(first.restore(backup))
+            self.start(first)
+
+        return index, restore
 
 
 def simulate(

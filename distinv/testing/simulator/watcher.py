@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect
 from random import Random
 
-from distinv.errors import DistinvError
+from distinv.errors import DistinvError, WatchCompacted
 from distinv.inventory.watching import Watch, parse_token
 from distinv.model import Change
 from distinv.testing.simulator.checkers import History, SafetyViolation
@@ -28,12 +28,24 @@ class SimWatch:
         """Which of the model's changes it is to be told next."""
         self._noted: list[tuple[str, int]] = []
         """Tokens, and which change comes after each."""
+        self._lost: list[str] = []
+        """Tokens of changes that a restore has undone."""
+        self._restored = False
+        self._doomed = False
+        """The watch is at such a token, so it must fail."""
+
+    def on_restore(self) -> None:
+        """The history has been rewound."""
+        kept = len(self._history.model.told)
+        self._lost = [token for token, told in self._noted if told > kept]
+        self._restored, self._doomed = True, self._next > kept
 
     def resume(self) -> None:
         """In another life."""
         if self._noted:
             token, self._next = noted = self._random.choice(self._noted)
             self._watch, self._noted = Watch(after=token), [noted]
+            self._doomed = token in self._lost
 
     @property
     def answered(self) -> bool:
@@ -50,7 +62,12 @@ class SimWatch:
     def on_answer(self, answer: bytes) -> None:
         begins = not self._noted
         try:
-            for news in self._watch.read(self._watch.ask().value(answer)):
+            history = self._watch.ask().value(answer)
+            if self._restored and self.answered and history.end_checksum is None:
+                return  # the server has not come as far as the token, so it cannot judge it
+            for news in self._watch.read(history):
+                if self._doomed:
+                    self._fail("continues from a history that is lost")
                 token = parse_token(news.token)
                 place = token.seq, token.number
                 if isinstance(news, Change):
@@ -63,6 +80,9 @@ class SimWatch:
                 self._noted = [*self._noted[1 - _NOTED_MAX :], (news.token, self._next)]
                 self._history.told = max(self._history.told, place)
         except DistinvError as problem:
+            if self._restored and isinstance(problem, WatchCompacted):
+                self._watch, self._noted, self._doomed = Watch(), [], False
+                return
             self._fail(f"cannot go on: {problem!r}")
 
     def _behind(self, place: Place) -> int:
