@@ -19,6 +19,7 @@ move to a Bloom filter, where they stay in doubt: an overflow can only turn "not
 from __future__ import annotations
 
 import os
+import re
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from hashlib import blake2b
@@ -270,8 +271,9 @@ class Attempts:
 def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:
     """Return the error of a call that failed with `cause` while its key was in doubt."""
     advice = _ADVICE if parse_session_key(key) is None else "Ask again."
-    # The text of these two speaks of the call alone, and would contradict the first sentence.
-    why = "" if isinstance(cause, TimeoutError) or type(cause) is Unavailable else f" {cause}"
+    # "Not applied" is true of this call alone, and would contradict the first sentence.
+    sentences = re.split(r"(?<=\.) ", str(cause))
+    why = "".join(f" {each}" for each in sentences if "not applied" not in each)
     error = OutcomeUnknown(
         "Another attempt with this idempotency key may have been applied, and this call could not "
         f"find out ({cause.code}).{why} {advice}",

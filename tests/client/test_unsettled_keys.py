@@ -20,6 +20,7 @@ from distinv.errors import (
     OutcomeUnknown,
     Overloaded,
     PermissionDenied,
+    TimedOut,
     Unavailable,
     VersionMismatch,
 )
@@ -237,6 +238,12 @@ def test_every_failure_but_a_misuse_becomes_unknown(kind: type[DistinvError]) ->
     shop.doubt(KEY)
     expected = ConfigError if kind is ConfigError else OutcomeUnknown
     assert type(shop.end(shop.begin(KEY), kind())) is expected
+
+
+def test_unknown_outcome_quotes_its_cause_without_the_promise() -> None:
+    for cause in (TimedOut(), Unavailable(), NoServer("It was not applied. Open a new client.")):
+        assert "not applied" not in str(attempts.still_unknown(KEY, cause))
+    assert "Open a new client." in str(attempts.still_unknown(KEY, cause))
 
 
 def test_answer_does_not_settle_an_attempt_that_overlapped_it() -> None:
