@@ -90,6 +90,7 @@ _Begun: TypeAlias = tuple[Call[T], Waiter, Attempt | None, int]
 
 KEY_VARIABLE = "DISTINV_KEY"
 
+_NO_COMMIT = "The cluster did not commit a log entry in time."
 _TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND_US
 
 
@@ -380,19 +381,27 @@ class InventoryClient(AsyncInventory):
         """A health check: wait until the cluster commits a log entry, if need be an empty one.
 
         It changes no stock, takes no seq and opens no session; any valid credential may call it.
-        Returns False if the servers are too old to check. Raises Unavailable if nothing commits.
+        Raises Unavailable if nothing commits. A leader of an earlier release appends no entry for
+        it: then it waits only for those that the log already holds, and returns False.
         """
-        self._deadline(timeout)  # an invalid time-out must not pass for an old server
+        deadline = self._deadline(timeout)
         try:
             await self._admin_request("check", None, timeout)
+            return True
         except OutcomeUnknown:
-            raise TimedOut("The cluster did not commit a log entry in time.") from None
+            raise TimedOut(_NO_COMMIT) from None
         except PermissionDenied:
             await self.whoami(timeout=timeout)  # raises if the credential itself is refused
-            return False
         except InvalidRequest:
-            return False
-        return True
+            pass  # an earlier release does not know the request
+        replies = await self.status(digest=False, timeout=timeout)
+        last = max([each.last_index for each in replies if each.role == "leader"], default=0)
+        while max(each.commit for each in replies) < last:
+            if monotonic_us() >= deadline:
+                raise TimedOut(_NO_COMMIT)
+            await anyio.sleep(self._config.timing.retry_us / SECOND_US)
+            replies = await self.status(digest=False, timeout=timeout)
+        return False
 
     async def promote_server(self, server: str | int, *, timeout: float | None = None) -> None:
         """Give a server, named or by its id, a vote; with it another one, as they stay odd.

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from distinv import PermissionDenied, Unavailable, new_key
+from distinv import PermissionDenied, TimedOut, Unavailable, new_key
+from distinv.core.follower import Follower
 from distinv.credentials import make_claims
 from distinv.server import admin, control
 from distinv.sharedlog.memory import MemoryLogService
@@ -48,12 +49,18 @@ async def test_a_credential_that_may_only_read_can_check(shared: bool) -> None:
             await boss.check_commits(timeout=1)
 
 
-async def test_an_earlier_release_is_not_taken_for_a_failure(
+async def test_an_earlier_release_fails_only_when_an_entry_is_stuck(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(control.Control, "_on_admin_request", control.Control._decide_admin_request)
     monkeypatch.setattr(admin, "_NEED_NO_RIGHT", ("whoami",))
-    async with MemoryCluster(1, key=KEY) as shop:
+    async with MemoryCluster(key=KEY) as shop:
         for key in (KEY, READER):
             async with shop.client("monitor", key=key) as client:
                 assert await client.check_commits() is False
+        monkeypatch.setattr(Follower, "on_append", lambda follower, message: None)
+        async with shop.client() as client:
+            with pytest.raises(Unavailable):
+                await client.put_item("MUG", timeout=1)
+            with pytest.raises(TimedOut, match="did not commit"):
+                await client.check_commits(timeout=1)
