@@ -38,7 +38,7 @@ class LogDiscovery:
 
     async def refresh(self) -> None:
         """Raises ConfigError."""
-        log = await self._log.open()
+        log = await self._log.open_read_only(allow_stale=True)
         try:
             with anyio.fail_after(_PATIENCE_S):
                 last = await log.last_index()
@@ -49,6 +49,8 @@ class LogDiscovery:
         finally:
             with anyio.CancelScope(shield=True):
                 await log.aclose()
+        if not records:
+            LOGGER.warning("%s is empty or does not exist: check the URL", self._log.label)
         envelopes = filter(None, [decode_envelope_untrusted(each.payload) for each in records])
         found = {address for each in envelopes for address in each.sender.addresses}
         if self._context.loopback_only:

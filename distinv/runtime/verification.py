@@ -110,7 +110,7 @@ async def compare_with_log(store: Path, log: str | LogFactory) -> str:
     if voters is None or voters.voters:
         raise ConfigError(f"{store} is of no server on a shared log: leave --log out")
     chosen, number = Plugins().log(log, voters.cluster_name), last.index - voters_index
-    async with aclosing(await chosen.open()) as opened:
+    async with aclosing(await chosen.open_read_only()) as opened:
         header = await opened.get(records.HEADER)
         if header is None or records.decode_header_untrusted(header).voters != voters:
             return f"{chosen.label} is not the log of this store: check the URL"

@@ -125,6 +125,12 @@ class LogContext:
     name: str
     """Which of the service's logs: the cluster's name, or what followed `#`. Any printable text of
     up to 100 bytes."""
+    read_only: bool = False
+    """The caller uses only `get`, `names`, `last_index` and `follow`, and is no server. The log
+    should then need no privilege to write, and create nothing. It may show what is not durable yet.
+    """
+    allow_stale: bool = False
+    """With `read_only`: a replica that lags behind is good enough."""
 
 
 class LogFactory(Protocol):

@@ -4,9 +4,12 @@
 
 *Durability.* A visible row is not always replicated: a commit that waits for a standby becomes
 visible when its backend is terminated, or the primary restarts. So a reader delivers only
-*confirmed* records. The writer confirms a record with NOTIFY, after its commit has succeeded. If
-that does not come, the reader commits a write of its own, which confirms all that is before it.
+*confirmed* records. After its commit has succeeded, the writer stores the record's index in the
+blob `.confirmed`, and notifies the readers. If that does not happen, or the writer is of a release
+that only notifies, the reader commits a write of its own, which confirms all that is before it.
 A reader of blobs always does so. That also fails on a former primary, which lacks the newer blobs.
+
+*Notifications.* Every role may send one, so they only tell a reader when to look at the tables.
 
 *Missing standbys.* A backend that waits for a standby stays, even when its client has left. Every
 write therefore takes one of two locks per log: two backends wait, the others time out.
@@ -14,20 +17,25 @@ write therefore takes one of two locks per log: two backends wait, the others ti
 
 from __future__ import annotations
 
-from binascii import a2b_base64, b2a_base64
-from collections.abc import AsyncIterator, Sequence
+import re
+from binascii import b2a_base64
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing
+from typing import NamedTuple
+
+import anyio
 
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.api import Deliver, LogContext, LogRecord, SharedLog
 from distinv.sharedlog.postgresql_connection import Connection, Connector, Row
-from distinv.sharedlog.postgresql_schema import LOCK_CLASS, LaterSchema, migrate
+from distinv.sharedlog.postgresql_schema import LOCK_CLASS, LaterSchema, has_tables, migrate
 
 _IDLE_S = 1.0
 """A reader that hears nothing for so long asks."""
 _IDLE_CONNECTIONS_MAX = 2
 _INLINE_BYTES_MAX = 5_900
-"""Up to this size a record fits into its notification (8,000 bytes), which saves a query."""
+"""Up to this size a record fits into its notification (8,000 bytes). See `_Appended`."""
+_LEADING_INDEX = re.compile(rb"[0-9]{1,18}")
 _TRIM_RECORDS = 2_000
 """Per statement, so that each one is short."""
 
@@ -65,18 +73,30 @@ WITH next AS (
 )
 INSERT INTO distinv.records
 SELECT id, last_index, extract(epoch FROM clock_timestamp()) * 1000000, $2::bytea FROM next
-RETURNING index, time_us, (SELECT channel FROM next)
+RETURNING log, index, time_us, (SELECT channel FROM next)
 """
-_NOTIFY = b"SELECT pg_notify($1, $2), set_config('synchronous_commit', 'off', true)"
+# A row, not a column: released servers refuse a later schema. Its digits are padded, so they sort.
+_ANNOUNCE = b"""
+INSERT INTO distinv.blobs VALUES ($1, '.confirmed', $2)
+ON CONFLICT (log, name) DO UPDATE SET data = greatest(blobs.data, excluded.data)
+RETURNING pg_notify($3, $4), set_config('synchronous_commit', 'off', true)
+"""
 _FIND = b"SELECT id, channel, last_index FROM distinv.logs WHERE name = $1"
 _CONFIRM = b"UPDATE distinv.logs SET last_index = last_index WHERE id = $1 RETURNING last_index"
 _CONFIRM_BY_NAME = b"UPDATE distinv.logs SET last_index = last_index WHERE name = $1"
 _READ = b"""
-SELECT index, time_us, payload FROM (
+WITH confirmed AS MATERIALIZED (SELECT %s AS last)
+SELECT index, time_us, payload, (SELECT last FROM confirmed) FROM (
     SELECT *, sum(octet_length(payload)) OVER (ORDER BY index ROWS UNBOUNDED PRECEDING) AS bytes
-    FROM distinv.records WHERE log = $1 AND index BETWEEN $2 AND $3 ORDER BY index LIMIT 256
+    FROM distinv.records WHERE log = $1 AND index BETWEEN $2 AND (SELECT last FROM confirmed)
+    ORDER BY index LIMIT 256
 ) page WHERE bytes - octet_length(payload) < 1000000 ORDER BY index
 """
+_READ_VISIBLE = _READ % b"$3::bigint"
+_READ_CONFIRMED = _READ % (
+    b"greatest($3::bigint, (SELECT encode(data, 'escape')::bigint FROM distinv.blobs "
+    b"WHERE log = $1 AND name = '.confirmed'))"
+)
 _FIRST = b"SELECT index FROM distinv.records WHERE log = %s ORDER BY index LIMIT 1" % _ID
 _TRIM = b"DELETE FROM distinv.records WHERE log = %s AND index < $2" % _LOCKED_ID
 _CREATE = b"INSERT INTO distinv.logs (name) VALUES ($1) ON CONFLICT DO NOTHING"
@@ -86,7 +106,7 @@ _PUT = (
     b"ON CONFLICT (log, name) DO UPDATE SET name = excluded.name" % _LOCKED_ID
 )
 _GET = b"SELECT data FROM distinv.blobs WHERE log = %s AND name = $2" % _ID
-_NAMES = b"SELECT name FROM distinv.blobs WHERE log = %s" % _ID
+_NAMES = b"SELECT name FROM distinv.blobs WHERE log = %s AND name <> '.confirmed'" % _ID
 _DELETE = b"DELETE FROM distinv.blobs WHERE log = %s AND name = $2" % _LOCKED_ID
 _DESTROY = b"""
 WITH gone AS (DELETE FROM distinv.logs WHERE name = $1 RETURNING id),
@@ -98,7 +118,19 @@ _SETTINGS = b"SELECT current_setting('synchronous_standby_names'), current_setti
 
 async def open_postgresql(context: LogContext) -> SharedLog:
     """A `LogFactory`."""
-    return PostgresqlLog(Connector(context.url), context.name)
+    connector = Connector(context.url, context.read_only, context.allow_stale)
+    return PostgresqlLog(connector, context.name)
+
+
+class _Appended(NamedTuple):
+    """An own append that PostgreSQL has acknowledged.
+
+    A reader that hears exactly this notification delivers the record without a query. Readers of
+    earlier releases take the record from the notification.
+    """
+
+    record: LogRecord
+    notification: bytes
 
 
 class PostgresqlLog:
@@ -110,27 +142,28 @@ class PostgresqlLog:
         self._idle: list[Connection] = []
         self._has_connected = False
         self._closed = False
-        self._appended = 0
-        """The index of the last append since `follow` began."""
+        self._appended: _Appended | None = None
+        """The last append since `follow` began."""
 
     async def append(self, payload: bytes) -> int:
         async with self._connection() as connection:
             rows = await connection.query(_APPEND, self._name, payload)
-            number, time_us, channel = _existing(rows)
-            self._appended = index = int.from_bytes(number)
-            note = b"%d" % index
+            log, index, time_us, channel = _existing(rows)
+            record = LogRecord(int.from_bytes(index), int.from_bytes(time_us), payload)
+            note = b"%d" % record.number
             if len(payload) <= _INLINE_BYTES_MAX:
-                note += b" %d %s" % (int.from_bytes(time_us), b2a_base64(payload))
-            await connection.query(_NOTIFY, channel, note)
-        return index
+                note += b" %d %s" % (record.time_us, b2a_base64(payload))
+            self._appended = _Appended(record, note)
+            await connection.query(_ANNOUNCE, log, b"%019d" % record.number, channel, note)
+        return record.number
 
     async def follow(self, first: int, deliver: Deliver) -> None:
-        self._appended = 0
+        self._appended = None
         with closing(await self._connect()) as connection:
-            reader = _Reader(connection, self._name, first)
+            reader = _Reader(connection, self._name, first, lambda: self._appended)
             while not self._closed:
                 try:
-                    records = await reader.read(self._appended)
+                    records = await reader.read()
                 except (ConfigError, LogUnavailable) as error:
                     raise self._failed(connection, error) from None
                 if records:
@@ -186,9 +219,13 @@ class PostgresqlLog:
 
     async def _query(self, statement: bytes, *values: bytes | int) -> list[Row]:
         async with self._connection() as connection:
+            if connection.read_only and not await has_tables(connection):
+                return []
             return await connection.query(statement, self._name, *values)
 
     async def _read_confirmed(self, statement: bytes, *values: bytes) -> list[Row]:
+        if self._connector.read_only:
+            return await self._query(statement, *values)
         # Two statements, so that appends do not wait while a large blob is sent.
         async with self._connection() as connection:
             rows = await connection.query(statement, self._name, *values)
@@ -217,7 +254,10 @@ class PostgresqlLog:
             connection = await self._connector.connect()
             try:
                 await connection.script(_SESSION)
-                await migrate(connection)
+                if connection.read_only:
+                    await connection.script("SET default_transaction_read_only = on")
+                else:
+                    await migrate(connection)
             except BaseException:
                 self._connector.failed(connection)
                 connection.close()
@@ -229,10 +269,10 @@ class PostgresqlLog:
         self._has_connected = True
         return connection
 
-    def _failed(self, connection: Connection, error: Exception) -> LogUnavailable:
+    def _failed(self, connection: Connection, error: Exception) -> Exception:
         self._connector.failed(connection)
         self._close_idle()  # each would cost another timeout
-        return LogUnavailable(str(error))
+        return error if connection.read_only else LogUnavailable(str(error))
 
     def _close_idle(self) -> None:
         while self._idle:
@@ -240,57 +280,82 @@ class PostgresqlLog:
 
 
 class _Reader:
-    """Reads the confirmed records of one log on one connection."""
+    """Reads the confirmed records of one log on one connection.
 
-    def __init__(self, connection: Connection, name: bytes, first: int) -> None:
+    On a read-only connection it can confirm nothing, and polls for the visible ones.
+    """
+
+    def __init__(
+        self,
+        connection: Connection,
+        name: bytes,
+        first: int,
+        appended: Callable[[], _Appended | None],
+    ) -> None:
         self._connection = connection
         self._name = name
         self._next = max(first, 1)
+        self._appended = appended
         self._confirmed = 0
         self._id = self._channel = b""
 
-    async def read(self, appended: int) -> list[LogRecord]:
-        """The next records, or none after a while. The log is known to reach `appended`."""
+    async def read(self) -> list[LogRecord]:
+        """The next records, or none after a while."""
         connection = self._connection
         if not self._channel:
             self._id, self._channel, _ = _existing(await connection.query(_FIND, self._name))
-            quoted = self._channel.decode().replace('"', '""')
-            await connection.script(f'LISTEN "{quoted}"')
-            await self._poll(appended)
+            if not connection.read_only:
+                quoted = self._channel.decode().replace('"', '""')
+                await connection.script(f'LISTEN "{quoted}"')
         elif self._confirmed < self._next:
-            await connection.wait_for_notification(_IDLE_S)
-            if not connection.notifications:
-                await self._poll(appended)
-        return self._from_notifications() or await self._from_table()
+            await self._wait_for_news()
+        own = self._appended()
+        if own and own.record.number == self._next and own.notification in connection.notifications:
+            self._next += 1
+            return [own.record]
+        if records := await self._from_table():
+            return records
+        connection.notifications.clear()
+        await self._poll()
+        return []
 
-    async def _poll(self, appended: int) -> None:
-        _, channel, last = _existing(await self._connection.query(_FIND, self._name))
+    async def _wait_for_news(self) -> None:
+        """Until a notification names a record that was not read yet, or some were dropped."""
+        notifications = self._connection.notifications
+        with anyio.move_on_after(_IDLE_S):
+            while len(notifications) != notifications.maxlen:
+                while notifications and _announced_index(notifications[0]) < self._next:
+                    notifications.popleft()
+                if notifications:
+                    return
+                await self._connection.wait_for_notification(_IDLE_S)
+
+    async def _poll(self) -> None:
+        connection, own = self._connection, self._appended()
+        _, channel, last = _existing(await connection.query(_FIND, self._name))
         if channel != self._channel:
             raise LogUnavailable("the log in PostgreSQL was removed and created again")
-        if int.from_bytes(last) < appended:
-            raise LogUnavailable(f"{self._connection.host} is no longer the primary")
+        if own and int.from_bytes(last) < own.record.number:
+            raise LogUnavailable(f"{connection.host} is no longer the primary")
         if int.from_bytes(last) >= self._next:
-            [last] = _existing(await self._connection.query(_CONFIRM, self._id))
+            if not connection.read_only:
+                [last] = _existing(await connection.query(_CONFIRM, self._id))
             self._confirmed = int.from_bytes(last)
 
-    def _from_notifications(self) -> list[LogRecord]:
-        records, notifications = [], self._connection.notifications
-        while notifications:
-            number, *inline = notifications.popleft().split(b" ")
-            index = int(number)
-            self._confirmed = max(self._confirmed, index)
-            if inline and index == self._next:
-                records.append(LogRecord(index, int(inline[0]), a2b_base64(inline[1])))
-                self._next += 1
+    async def _from_table(self) -> list[LogRecord]:
+        statement = _READ_VISIBLE if self._connection.read_only else _READ_CONFIRMED
+        rows = await self._connection.query(statement, self._id, self._next, self._confirmed)
+        if not rows:
+            self._next = max(self._next, self._confirmed + 1)
+            return []
+        records = [LogRecord(int.from_bytes(n), int.from_bytes(t), data) for n, t, data, _ in rows]
+        self._next, self._confirmed = records[-1].number + 1, int.from_bytes(rows[0][3])
         return records
 
-    async def _from_table(self) -> list[LogRecord]:
-        if self._confirmed < self._next:
-            return []
-        rows = await self._connection.query(_READ, self._id, self._next, self._confirmed)
-        records = [LogRecord(int.from_bytes(n), int.from_bytes(t), data) for n, t, data in rows]
-        self._next = (records[-1].number if records else self._confirmed) + 1
-        return records
+
+def _announced_index(notification: bytes) -> int:
+    found = _LEADING_INDEX.match(notification)
+    return int(found[0]) if found else 0
 
 
 def _existing(rows: list[Row]) -> Row:

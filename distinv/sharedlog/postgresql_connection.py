@@ -50,8 +50,16 @@ _ADVICE = {  # libpq gives no error code for a failed login
     r"authentication method requirement": "check require_auth",
     r"invalid (\S+ )?value|unrecognized configuration parameter": "correct this option",
 }
-_GREETING = (
-    b"SELECT pg_catalog.current_setting('transaction_read_only'), pg_catalog.pg_backend_pid()"
+_GREETING = b"""
+SELECT pg_catalog.current_setting('transaction_read_only'), pg_catalog.pg_backend_pid(),
+       pg_catalog.pg_is_in_recovery()
+"""
+_GRANT_WRITING = (
+    "let an administrator run CREATE SCHEMA distinv AUTHORIZATION <role>, or grant the privileges "
+    "listed in docs/log-services.md"
+)
+_GRANT_READING = (
+    "to read the log, a role needs USAGE on the schema distinv and SELECT on its tables"
 )
 _INSUFFICIENT_PRIVILEGE = b"42501"
 _LOCK_NOT_AVAILABLE = b"55P03"
@@ -74,9 +82,11 @@ class Host:
 class Connection:
     """For one task at a time. It must be closed after any exception, also after cancellation."""
 
-    def __init__(self, raw: PGconn, host: Host, address: str) -> None:
+    def __init__(self, raw: PGconn, host: Host, address: str, read_only: bool) -> None:
         self.host = host
         self.address = address
+        self.read_only = read_only
+        """What its user needs. The role may have more privileges."""
         self.notifications: deque[bytes] = deque(maxlen=_NOTIFICATIONS_MAX)
         self.is_pooled = False
         self.lost_session = False
@@ -94,8 +104,8 @@ class Connection:
         except psycopg.Error as error:
             raise self._lost(error) from None
 
-    async def greet(self) -> None:
-        """Raises LogUnavailable unless it accepts writes.
+    async def greet(self, allow_standby: bool) -> None:
+        """Raises LogUnavailable unless it accepts writes, or suits a reader.
 
         What a pooler says at the login does not count: it makes the process id up, and may call a
         host a standby long after its promotion.
@@ -110,8 +120,10 @@ class Connection:
             raise LogUnavailable(
                 f"{self.host} does not answer after the login; a pooler may have no free connection"
             ) from None
-        if result.get_value(0, 0) != b"off":
+        if not self.read_only and result.get_value(0, 0) != b"off":
             raise LogUnavailable(f"{self.host}: session is read-only")
+        if not allow_standby and result.get_value(0, 2) != b"f":
+            raise LogUnavailable(f"{self.host} is a standby, and may lag behind: name the primary")
         self.is_pooled = result.get_value(0, 1) != b"%d" % self._raw.backend_pid
 
     async def query(self, statement: bytes, *values: bytes | int) -> list[Row]:
@@ -181,10 +193,8 @@ class Connection:
         code = result.error_field(pq.DiagnosticField.SQLSTATE)
         text = _line(result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message)
         if code == _INSUFFICIENT_PRIVILEGE:
-            raise ConfigError(
-                f"{self.host}: {text}: let an administrator run CREATE SCHEMA distinv "
-                "AUTHORIZATION <role>, or grant the privileges listed in docs/log-services.md"
-            )
+            advice = _GRANT_READING if self.read_only else _GRANT_WRITING
+            raise ConfigError(f"{self.host}: {text}: {advice}")
         if code == _NO_SUCH_STATEMENT:
             self.lost_session, text = True, "a pooler has replaced the session"
         if code == _LOCK_NOT_AVAILABLE:
@@ -198,7 +208,9 @@ class Connection:
 class Connector:
     """Finds the primary among the hosts of a URL. Raises ConfigError for a bad URL."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, read_only: bool = False, allow_standby: bool = False) -> None:
+        self.read_only = read_only
+        self._allow_standby = allow_standby
         self._options = _parse(url)
         self.hosts = Hosts(_hosts_of(self._options))
         self._keep_sessions: set[tuple[Host, str]] = set()
@@ -258,8 +270,8 @@ class Connector:
             state: int = pq.PollingStatus.WRITING
             while raw.status != pq.ConnStatus.BAD:
                 if state == pq.PollingStatus.OK:
-                    connection = Connection(raw, host, address)
-                    await connection.greet()
+                    connection = Connection(raw, host, address, self.read_only)
+                    await connection.greet(self._allow_standby)
                     return connection
                 reading = state == pq.PollingStatus.READING
                 await (anyio.wait_readable if reading else anyio.wait_writable)(raw.socket)

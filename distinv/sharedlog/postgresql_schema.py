@@ -69,6 +69,11 @@ async def migrate(connection: Connection) -> None:
         raise ConfigError(f"{connection.host}: privileges are missing: grant the role {grants}")
 
 
+async def has_tables(connection: Connection) -> bool:
+    """For a connection that only reads. Raises LaterSchema."""
+    return await _version(connection) > 0
+
+
 async def _upgrade(connection: Connection) -> None:
     await connection.script(f"BEGIN; SELECT pg_advisory_xact_lock({LOCK_CLASS}, 0)")
     done = []

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from distinv.errors import ConfigError
 from distinv.sharedlog.api import LogContext, LogFactory, SharedLog
@@ -25,6 +25,9 @@ class ChosenLog:
 
     async def open(self) -> SharedLog:
         return await self.factory(self.context)
+
+    async def open_read_only(self, *, allow_stale: bool = False) -> SharedLog:
+        return await self.factory(evolve(self.context, read_only=True, allow_stale=allow_stale))
 
 
 def parse_url(url: str, cluster_name: str) -> tuple[str, LogContext]:

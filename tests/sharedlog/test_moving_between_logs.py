@@ -1,6 +1,7 @@
 """From a store, a cluster or a shared log to another, with real data directories."""
 
 from contextlib import asynccontextmanager
+from types import SimpleNamespace
 
 import pytest
 
@@ -13,6 +14,8 @@ from distinv import (
     PluginError,
     hookimpl,
 )
+from distinv.discovery.shared_log import LogDiscovery
+from distinv.plugins.manager import Plugins
 from distinv.runtime.new_log import recover_to_log, restore_to_log
 from distinv.runtime.rescue import back_up, restore
 from distinv.runtime.verification import compare_with_log, verify
@@ -82,6 +85,22 @@ async def test_what_the_service_forgot_is_recovered_from_a_journal(tmp_path):
     assert "is not the log of this store" in await compare_with_log(store, new.open)
     async with serving(tmp_path / "empty", new.open) as client:
         assert await client.available("MUG") == 7
+
+
+async def test_verify_and_discovery_ask_only_to_read(tmp_path):
+    service, asked = MemoryLogService(), []
+
+    async def open_log(context):
+        asked.append((context.read_only, context.allow_stale))
+        return await service.open(context)
+
+    async with serving(tmp_path, open_log) as client:
+        await client.put_item("MUG")
+    assert await compare_with_log(tmp_path / "store.sqlite3", open_log) == ""
+    discovery = LogDiscovery(Plugins().log(open_log, "shop"), SimpleNamespace(loopback_only=False))
+    await discovery.refresh()
+    assert discovery.targets()
+    assert asked == [(False, False), (True, False), (True, True)]
 
 
 async def test_a_data_directory_stays_with_its_kind_of_log(store_file, tmp_path):

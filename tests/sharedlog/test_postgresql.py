@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import logging
+import re
 import secrets
 import socket
+from base64 import b64encode
 from contextlib import aclosing, asynccontextmanager, suppress
 
 import anyio
 import pytest
 
 from distinv.errors import ConfigError, LogUnavailable
+from distinv.sharedlog import postgresql as postgresql_log
 from distinv.sharedlog import postgresql_connection
 from distinv.sharedlog.api import LogContext
 from distinv.sharedlog.postgresql import PostgresqlLog, open_postgresql
@@ -21,6 +24,12 @@ pytestmark = pytest.mark.anyio
 
 RELOAD = "SELECT pg_reload_conf()"
 WAITING = "FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+LOCAL = "SET synchronous_commit = local"
+IDLE_FOLLOWER = (
+    "SELECT 1 FROM pg_stat_activity WHERE state = 'idle' AND query LIKE 'SELECT id, channel%' "
+    "AND backend_start = "
+    "(SELECT max(backend_start) FROM pg_stat_activity WHERE usename = 'distinv')"
+)
 
 
 @pytest.fixture
@@ -29,8 +38,8 @@ def anyio_backend():
 
 
 @asynccontextmanager
-async def opened(url):
-    async with aclosing(await open_postgresql(LogContext(url, "shop"))) as log:
+async def opened(url, **access):
+    async with aclosing(await open_postgresql(LogContext(url, "shop", **access))) as log:
         with anyio.fail_after(120):
             yield log
 
@@ -174,6 +183,84 @@ async def test_unsafe_settings_are_warned_of(empty):
         await empty.sql("ALTER SYSTEM RESET fsync", "SELECT pg_reload_conf()")
 
 
+def notify(payload):
+    return f"SELECT pg_notify(channel, '{payload}') FROM distinv.logs"
+
+
+async def test_stray_notifications_neither_add_nor_hide_a_record(empty, monkeypatch):
+    monkeypatch.setattr(postgresql_log, "_IDLE_S", 600)
+    forged = b64encode(b"forged").decode()
+    strays = ["", " ", "x", "-1", "2 x y", "2 5", f"2 5 {forged}", "1000000000", "9" * 7_000]
+    seen = []
+
+    async def deliver(records):
+        seen.extend((record.number, record.payload) for record in records)
+        if len(seen) == 1:
+            await empty.sql(*map(notify, strays))
+            await writer.append(b"second")
+            await log.append(b"third")
+        elif len(seen) == 3:
+            await writer.append(b"fourth")  # its notification is pushed out of the reader's queue
+            await empty.sql(
+                "SELECT pg_notify(channel, 'x' || n) FROM distinv.logs, generate_series(1, 300) n"
+            )
+        elif len(seen) > 3:
+            scope.cancel()
+
+    async with opened(empty.url) as log, opened(empty.url) as writer:
+        await log.put("header", b"h")
+        await log.append(b"first")
+        with anyio.CancelScope() as scope:
+            await log.follow(1, deliver)
+    assert seen == [(1, b"first"), (2, b"second"), (3, b"third"), (4, b"fourth")]
+
+
+async def test_a_writer_that_only_notifies_is_read_at_once(empty, monkeypatch):
+    """As servers of earlier releases do."""
+    monkeypatch.setattr(postgresql_log, "_IDLE_S", 600)
+    seen = []
+
+    async def deliver(records):
+        seen.extend(record.payload for record in records)
+        if len(seen) > 1:
+            scope.cancel()
+        else:
+            await empty.sql(
+                "UPDATE distinv.logs SET last_index = 2",
+                "INSERT INTO distinv.records SELECT id, 2, 5, 'old' FROM distinv.logs",
+                notify(f"2 5 {b64encode(b'old').decode()}"),
+            )
+
+    async with opened(empty.url) as log:
+        await log.put("header", b"h")
+        await log.append(b"new")
+        with anyio.CancelScope() as scope:
+            await log.follow(1, deliver)
+    assert seen == [b"new", b"old"]
+
+
+async def test_a_reader_needs_only_select_and_creates_nothing(empty, role):
+    url = empty.url.replace("distinv@", f"{role}:hunter2@")
+    async with opened(empty.url, read_only=True) as log:
+        assert (await log.get("header"), await log.last_index()) == (None, 0)
+    assert not await empty.sql("SELECT 1 FROM pg_namespace WHERE nspname = 'distinv'")
+    async with opened(empty.url) as owner:
+        await owner.put("header", b"h")
+        await owner.append(b"r")
+    for grant in ("USAGE ON SCHEMA", "SELECT ON ALL TABLES IN SCHEMA"):
+        async with opened(url, read_only=True) as log:
+            with pytest.raises(ConfigError, match=r"schema distinv and SELECT on its tables$"):
+                await log.last_index()
+        await empty.sql(f"GRANT {grant} distinv TO {role}")
+    await empty.sql(
+        f"ALTER ROLE {role} SET default_transaction_read_only = on",
+        "DELETE FROM distinv.blobs WHERE name = '.confirmed'",
+    )
+    async with opened(url, read_only=True) as log:
+        assert (await log.get("header"), await log.names()) == (b"h", ["header"])
+        assert (await read_records(log, 1, await log.last_index()))[0].payload == b"r"
+
+
 @pytest.mark.parametrize("call", [("get", "header"), ("get", "missing"), ("names",)])
 async def test_blobs_are_not_read_from_a_primary_without_its_standbys(empty, call, monkeypatch):
     async def cancel_waiting_commits():
@@ -210,6 +297,13 @@ async def test_only_replicated_records_count(monkeypatch):
         await service.sql("ALTER ROLE distinv SET synchronous_commit = off")
         await log.put("header", b"h")
         assert await log.warnings() == []
+
+        standby = re.sub(r"@[^,]*,", "@", service.url)
+        async with opened(standby, read_only=True, allow_stale=True) as reader:
+            assert await reader.last_index() == 0
+        async with opened(standby, read_only=True) as reader:
+            with pytest.raises(LogUnavailable, match="name the primary"):
+                await reader.last_index()
         await service.lose_quorum()
 
         async with anyio.create_task_group() as tasks:
@@ -220,6 +314,17 @@ async def test_only_replicated_records_count(monkeypatch):
         # A follower waits for a standby instead of delivering it.
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(log.follow, 1, lambda records: pytest.fail(f"read {records}"))
+            await until(service, f"SELECT 1 {WAITING}")
+            tasks.cancel_scope.cancel()
+        await until(service, f"SELECT count(pg_terminate_backend(pid)) {WAITING} HAVING count(*)=0")
+
+        # Nor does a notification confirm it, although it comes while the follower is idle.
+        async with anyio.create_task_group() as tasks:
+            await service.sql(LOCAL, "UPDATE distinv.logs SET last_index = 0")
+            monkeypatch.setattr(postgresql_log, "_IDLE_S", 600)
+            tasks.start_soon(log.follow, 1, lambda records: pytest.fail(f"read {records}"))
+            await until(service, IDLE_FOLLOWER)
+            await service.sql(LOCAL, "UPDATE distinv.logs SET last_index = 1", notify("1"))
             await until(service, f"SELECT 1 {WAITING}")
             tasks.cancel_scope.cancel()
         await until(service, f"SELECT count(pg_terminate_backend(pid)) {WAITING} HAVING count(*)=0")
