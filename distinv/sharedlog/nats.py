@@ -12,22 +12,50 @@ import logging
 import re
 from base64 import b64decode
 from collections.abc import Sequence
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
 from functools import partial
 
 import anyio
 
 from distinv.errors import ConfigError, LogUnavailable
-from distinv.sharedlog.api import Deliver, LogContext, SharedLog
+from distinv.sharedlog.api import (
+    VALUE_BYTES_MAX,
+    Deliver,
+    LogContext,
+    LogRecord,
+    SharedLog,
+    ValueTooLarge,
+)
 from distinv.sharedlog.hosts import Hosts
-from distinv.sharedlog.nats_connection import NO_RESPONDERS, Connection, JetStreamError, Json
+from distinv.sharedlog.nats_connection import (
+    HEADER_BYTES,
+    NO_RESPONDERS,
+    Connection,
+    JetStreamError,
+    Json,
+    PayloadRefused,
+    WrongGreeting,
+)
 from distinv.sharedlog.nats_reader import NatsReader
 from distinv.sharedlog.nats_settings import Settings, read_settings, split_host
 from distinv.sharedlog.nats_warnings import stream_warnings, sync_warnings
 
 logger = logging.getLogger("distinv.sharedlog")
 
+_POLL_S = 0.5
+_MESSAGE_BYTES = VALUE_BYTES_MAX + HEADER_BYTES
+_RAISE_LIMIT = "larger commands are refused until it is 1MB or more"
+_EPOCH = datetime.fromtimestamp(0, UTC)
+_WRITER_SUBJECTS = "the subjects listed in docs/log-services.md"
+_READER_SUBJECTS = (
+    "a reader to publish to $JS.API.STREAM.INFO.*, $JS.API.STREAM.MSG.GET.* and "
+    "$JS.API.STREAM.NAMES, and to subscribe to _INBOX.>"
+)
+
 # JetStream's error codes.
 _NO_MESSAGE = 10037
+_EXCEEDS_MAX_MSG_SIZE = 10054
 _STREAM_EXISTS = 10058
 _NO_STREAM = 10059
 _NOT_CLUSTERED = 10074
@@ -41,7 +69,7 @@ _CANNOT_CREATE = (10027, 10052, 10065, _NOT_CLUSTERED, 10113)
 
 async def open_nats(context: LogContext) -> SharedLog:
     """A `LogFactory`."""
-    log = NatsLog(read_settings(context.url), context.name)
+    log = NatsLog(read_settings(context.url), context.name, context.read_only)
     if anyio.get_cancelled_exc_class() is asyncio.CancelledError:
         return log
     from distinv.sharedlog.threaded import ThreadedLog  # imports trio
@@ -62,11 +90,21 @@ def _token(name: str) -> str:
     return f"{readable}_{hashlib.sha256(name.encode()).hexdigest()[:24]}"
 
 
+def _stream_limit(stream: str, limit: int) -> str:
+    return f"the NATS stream {stream} has a max_msg_size of {limit} bytes"
+
+
+def _payload_limit(connection: Connection) -> str:
+    return f"the NATS server or account has a max_payload of {connection.max_payload} bytes"
+
+
 class NatsLog:
     """A `SharedLog` for asyncio. All calls share one connection."""
 
-    def __init__(self, settings: Settings, name: str) -> None:
+    def __init__(self, settings: Settings, name: str, read_only: bool = False) -> None:
         self._settings = settings
+        self._read_only = read_only
+        self._handshake_first = settings.handshake_first
         self._name = name
         self._records, self._blobs = stream_names(name)
         self._prefix = f"distinv.{_token(name)}"
@@ -78,12 +116,16 @@ class NatsLog:
         self._closed = False
 
     async def append(self, payload: bytes) -> int:
-        answer = await (await self._connect()).request(f"{self._prefix}.records", payload)
+        index = await self._store(self._records, f"{self._prefix}.records", payload)
         self._has_worked = True
-        return int(answer["seq"])
+        return index
 
     async def follow(self, first: int, deliver: Deliver) -> None:
-        await NatsReader(await self._connect(), self._records, first).run(deliver)
+        connection = await self._connect()
+        if self._read_only:
+            await self._poll(connection, max(first, 1), deliver)
+        else:
+            await NatsReader(connection, self._records, first).run(deliver)
 
     async def last_index(self) -> int:
         info = await self._ask("INFO", self._records)
@@ -100,7 +142,7 @@ class NatsLog:
             await self._create(self._blobs, subjects=subjects, max_msgs_per_subject=1)
         only_first = {"Nats-Expected-Last-Subject-Sequence": "0"}
         try:
-            await (await self._connect()).request(self._subject(name), data, only_first)
+            await self._store(self._blobs, self._subject(name), data, only_first)
         except JetStreamError as error:
             # The first writer's blob may not be committed yet.
             if error.number not in _SUBJECT_TAKEN or not await self._list(name):
@@ -128,6 +170,10 @@ class NatsLog:
         for stream in (self._records, self._blobs):
             if info := await self._ask("INFO", stream):
                 found += stream_warnings(info["config"], blobs=stream == self._blobs)
+                if 0 < (limit := info["config"].get("max_msg_size", 0)) < _MESSAGE_BYTES:
+                    found.append(f"{_stream_limit(stream, limit)}: {_RAISE_LIMIT}")
+        if (connection := await self._connect()).max_payload < _MESSAGE_BYTES:
+            found.append(f"{_payload_limit(connection)}: {_RAISE_LIMIT}")
         return found + await sync_warnings(self._settings.monitors)
 
     async def destroy(self) -> None:
@@ -145,14 +191,60 @@ class NatsLog:
     def _subject(self, blob: str) -> str:
         return f"{self._prefix}.blobs.{blob}"
 
+    async def _store(
+        self, stream: str, subject: str, data: bytes, headers: dict[str, str] | None = None
+    ) -> int:
+        """Returns the message's sequence number. Raises ValueTooLarge."""
+        connection, header_bytes = await self._connect(), HEADER_BYTES if headers else 0
+        try:
+            return await connection.store(stream, subject, data, headers)
+        except PayloadRefused:
+            # Only a new connection learns the present limit, which may be lower or higher.
+            probe = connection
+            with suppress(LogUnavailable):
+                probe = await self._hosts.connect(self._connect_to_host)
+                probe.close()
+            limit, text = probe.max_payload, _payload_limit(probe)
+            if len(data) + header_bytes <= limit:
+                connection.close("max_payload has changed")
+                raise connection.error() from None
+        except JetStreamError as error:
+            if error.number != _EXCEEDS_MAX_MSG_SIZE:
+                raise
+            info = await self._ask("INFO", stream)
+            limit = info["config"]["max_msg_size"] if info else 0
+            text = _stream_limit(stream, limit)
+            if not 0 < limit < len(data) + header_bytes:
+                raise
+        raise ValueTooLarge(text, limit - header_bytes)
+
+    async def _poll(self, connection: Connection, index: int, deliver: Deliver) -> None:
+        """Follow without a consumer: whoever may create one may also change those of servers."""
+        call, subject = f"STREAM.MSG.GET.{self._records}", f"{self._prefix}.records"
+        while True:
+            try:
+                message = (await connection.api(call, seq=index, next_by_subj=subject))["message"]
+            except JetStreamError as error:
+                if error.number != _NO_MESSAGE:
+                    raise
+                await anyio.sleep(_POLL_S)
+                continue
+            time_us = (datetime.fromisoformat(message["time"]) - _EPOCH) // timedelta(
+                microseconds=1
+            )
+            await deliver([LogRecord(message["seq"], time_us, b64decode(message.get("data", "")))])
+            index = message["seq"] + 1
+
     async def _list(self, pattern: str) -> list[str]:
         """Names of blobs. A former leader may answer, so the answer must include a new write."""
         connection = await self._connect()
-        barrier = await connection.request(f"{self._prefix}.barrier", b"")
+        barrier = 0
+        if not self._read_only:
+            barrier = await connection.store(self._blobs, f"{self._prefix}.barrier", b"")
         info = await connection.api(
             f"STREAM.INFO.{self._blobs}", subjects_filter=self._subject(pattern)
         )
-        if info["state"]["last_seq"] < barrier["seq"]:
+        if info["state"]["last_seq"] < barrier:
             raise LogUnavailable(f"the NATS stream {self._blobs} is changing its leader")
         return [subject.rpartition(".")[2] for subject in info["state"].get("subjects") or ()]
 
@@ -230,12 +322,28 @@ class NatsLog:
         )
 
     async def _open(self, host: str, address: str) -> Connection:
+        """A server with handshake_first sends no greeting. What has worked is tried first."""
+        first = self._handshake_first
+        try:
+            return await self._log_in(host, address, first)
+        except WrongGreeting as error:
+            if self._settings.handshake_first:
+                raise
+            try:
+                connection = await self._log_in(host, address, not first)
+            except WrongGreeting:
+                raise error from None
+        self._handshake_first = not first
+        return connection
+
+    async def _log_in(self, host: str, address: str, handshake_first: bool) -> Connection:
         if self._closed:
             raise LogUnavailable("the log is closed")
-        connection = Connection(host, address, self._problem)
+        subjects = _READER_SUBJECTS if self._read_only else _WRITER_SUBJECTS
+        connection = Connection(host, address, self._problem, subjects)
         self._connections = [c for c in self._connections if not (c.closing and c.closing.done())]
         self._connections.append(connection)
-        await connection.open(self._settings.login)
+        await connection.open(self._settings.login | {"tls_handshake_first": handshake_first})
         return connection
 
     def _problem(self, text: str) -> Exception:

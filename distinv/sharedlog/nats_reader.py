@@ -1,9 +1,15 @@
-"""Read a JetStream stream through a push consumer, and notice when that stops working."""
+"""Read a JetStream stream through a push consumer, and notice when that stops working.
+
+Others may send to the consumer's inbox. Only JetStream can set an acknowledgement's reply subject,
+so that identifies records. Any client can imitate a status message, so these are only hints.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import re
 import secrets
+import time
 from collections import deque
 from contextlib import suppress
 
@@ -29,6 +35,12 @@ class NatsReader:
         self._connection = connection
         self._stream = stream
         self._next = max(first, 1)
+        self._name = secrets.token_hex(12)
+        consumer = rf"(?:[^.\s]{{1,255}}\.[^.\s]{{1,255}}\.)?{re.escape(stream)}\.{self._name}"
+        # [domain.account.]stream.consumer.attempts.index.count.time.pending
+        self._ack = re.compile(rf"\$JS\.ACK\.{consumer}\.\d+\.(\d+)\.(\d+)\.(\d+)\.")
+        self._flow_control = re.compile(rf"\$JS\.FC\.{consumer}\.[\w-]{{1,64}}", re.ASCII)
+        self._check_at = 0.0
         self._received = 0
         self._behind = 0
         """Heartbeats in a row at which the stream's leader had more than was delivered."""
@@ -36,14 +48,14 @@ class NatsReader:
         self._changed = asyncio.Event()
 
     async def run(self, deliver: Deliver) -> None:
-        connection, name = self._connection, secrets.token_hex(12)
+        connection, name = self._connection, self._name
         unsubscribe = await connection.subscribe(f"_INBOX.{name}", self._on_message)
         connection.on_close.append(self._changed.set)
         try:
             await self._create_consumer(name)
             while True:
                 await self._wait()
-                if not _is_record(self._queue[0]):
+                if not self._ack.match(self._queue[0].reply):
                     await self._on_status(self._queue.popleft())
                 elif records := self._take_records():
                     await deliver(records)
@@ -74,7 +86,12 @@ class NatsReader:
         )
 
     async def _on_message(self, message: Msg) -> None:
-        if message.reply or not self._queue:  # heartbeats must not pile up
+        is_status = "Status" in (message.headers or {})
+        if (
+            self._ack.match(message.reply)
+            or self._flow_control.fullmatch(message.reply)
+            or (is_status and not self._queue)  # heartbeats must not pile up
+        ):
             self._queue.append(message)
             self._changed.set()
 
@@ -93,11 +110,11 @@ class NatsReader:
 
     def _take_records(self) -> list[LogRecord]:
         records: list[LogRecord] = []
-        while self._queue and _is_record(self._queue[0]) and len(records) < _BATCH_RECORDS:
+        while self._queue and len(records) < _BATCH_RECORDS:
+            if not (ack := self._ack.match(self._queue[0].reply)):
+                break
             message = self._queue.popleft()
-            # $JS.ACK.[domain.account.]stream.consumer.attempts.index.count.time.pending
-            parts = message.reply.split(".")
-            index, count, time_ns = map(int, parts[5:8] if len(parts) == 9 else parts[7:10])
+            index, count, time_ns = map(int, ack.groups())
             self._received += 1
             if count != self._received:
                 raise LogUnavailable("NATS has dropped a message, or restarted the consumer")
@@ -109,17 +126,19 @@ class NatsReader:
 
     async def _on_status(self, message: Msg) -> None:
         headers = message.headers or {}
-        if headers.get("Status") != "100":
-            raise LogUnavailable(f"NATS has removed the consumer of the stream {self._stream}")
-        if flow_control := message.reply or headers.get("Nats-Consumer-Stalled"):
+        # Any other subject would let the sender publish with this user's permissions.
+        flow_control = message.reply or headers.get("Nats-Consumer-Stalled", "")
+        if self._flow_control.fullmatch(flow_control):
             await self._connection.publish(flow_control)
             return
+        if headers.get("Status") != "100":  # this raises if the consumer is really gone
+            await self._connection.api(f"CONSUMER.INFO.{self._stream}.{self._name}")
+            return
+        if time.monotonic() < self._check_at:
+            return
+        self._check_at = time.monotonic() + _HEARTBEAT_NS / 2e9
         # A replica that is cut off from the leader goes on sending heartbeats.
         info = await self._connection.api(f"STREAM.INFO.{self._stream}")
         self._behind = self._behind + 1 if info["state"]["last_seq"] >= self._next else 0
         if self._behind > _BEHIND_HEARTBEATS_MAX:
             raise LogUnavailable(f"NATS does not deliver the new records of {self._stream}")
-
-
-def _is_record(message: Msg) -> bool:
-    return message.reply.startswith("$JS.ACK.")

@@ -27,6 +27,8 @@ class Settings:
     """URLs of the servers' monitoring ports."""
     login: dict[str, Any] = field(repr=False)
     """Credentials and TLS, as arguments of the driver's `connect`."""
+    handshake_first: bool = False
+    """Always begin with the TLS handshake, without waiting for the server's greeting."""
 
 
 def read_settings(url: str) -> Settings:
@@ -43,15 +45,22 @@ def read_settings(url: str) -> Settings:
             "NATS_USER and NATS_PASSWORD, NATS_TOKEN or NATS_CREDS"
         )
     options = dict(parse_qsl(parts[3] or "", keep_blank_values=True))
-    if options.keys() - {"replicas", "monitor"}:
-        raise ConfigError("unknown option in the NATS URL: the options are replicas and monitor")
+    if options.keys() - {"replicas", "monitor", "handshake_first"}:
+        raise ConfigError(
+            "unknown option in the NATS URL: the options are replicas, monitor and handshake_first"
+        )
+    if options.get("handshake_first") not in (None, "true", "false"):
+        raise ConfigError("handshake_first in the NATS URL must be true or false")
     replicas = options.get("replicas")
     if replicas not in (None, *"12345"):
         raise ConfigError("replicas in the NATS URL must be a number from 1 to 5")
     monitors = options["monitor"].split(",") if "monitor" in options else []
     if not all(map(_is_http, monitors)):
         raise ConfigError("monitor in the NATS URL must look like http://n1:8222,http://n2:8222")
-    return Settings(hosts, int(replicas) if replicas else None, monitors, _login(parts[1]) | _tls())
+    first = options.get("handshake_first") == "true"
+    return Settings(
+        hosts, int(replicas) if replicas else None, monitors, _login(parts[1]) | _tls(), first
+    )
 
 
 def read_credentials(path: str) -> str:

@@ -7,8 +7,11 @@ import json
 import secrets
 import socket
 import sys
+import tomllib
 from base64 import urlsafe_b64encode
 from contextlib import aclosing, asynccontextmanager, suppress
+from importlib.metadata import version
+from pathlib import Path
 from urllib.parse import urlsplit
 
 import anyio
@@ -18,7 +21,7 @@ from nats import connect
 
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog import nats_connection, nats_reader
-from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext
+from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext, ValueTooLarge
 from distinv.sharedlog.nats import open_nats, stream_names
 from distinv.sharedlog.nats_settings import read_settings
 from distinv.testing.conformance.shared_log import read_records
@@ -38,8 +41,9 @@ def anyio_backend():
 
 
 @asynccontextmanager
-async def opened(url, name=""):
-    async with aclosing(await open_nats(LogContext(url, name or secrets.token_hex(8)))) as log:
+async def opened(url, name="", **access):
+    context = LogContext(url, name or secrets.token_hex(8), **access)
+    async with aclosing(await open_nats(context)) as log:
         with anyio.fail_after(120):
             yield log
 
@@ -61,6 +65,7 @@ def assert_no_secret(error):
         "u:hunter@127.0.0.1,nats://u:hunter2@127.0.0.1",
         "127.0.0.1?password=hunter",
         "127.0.0.1?replicas=0",
+        "127.0.0.1?handshake_first=hunter",
         "127.0.0.1?monitor=hunter",
     ],
 )
@@ -174,7 +179,7 @@ async def test_the_documented_permissions_are_enough():
 @pytest.mark.parametrize(
     ("settings", "option", "advice"),
     [
-        ({"max_payload": 65_536}, "", "max_payload"),
+        ({"max_payload": 1_024}, "", "max_payload"),
         ({"jetstream": False}, "", "--jetstream"),
         ({}, "&replicas=3", "check replicas"),
     ],
@@ -192,6 +197,151 @@ async def test_a_lowered_max_payload_does_not_stop_a_running_server(nats, monkey
         log._current.close()
         monkeypatch.setattr(nats_connection, "_PAYLOAD_BYTES_MIN", 2**30)
         with pytest.raises(LogUnavailable, match="max_payload"):
+            await log.get("header")
+
+
+def account(max_payload):
+    shop = {"jetstream": "enabled", "users": [{"user": "u", "password": "p"}]}
+    return {"accounts": {"SHOP": shop | {"limits": {"max_payload": max_payload}}}}
+
+
+async def assert_limit(log, setting, limit):
+    last = await log.last_index()
+    with pytest.raises(ValueTooLarge, match=f"{setting} of {limit} bytes") as record:
+        await log.append(bytes(limit + 1))
+    with pytest.raises(ValueTooLarge) as blob:
+        await log.put("piece", bytes(limit))
+    assert await log.append(bytes(record.value.bytes_max)) == last + 1
+    await log.put("piece", bytes(blob.value.bytes_max))
+    assert f"{setting} of {limit} bytes" in "\n".join(await log.warnings())
+
+
+@pytest.mark.parametrize("settings", [account, lambda limit: {"max_payload": limit}])
+async def test_max_payload_is_reported_also_after_a_change(settings):
+    async with NatsService(1, settings(100_000)) as service:
+        url = service.url.replace("nats://", "nats://u:p@")
+        async with opened(url) as log:
+            await log.put("header", bytes(90_000))
+            await assert_limit(log, "max_payload", 100_000)
+            await service.reconfigure(settings(10_000))
+            await assert_limit(log, "max_payload", 10_000)
+            assert await log.get("header") == bytes(90_000)
+            await service.reconfigure(settings(100_000))
+            with suppress(LogUnavailable):  # the old connection
+                await log.append(bytes(50_000))
+            await assert_limit(log, "max_payload", 100_000)
+
+
+async def test_a_lowered_max_msg_size_is_reported(nats):
+    name = secrets.token_hex(8)
+    async with opened(nats.url, name) as log, await connect(nats.url.partition("?")[0]) as client:
+        await log.put("header", b"h")
+        for stream in stream_names(name):
+            config = (await client.jetstream().stream_info(stream)).config
+            await client.jetstream().update_stream(config, max_msg_size=10_000)
+        await assert_limit(log, "max_msg_size", 10_000)
+
+
+def test_only_the_tested_minor_version_of_the_driver_is_allowed():
+    """Before you move the pin, compare `nats_connection._Client` with the driver's source."""
+    project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
+    major, minor = map(int, version("nats-py").split(".")[:2])
+    pin = f"nats-py>={major}.{minor},<{major}.{minor + 1}"
+    assert pin in project["optional-dependencies"]["nats"]
+
+
+@both_loops
+async def test_a_reader_needs_no_permission_to_write_or_to_create():
+    calls = [f"$JS.API.STREAM.{call}" for call in ("INFO.*", "MSG.GET.*", "NAMES")]
+    users = [
+        {"user": "server", "password": "p"},
+        {"user": "till", "password": "p", "permissions": {"publish": calls}},
+        {"user": "guest", "password": "p", "permissions": {"publish": ["other"]}},
+    ]
+    async with NatsService(1, {"authorization": {"users": users}}) as service:
+        server, till, guest = (service.url.replace("//", f"//{u['user']}:p@", 1) for u in users)
+        async with opened(server, "shop") as log, opened(till, "shop", read_only=True) as reader:
+            assert (await reader.get("header"), await reader.last_index()) == (None, 0)
+            await log.put("header", b"h")
+            for payload in (b"trimmed", b"", b"last"):
+                await log.append(payload)
+            await log.trim(2)
+            assert (await reader.get("header"), await reader.get("other")) == (b"h", None)
+            assert await read_records(reader, 1, 3) == await read_records(log, 1, 3)
+        async with opened(guest, "shop", read_only=True) as reader:
+            with pytest.raises(ConfigError, match="allow a reader to publish to"):
+                await reader.last_index()
+
+
+async def test_stray_messages_neither_end_follow_nor_add_a_record(nats):
+    name, seen = secrets.token_hex(8), []
+    stream = stream_names(name)[0]
+
+    async def deliver(records):
+        seen.extend(record.payload for record in records)
+        if len(seen) > 1:
+            scope.cancel()
+        else:
+            tasks.start_soon(send_strays)
+
+    async def send_strays():
+        jetstream = client.jetstream()
+        [consumer] = await jetstream.consumers_info(stream)
+        inbox, purge = consumer.config.deliver_subject, f"$JS.API.STREAM.PURGE.{stream}"
+        await jetstream.add_stream(name=name, subjects=[name])
+        for _ in range(2):
+            await jetstream.publish(name, b"of another stream")
+        await jetstream.add_consumer(name, deliver_subject=inbox, ack_policy="none")
+        for reply, headers in [
+            ("", None),
+            ("", {"Status": "409"}),
+            (purge, {"Status": "100"}),
+            ("", {"Status": "100", "Nats-Consumer-Stalled": purge}),
+            (f"$JS.ACK.{stream}.{consumer.name}.1.2.2.5.0", None),
+        ]:
+            await client.publish(inbox, b"stray", reply, headers)
+            await client.flush()
+            for _ in range(3):  # round trips in which the reader reacts
+                assert await log.last_index() == 1
+        assert (await jetstream.stream_info(stream)).state.messages == 1
+        await log.append(b"second")
+
+    async with opened(nats.url, name) as log, await connect(nats.url.partition("?")[0]) as client:
+        await log.put("header", b"h")
+        await log.append(b"first")
+        async with anyio.create_task_group() as tasks:
+            with anyio.CancelScope() as scope:
+                await log.follow(1, deliver)
+    assert seen == [b"first", b"second"]
+
+
+async def test_an_answer_does_not_reveal_the_next_reply_subject(nats):
+    async with opened(nats.url) as log, await connect(nats.url.partition("?")[0]) as client:
+        await log.put("header", b"h")
+        answers = await client.subscribe("_INBOX.>")
+        await client.flush()
+        for _ in range(2):
+            await log.append(b"r")
+        one, two = [(await answers.next_msg(60)).subject.rpartition(".")[2] for _ in range(2)]
+    assert sum(a != b for a, b in zip(one, two)) > 10
+
+
+@pytest.mark.parametrize("option", ["", "?handshake_first=true"])
+async def test_a_server_with_handshake_first_is_reached(option, tmp_path, monkeypatch):
+    authority, ca, pem = trustme.CA(), str(tmp_path / "ca"), str(tmp_path / "server")
+    authority.cert_pem.write_to_path(ca)
+    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
+    monkeypatch.setenv("NATS_CA", ca)
+    tls = {"cert_file": pem, "key_file": pem, "handshake_first": True, "timeout": 0.5}
+    async with NatsService(1, {"tls": tls}) as service:
+        url = service.url.partition("?")[0] + option
+        async with opened(url) as log:
+            assert await log.get("header") is None
+
+
+async def test_handshake_first_never_falls_back_to_plain_text(nats):
+    async with opened(f"{nats.url}&handshake_first=true") as log:
+        with pytest.raises(LogUnavailable, match="does not begin with a TLS handshake"):
             await log.get("header")
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shutil
+import signal
 import sysconfig
 from contextlib import closing
 from http.client import HTTPConnection, HTTPException
@@ -31,6 +32,21 @@ class NatsService(LogService):
         beside_python = shutil.which("nats-server", path=sysconfig.get_path("scripts"))
         found = beside_python or shutil.which("nats-server")
         return Path(found).resolve() if found else None
+
+    async def reconfigure(self, settings: dict[str, Any]) -> None:
+        """Change settings of the running servers, as `nats-server --signal reload` does."""
+        for node in self._running:
+            await self._reload(node, settings)
+
+    async def _reload(self, node: int, settings: dict[str, Any]) -> None:
+        async def has_reloaded() -> bool:
+            return bool((await self._ask(node, "/varz"))["config_load_time"] != loaded)
+
+        loaded = (await self._ask(node, "/varz"))["config_load_time"]
+        file = self._directory / f"config{node}"
+        file.write_text(json.dumps(json.loads(file.read_text()) | settings, indent=1))
+        self._running[node].send_signal(signal.SIGHUP)
+        await self._until("NATS to reload its settings", has_reloaded)
 
     async def _set_up(self) -> None:
         clients, routes, self._monitors = (
