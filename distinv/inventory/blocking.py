@@ -158,7 +158,9 @@ class BlockingInventory(ABC):
         """Create a catalogue entry, or change what is given of it.
 
         `scale` says how many decimal places of `unit` a quantity counts. `if_version=0` only
-        creates. Raises StaleVersion, and ItemNotEmpty for unit and scale while there is stock.
+        creates. A new scale converts the reorder point. Raises StaleVersion, ItemNotEmpty for
+        another unit or scale while there is stock, and Rejected for another unit while there is a
+        reorder point.
         """
         call = calls.put_item(
             sku,
@@ -433,7 +435,8 @@ class BlockingInventory(ABC):
         """Undo what the command at `seq` moved, by the opposite movement.
 
         Raises InsufficientStock when what it brought is gone, AlreadyExists when it was reversed
-        before, NotFound when nothing was accepted at that seq.
+        before, NotFound when nothing was accepted at that seq, StaleVersion when the unit or scale
+        of one of its items has changed since.
         """
         return self._command(calls.reverse(seq, **options), timeout)
 

@@ -96,7 +96,7 @@ class StockCopy:
         elif place is not None:
             self.locations[place.name] = location_of(place)
             self._changed |= dict.fromkeys(self.items)
-        elif isinstance(subject, ThresholdRow):
+        if isinstance(subject, ThresholdRow):  # also beside an item whose scale has changed
             self._changed[subject.sku] = None
             self.reorder_points[subject.sku] = subject.reorder_point
             if subject.reorder_point < 0:

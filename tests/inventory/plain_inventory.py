@@ -17,6 +17,8 @@ from distinv.model import Line
 
 Key: TypeAlias = tuple[str, str]
 """Sku, location."""
+Unit: TypeAlias = tuple[str, int]
+"""Unit, scale."""
 Row: TypeAlias = dict[str, Any]
 Operation: TypeAlias = tuple[str, Row]
 """The name of a method, and its arguments."""
@@ -64,8 +66,10 @@ class PlainInventory:
         self.levels: dict[Key, Row] = {}
         self.reservations: dict[int, Row] = {}
         self.counts: dict[int, Row] = {}
-        self.scales: dict[tuple[int, str], int] = {}
-        """Of the sku that a stocktake has counted, when it was."""
+        self.counted_in: dict[tuple[int, str], Unit] = {}
+        """By stocktake and sku."""
+        self.units_since: dict[tuple[int, str], frozenset[Unit]] = {}
+        """By seq and sku: every unit that the sku has had since that command moved it."""
         self.points: dict[str, int] = {}
         """At which an item is low."""
         self.signals: dict[str, tuple[bool, bool]] = {}
@@ -168,7 +172,13 @@ class PlainInventory:
         after = {"sku": sku, **before, **given, "version": self.seq}
         if (before["unit"], before["scale"]) != (after["unit"], after["scale"]):
             self._check_empty(0, sku)
+            if sku in self.points and before["unit"] != after["unit"]:
+                raise Refused("rejected")
+            if sku in self.points:
+                self.points[sku] = self.points[sku] * 10 ** after["scale"] // 10 ** before["scale"]
         self.items[sku] = after
+        for key in [key for key in self.units_since if key[1] == sku]:
+            self.units_since[key] |= {self._unit(sku)}
         return self._note(after)
 
     def delete_item(self, sku: str, if_version: int | None = None) -> None:
@@ -204,6 +214,9 @@ class PlainInventory:
             self.points[sku] = reorder_point
             self.signals.setdefault(sku, (False, False))
         self._note(self._low(sku))
+
+    def _unit(self, sku: str) -> Unit:
+        return self.items[sku]["unit"], self.items[sku]["scale"]
 
     def _compare(self, row: Row, version: int | None) -> None:
         current = row.get("version", 0)
@@ -270,6 +283,9 @@ class PlainInventory:
             self._check_known(*level)
         if not back:
             raise Refused("invalid_request")
+        for sku, _ in back:
+            if len(self.units_since[seq, sku]) > 1:
+                raise Refused("stale_version", current=self.items[sku]["version"])
         self._check_free({level: -delta for level, delta in back.items()})
         self.reversed[seq] = self.seq
         self._shift(back, on_hand=1)
@@ -367,7 +383,7 @@ class PlainInventory:
         new = []
         for (sku, place), quantity in sorted(_sums(lines, row["location"]).items()):
             self._check_known(sku, place)
-            self.scales[count, sku] = self.items[sku]["scale"]
+            self.counted_in[count, sku] = self._unit(sku)
             expected = self.level(sku, place)["on_hand"]
             variance = quantity - expected
             new.append(
@@ -384,7 +400,7 @@ class PlainInventory:
         for level in variances:
             self._check_known(*level)
         for sku, _ in variances:
-            if self.items[sku]["scale"] != self.scales[count, sku]:
+            if self._unit(sku) != self.counted_in[count, sku]:
                 raise Refused("stale_version", current=self.items[sku]["version"])
         missing = {level: -variance for level, variance in variances.items()}
         self._check_free(missing, besides="committed")
@@ -459,6 +475,7 @@ class PlainInventory:
         """Each quantity so many times to each count of its level."""
         for (sku, place), many in quantities.items():
             self.shifts += 1
+            self.units_since.setdefault((self.seq, sku), frozenset({self._unit(sku)}))
             before = self.level(sku, place)
             self.levels[sku, place] = _level(
                 sku,

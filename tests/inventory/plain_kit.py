@@ -69,6 +69,7 @@ TRADES = st.lists(
             ["reserve", "reserve", "open_count", "record_count", *STOCKTAKE],
             ["put_item", "delete_item", "put_location", "delete_location"],
             ["set_thresholds", "ship", "put_location"],
+            ["put_item", "put_item", "delete_item", "set_thresholds", "ship", "reverse"],
         ]
     ),
     min_size=1,
@@ -152,7 +153,7 @@ def _set_on_hand(draw: st.DrawFn, level: Row) -> Row:
 
 
 def _item(draw: st.DrawFn, name: str, board: PlainInventory) -> Row:
-    sku = draw(st.sampled_from([*_empty(board, 0), *"ABC"]) if name == "delete_item" else SKUS)
+    sku = draw(st.sampled_from([*_empty(board, 0), *"ABC"]))
     version = board.items.get(sku, {}).get("version", 0)
     item = {"sku": sku, "if_version": draw(st.sampled_from([None, None, version, 1]))}
     changes: list[Row] = [
@@ -160,6 +161,8 @@ def _item(draw: st.DrawFn, name: str, board: PlainInventory) -> Row:
         {"discontinued": True},
         {"discontinued": False},
         {"scale": 2},
+        {"scale": 0},
+        {"unit": "kg"},
         {"name": "mug", "attributes": {"size": 3, "colour": "red"}},
     ]
     return {**item, **draw(st.sampled_from(changes))} if name == "put_item" else item

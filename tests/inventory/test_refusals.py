@@ -69,7 +69,8 @@ def test_until_all_servers_agree_the_state_is_that_of_the_first_release() -> Non
 def test_every_reason_has_words_and_occurs() -> None:
     _, results = play(SHAKING, 2)
     declined = [decode(result) for result in results]
-    assert {each.reason for each in declined} == set(Reason) - {Reason.INVALID}
+    later = {each for each in Reason if each > Reason.SEQ_NUMBER}  # see test_unit_changes.py
+    assert {each.reason for each in declined} == set(Reason) - {Reason.INVALID} - later
     assert all(text_of(each.reason, each.values) for each in declined)
 
 

@@ -17,8 +17,10 @@ from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, Refused
 from distinv.inventory.watching import Watch
+from distinv.limits import told as shared_limits
 from distinv.model import Change, Progress
-from distinv.wire.batch import SessionCommand
+from distinv.wire.batch import Agreement, SessionCommand
+from distinv.wire.frame import SPEAKS
 
 FORGETFUL = evolve(LIMITS, levels_cached=2, store_ahead_rows=1, session_kept_us=10**15)
 LAZY = evolve(FORGETFUL, levels_cached=200_000, store_ahead_rows=500)
@@ -87,6 +89,7 @@ def habits_change_nothing(batches: list[Batch]) -> None:
     """One server does all kinds of things, the other one only what it must."""
     log, busy, board = Log(limits=LAZY), StateMachine(limits=FORGETFUL), PlainInventory("till")
     log.set_voters()
+    log.append(Agreement(SPEAKS[1], shared_limits(LAZY)))  # the model follows the newest rules
     session, number = log.open(), 0
     log.replay(busy)
     for commands, seconds, then in [Batch([(OPENING, None)], 0, ""), *batches]:

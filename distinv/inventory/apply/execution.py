@@ -80,7 +80,7 @@ class Execution:
         self.time_us = time_us
         """The log's; whoever applies an entry moves it first."""
         self.protocol = protocol
-        """From 2 on a refusal is recorded without words."""
+        """From 2 on a refusal is recorded without words; from 3 on see `units`."""
         self._transaction: Transaction | None = None
         """What the last accepted command did; None when it had been done before."""
 
@@ -92,14 +92,18 @@ class Execution:
         """
         if self._next_due() is None:
             return
-        transaction = Transaction(
-            self._tables, self._limits, self.seq, self.time_us, "", undoable=False
-        )
+        transaction = self._between_commands()
         most = self._limits.reservations_expired
         while transaction.weight < most and (row := self._next_due()) is not None:
             expire(transaction, row)
         self._add_signals(transaction)
         self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
+
+    def _between_commands(self) -> Transaction:
+        """A transaction for effects that belong to no command."""
+        return Transaction(
+            self._tables, self._limits, self.seq, self.time_us, "", False, self.protocol
+        )
 
     def _next_due(self) -> ReservationRow | None:
         row = self._tables.reservations.first()
@@ -131,6 +135,7 @@ class Execution:
             self.time_us,
             actor,
             undoable=undoable,
+            protocol=self.protocol,
         )
         try:
             for transaction.at, operation in enumerate(operations):
@@ -202,9 +207,7 @@ class Execution:
         while more:
             last = self._tables.find_crossed(last)
             more = bool(last)
-            transaction = Transaction(
-                self._tables, self._limits, self.seq, self.time_us, "", undoable=False
-            )
+            transaction = self._between_commands()
             self._add_signals(transaction)
             if transaction.effects:
                 self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))

@@ -17,6 +17,7 @@ from distinv.inventory.apply.transaction import (
     check_for_sale,
     check_room,
 )
+from distinv.inventory.apply.units import check_reversible, converted_reorder_point, retire_unit
 from distinv.inventory.protocol.commands import (
     Adjust,
     DeleteItem,
@@ -105,21 +106,33 @@ def _put_item(transaction: Transaction, operation: PutItem) -> None:
     tables = transaction.tables
     cell = tables.find_item(operation.sku)
     _check_item_version(operation.sku, cell, operation.if_version)
+    threshold = None
     if cell is None:
         cell = ItemCell(operation.sku)
         transaction.remember(tables.remove_item, cell)
     else:
-        unit_changes = operation.unit not in (None, cell.unit)
-        scale_changes = operation.scale not in (None, cell.scale)
-        if unit_changes or scale_changes:
-            transaction.weight += tables.count_places() // 10
-        if (unit_changes or scale_changes) and tables.has_stock(cell.sku):
-            raise Refusal(Reason.UNIT_IS_FIXED, cell.sku)
+        if operation.unit not in (None, cell.unit) or operation.scale not in (None, cell.scale):
+            threshold = _change_unit(transaction, cell, operation)
         transaction.remember(_restore_item, tables, cell, cell.row())
     _fill_item(cell, operation, transaction.seq)
     tables.change_item(cell)
     transaction.items.append(cell)
-    transaction.record(Kind.PUT_ITEM, operation.about, item=cell.row())
+    transaction.record(Kind.PUT_ITEM, operation.about, subject=threshold, item=cell.row())
+
+
+def _change_unit(
+    transaction: Transaction, cell: ItemCell, operation: PutItem
+) -> ThresholdRow | None:
+    """Prepare a change of unit or scale, and return the reorder point if it was converted."""
+    transaction.weight += transaction.tables.count_places() // 10
+    if transaction.tables.has_stock(cell.sku):
+        raise Refusal(Reason.UNIT_IS_FIXED, cell.sku)
+    point = converted_reorder_point(transaction, cell, operation)
+    retire_unit(transaction, cell)
+    if point is None:
+        return None
+    _set_threshold(transaction, cell, point)
+    return ThresholdRow(cell.sku, point, 0)
 
 
 def _fill_item(cell: ItemCell, operation: PutItem, seq: int) -> None:
@@ -152,6 +165,7 @@ def _delete_item(transaction: Transaction, operation: DeleteItem) -> None:
         raise Refusal(Reason.ITEM_HAS_STOCK, cell.sku)
     transaction.remember(transaction.tables.restore_item, cell)
     _set_threshold(transaction, cell, None)
+    retire_unit(transaction, cell)
     transaction.tables.remove_item(cell)
     transaction.record(Kind.DELETE_ITEM, operation.about, item=cell.row())
 
@@ -250,6 +264,7 @@ def _reverse(transaction: Transaction, operation: Reverse) -> None:
     changes = [(transaction.tables.level(*key), delta) for key, delta in sums.items() if delta]
     if not changes:
         raise Refusal(Reason.MOVED_NOTHING, operation.seq)
+    check_reversible(transaction, record, [cell.item for cell, _ in changes])
     check_available([(cell, -delta) for cell, delta in changes])
     for cell, delta in changes:
         check_room(transaction, cell, delta)

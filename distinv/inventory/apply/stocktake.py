@@ -13,13 +13,13 @@ import msgspec
 
 from distinv.inventory.apply.holds import release
 from distinv.inventory.apply.transaction import Refusal, Transaction, check_room, too_few
+from distinv.inventory.apply.units import check_counted_unit, measure_of
 from distinv.inventory.protocol.commands import ApplyCount, DiscardCount, OpenCount, RecordCount
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import (
     CountLineRow,
     CountRow,
     CountState,
-    CurrentVersion,
     ReservationRow,
     ShortageRow,
     State,
@@ -56,7 +56,7 @@ def _record_count(transaction: Transaction, operation: RecordCount) -> None:
     lines: dict[str, CountLineRow] = {}
     for sku, many in sorted(counted.items()):
         cell = transaction.tables.level(sku, row.location)
-        lines[sku] = CountLineRow(sku, many, cell.on_hand, cell.item.scale)
+        lines[sku] = CountLineRow(sku, many, cell.on_hand, measure_of(transaction, cell.item))
     together = {line.sku: line for line in row.lines} | lines
     if len(together) > transaction.limits.lines_per_command:
         raise Refusal(Reason.COUNT_FULL, transaction.limits.lines_per_command)
@@ -73,8 +73,7 @@ def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
         for line in row.lines
     ]
     for line, (cell, _) in zip(row.lines, changes):
-        if cell.item.scale != line.scale:
-            raise Refusal(Reason.SCALE_CHANGED, line.sku, detail=CurrentVersion(cell.item.version))
+        check_counted_unit(transaction, line, cell.item)
     _check_committed(changes)
     short = [
         (cell, -delta - cell.available) for cell, delta in changes if cell.available + delta < 0

@@ -47,6 +47,7 @@ class Transaction(msgspec.Struct):
     actor: str
     undoable: bool
     """It may be taken back half-way."""
+    protocol: int
     at: int = 0
     """Which of the command's operations is in hand."""
     effects: list[tuple[Any, ...]] = []

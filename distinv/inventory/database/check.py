@@ -27,6 +27,7 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution_of
 from distinv.inventory.state.keys import keys_forgotten_to
+from distinv.inventory.state.ledger_table import former_unit_key
 from distinv.inventory.state.reading import item_row
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import decode_attributes
@@ -130,7 +131,7 @@ _WRONG = {
     f" OR {_is_no_count('version', 'chain')}",
     "ledger": f"{_is_not('text', 'actor')} OR {_is_not('blob', 'body')}"
     f" OR {_is_no_count('seq', 'time_us')}",
-    "ledger_references": f"{_is_not('text', 'reference')} OR {_is_no_count('seq')}",
+    "ledger_references": f"typeof(reference) NOT IN ('text', 'blob') OR {_is_no_count('seq')}",
     "keys": f"{_is_not('text', 'key')} OR {_is_not('blob', 'hash')}"
     f" OR {_is_no_count('seq', 'time_us')}",
     "sessions": f"{_is_not('blob', 'body')} OR id < 0",
@@ -203,6 +204,7 @@ def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterat
         yield from _differences(name, rows, stored)
     yield from _key_problems(database, replay, state)
     yield from _reference_problems(database)
+    yield from _former_unit_problems(database, replay)
 
 
 def _without_time(row: Any) -> Any:
@@ -230,6 +232,20 @@ def _reference_problems(database: sqlite3.Connection) -> Iterator[str]:
             ).fetchone()
             if found is None:
                 yield f"seq {record.seq} is not found by its reference"
+
+
+def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Iterator[str]:
+    """The index begins with protocol 3, and must be complete from its first row on."""
+    rows = "SELECT reference, seq FROM ledger_references WHERE typeof(reference) = 'blob'"
+    found = set(database.execute(rows))
+    first = min([seq for _, seq in found], default=COUNT_MAX)
+    told = {
+        (former_unit_key(item.sku, item.unit, item.scale), seq)
+        for item, seq in replay.former_units
+        if seq >= first
+    }
+    for seq in sorted({seq for _, seq in found ^ told}):
+        yield f"the index of changed units does not match seq {seq}"
 
 
 def _key_problems(database: sqlite3.Connection, replay: Replay, state: StoreState) -> Iterator[str]:

@@ -14,6 +14,7 @@ from attrs import Factory, define
 
 from distinv.inventory.protocol.history import (
     SET_ASIDE,
+    SIGNALS,
     Effect,
     KeyUse,
     Kind,
@@ -60,6 +61,8 @@ class Replay:
     keys: dict[str, tuple[int, int, bytes]] = Factory(dict)
     """The last use of each: seq, time, hash."""
     reversals: dict[int, int] = Factory(dict)
+    former_units: list[tuple[ItemRow, int]] = Factory(list)
+    """Each item that was deleted or got another unit or scale, as it was before, and the seq."""
 
     def read(self, database: sqlite3.Connection, last_seq: int) -> Iterator[str]:
         """Replay all of a store's history; what does not add up on the way, in plain words."""
@@ -114,7 +117,11 @@ class Replay:
     def _process(self, record: Record, effect: Effect) -> None:
         """What the effect says beside its lines."""
         if effect.item is not None:
-            if effect.kind == Kind.DELETE_ITEM:
+            before, after = self.items.get(effect.item.sku, effect.item), effect.item
+            is_deleted = effect.kind == Kind.DELETE_ITEM
+            if is_deleted or (before.unit, before.scale) != (after.unit, after.scale):
+                self.former_units.append((before, record.seq))
+            if is_deleted:
                 self.items.pop(effect.item.sku, None)
                 self.thresholds.pop(effect.item.sku, None)
             else:
@@ -131,7 +138,7 @@ class Replay:
                 self.reservations[row.id] = row
             case CountRow() as row:
                 self._count(effect.kind, row)
-            case ThresholdRow(sku=sku, reorder_point=point) if effect.kind == Kind.SET_THRESHOLDS:
+            case ThresholdRow(sku=sku, reorder_point=point) if effect.kind not in SIGNALS:
                 self.thresholds.pop(sku, None)
                 if point >= 0:
                     self.thresholds[sku] = point

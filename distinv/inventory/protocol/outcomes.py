@@ -78,8 +78,9 @@ class CountLineRow(ArrayStruct, frozen=True):
     sku: str
     counted: int
     expected: int
-    scale: int = 0
-    """The item's, in which it was counted."""
+    measure: int = 0
+    """The item's scale when it was counted, and from protocol 3 on a checksum of its unit: see
+    `apply.units`. It is one number because older clients decode these rows."""
 
 
 class CountRow(ArrayStruct, frozen=True, tag=2, gc=False):

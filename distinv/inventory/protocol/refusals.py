@@ -114,6 +114,10 @@ class Reason(IntEnum):
     RESERVATION_NUMBER = 68
     COUNT_NUMBER = 69
     SEQ_NUMBER = 70
+    # From protocol 3 on.
+    UNIT_CHANGED = 71
+    UNIT_CHANGED_SINCE = 72
+    UNIT_HAS_REORDER_POINT = 73
 
 
 _SHORT = "{} of {!r} wanted at {!r}, {} available"
@@ -233,6 +237,18 @@ _WORDS: dict[int, tuple[type[DistinvError], str]] = {
     Reason.RESERVATION_NUMBER: (InvalidRequest, f"A reservation{_NUMBER}"),
     Reason.COUNT_NUMBER: (InvalidRequest, f"A stocktake{_NUMBER}"),
     Reason.SEQ_NUMBER: (InvalidRequest, f"What is reversed{_NUMBER}"),
+    Reason.UNIT_CHANGED: (
+        StaleVersion,
+        "{!r} had another unit when it was counted: count it again.",
+    ),
+    Reason.UNIT_CHANGED_SINCE: (
+        StaleVersion,
+        "The unit or scale of {!r} has changed since seq {}, which cannot be reversed: use adjust.",
+    ),
+    Reason.UNIT_HAS_REORDER_POINT: (
+        Rejected,
+        "The reorder point of {!r} is in {!r}: remove it, change the unit, and set it again.",
+    ),
 }
 """The class of the error, and its text.
 

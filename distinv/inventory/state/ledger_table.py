@@ -35,10 +35,19 @@ def _place_of(line: Line) -> Place:
     return line[:2]
 
 
+def former_unit_key(sku: str, unit: str, scale: int) -> bytes:
+    """The key under which `ledger_references` lists the commands that ended this unit of a sku.
+
+    As bytes it equals no reference. Neither a sku nor a unit contains NUL.
+    """
+    return f"{sku}\0{unit}\0{scale}".encode()
+
+
 class LedgerTable:
     __slots__ = (
         "_database",
         "_expired",
+        "_former_units",
         "_new_expiries",
         "_references",
         "_reversed",
@@ -56,8 +65,10 @@ class LedgerTable:
         """Some of them are of what expired."""
         self._written: list[Line] = []
         """What the last write wrote."""
-        self._references: list[tuple[str, int]] = []
+        self._references: list[tuple[str | bytes, int]] = []
         self._reversed: dict[int, int] = {}
+        self._former_units: dict[str, list[tuple[bytes, int]]] = {}
+        """By sku: the keys and seqs that are not written yet."""
         (expired,) = database.execute(
             "SELECT coalesce(max(number), 0) FROM expiries WHERE seq = ?", (seq,)
         ).fetchone()
@@ -100,6 +111,28 @@ class LedgerTable:
     def unmark_reversed(self, seq: int) -> None:
         """Undo `mark_reversed`."""
         del self._reversed[seq]
+
+    # --- changes of unit ----------------------------------------------------------------------
+
+    def add_former_unit(self, sku: str, unit: str, scale: int, seq: int) -> None:
+        """The command at `seq` has changed this unit and scale of the item, or has deleted it."""
+        self._former_units.setdefault(sku, []).append((former_unit_key(sku, unit, scale), seq))
+
+    def drop_former_unit(self, sku: str) -> None:
+        """Undo `add_former_unit`."""
+        self._former_units[sku].pop()
+
+    def had_other_unit(self, sku: str, unit: str, scale: int, since: int) -> bool:
+        """Whether a command from seq `since` on has found the sku with another unit or scale."""
+        own = former_unit_key(sku, unit, scale)
+        if any(key != own and seq >= since for key, seq in self._former_units.get(sku, ())):
+            return True
+        row = self._database.execute(
+            "SELECT 1 FROM ledger_references"
+            " WHERE reference BETWEEN ? AND ? AND reference <> ? AND seq >= ? LIMIT 1",
+            (f"{sku}\0".encode(), f"{sku}\1".encode(), own, since),
+        ).fetchone()
+        return row is not None
 
     # --- reading ------------------------------------------------------------------------------
 
@@ -162,6 +195,9 @@ class LedgerTable:
             commands = [line for line in self.new if not line[1]]
             self._new_expiries = False
         execute("INSERT INTO ledger VALUES (?, ?, ?, ?)", map(_COMMAND, commands))
+        if self._former_units:
+            self._references += chain.from_iterable(self._former_units.values())
+            self._former_units = {}
         if self._references:
             execute("INSERT OR IGNORE INTO ledger_references VALUES (?, ?)", self._references)
             self._references = []

@@ -1,0 +1,181 @@
+"""No quantity changes its meaning when its item gets another unit or scale."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+from inventory_kit import CheckedStore, Log, outcome
+
+from distinv import ItemNotEmpty, LowStock, Rejected, StaleVersion, UnknownItem, calls
+from distinv.inventory import asks
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.stock_copy import StockCopy
+from distinv.wire.batch import Agreement
+
+Changes = list[calls.Call[Any]]
+
+CHANGES: dict[str, Changes] = {
+    "scale": [calls.put_item("FLOUR", scale=3)],
+    "unit": [calls.put_item("FLOUR", unit="lb")],
+    "new item": [calls.delete_item("FLOUR"), calls.put_item("FLOUR", unit="lb")],
+    "then renamed": [calls.put_item("FLOUR", unit="lb"), calls.put_item("FLOUR", name="Flour")],
+}
+HARMLESS: dict[str, Changes] = {
+    "renamed": [calls.put_item("FLOUR", name="Flour", unit="kg", scale=0)],
+    "same item": [calls.delete_item("FLOUR"), calls.put_item("FLOUR", unit="kg")],
+    "other sku": [calls.put_item("FLOUR-2"), calls.put_item("FLOUR-2", scale=3)],
+}
+
+
+def each_of(changes: dict[str, Changes]) -> Callable[..., Any]:
+    return pytest.mark.parametrize("changes", changes.values(), ids=changes)
+
+
+@pytest.fixture
+def mill() -> Iterator[CheckedStore]:
+    """Flour in whole kilograms, sold out at seq 3."""
+    with CheckedStore() as store:
+        store.put_item("FLOUR", unit="kg")
+        store.receive({"FLOUR": 5})
+        store.ship({"FLOUR": 5})
+        yield store
+
+
+def reorder_point(store: CheckedStore) -> int | None:
+    (low,) = store.list_low_stock()
+    return low.reorder_point
+
+
+@pytest.mark.parametrize(
+    ("before", "point", "after", "expected"),
+    [(0, 20, 3, 20_000), (3, 20_500, 0, 20), (0, 2**62, 12, 2**63 - 1)],
+)
+def test_a_new_scale_converts_the_reorder_point(
+    mill: CheckedStore, before: int, point: int, after: int, expected: int
+) -> None:
+    mill.put_item("FLOUR", scale=before)
+    mill.set_thresholds("FLOUR", reorder_point=point)
+    item = mill.put_item("FLOUR", scale=after)
+    assert reorder_point(mill) == expected
+    change = next(mill.watch(after=item.version - 1))
+    assert (change.kind, change.subject) == ("put_item", item)
+    copy = StockCopy()
+    copy.apply(mill._ask(asks.history((0, 0), 100), {}))
+    assert copy.reorder_points == {"FLOUR": expected}
+
+
+def test_a_new_unit_is_rejected_while_there_is_a_reorder_point(mill: CheckedStore) -> None:
+    mill.set_thresholds("FLOUR", reorder_point=20)
+    with pytest.raises(Rejected, match="reorder point of 'FLOUR' is in 'kg'"):
+        mill.put_item("FLOUR", unit="g")
+    mill.execute(
+        [
+            calls.set_thresholds("FLOUR", reorder_point=None),
+            calls.put_item("FLOUR", unit="g"),
+            calls.set_thresholds("FLOUR", reorder_point=20_000),
+        ]
+    )
+    assert mill.list_low_stock().items == (LowStock("FLOUR", 0, 20_000),)
+
+
+def test_a_rejected_command_leaves_no_trace_of_its_new_scale(mill: CheckedStore) -> None:
+    mill.set_thresholds("FLOUR", reorder_point=20)
+    there_and_back = [calls.put_item("FLOUR", scale=scale) for scale in (3, 1)]
+    with pytest.raises(UnknownItem):
+        mill.execute([*there_and_back, calls.receive({"nothing": 1})])
+    assert reorder_point(mill) == 20
+    mill.put_item("FLOUR", name="Flour")
+    assert mill.reverse(3).levels[0].on_hand == 5
+
+
+@each_of(CHANGES)
+def test_a_reservation_blocks_the_change(mill: CheckedStore, changes: Changes) -> None:
+    mill.receive({"FLOUR": 1})
+    mill.reserve({"FLOUR": 1})
+    with pytest.raises(ItemNotEmpty):
+        mill.execute(changes)
+
+
+@each_of(CHANGES)
+def test_a_stocktake_line_must_be_counted_again(mill: CheckedStore, changes: Changes) -> None:
+    count = mill.open_count()
+    mill.record_count(count, {"FLOUR": 7})
+    mill.execute(changes)
+    with pytest.raises(StaleVersion, match="count it again"):
+        mill.apply_count(count)
+    mill.record_count(count, {"FLOUR": 15})
+    assert mill.apply_count(count).levels[0].on_hand == 15
+
+
+@each_of(CHANGES)
+def test_reverse_is_rejected_across_the_change(mill: CheckedStore, changes: Changes) -> None:
+    with pytest.raises(StaleVersion, match="has changed since seq 3"):
+        mill.execute([*changes, calls.reverse(3)])
+    later = mill.execute([*changes, calls.receive({"FLOUR": 9})])
+    with pytest.raises(StaleVersion, match="has changed since seq 3"):
+        mill.reverse(3)
+    assert mill.reverse(later.seq).levels[0].on_hand == 0
+
+
+def test_reverse_is_rejected_if_the_command_itself_changed_the_scale(mill: CheckedStore) -> None:
+    mill.receive({"FLOUR": 2})
+    receipt = mill.execute([calls.ship({"FLOUR": 2}), *CHANGES["scale"]])
+    with pytest.raises(StaleVersion):
+        mill.reverse(receipt.seq)
+
+
+@each_of(HARMLESS)
+def test_other_changes_block_nothing(mill: CheckedStore, changes: Changes) -> None:
+    count = mill.open_count()
+    mill.record_count(count, {"FLOUR": 7})
+    mill.execute(changes)
+    mill.reverse(3)
+    assert mill.apply_count(count).levels[0].on_hand == 12
+
+
+def test_the_old_rules_hold_until_protocol_3_and_both_histories_verify() -> None:
+    log = Log()
+    log.append(Agreement(2))
+    session, numbers = log.open(), iter(range(1, 100))
+
+    def accepted(*commands: calls.Call[Any]) -> bool:
+        results = [outcome(log.send(session, next(numbers), each)) for each in commands]
+        return all(isinstance(each, Accepted) for each in results)
+
+    def point() -> int | None:
+        ask = asks.list_low_stock()
+        return ask.value(log.machine.query(ask.encode())).items[0].reorder_point
+
+    assert accepted(
+        calls.put_item("FLOUR"),
+        calls.receive({"FLOUR": 5}),
+        calls.ship({"FLOUR": 5}),
+        calls.set_thresholds("FLOUR", reorder_point=20),
+        calls.put_item("FLOUR", unit="kg", scale=1),
+        calls.reverse(3),
+        calls.ship({"FLOUR": 5}),
+        calls.open_count(),
+        calls.record_count(1, {"FLOUR": 0}),
+    )
+    assert point() == 20
+    log.append(Agreement(3))
+    assert accepted(calls.apply_count(1), calls.put_item("FLOUR", scale=2))
+    assert point() == 200
+    assert not accepted(calls.reverse(7))
+    assert log.machine.problems() == []
+
+
+def test_verify_finds_a_gap_in_the_index_of_changed_units(tmp_path: Path) -> None:
+    path = str(tmp_path / "store")
+    with CheckedStore(path) as store:
+        for scale in (0, 1, 2):
+            store.put_item("FLOUR", scale=scale)
+    with closing(sqlite3.connect(path)) as database, database:
+        database.execute("DELETE FROM ledger_references WHERE seq = 3")
+    with CheckedStore(path) as store:
+        assert store.machine.problems() == ["the index of changed units does not match seq 3"]
