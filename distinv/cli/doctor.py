@@ -97,7 +97,7 @@ async def _check_commits(
     except Unavailable as error:
         return [
             bad(
-                f"nothing can be sold: an empty test entry was not committed within {timeout:g} s "
+                f"nothing can be sold: no log entry was committed within {timeout:g} s "
                 f"({error.code}). See the servers' logs: do their disks finish writes, and do "
                 "large datagrams pass between them?"
             )
