@@ -497,7 +497,9 @@ class InventoryClient(AsyncInventory):
         `confirmed`: also while clients use it. Raises what `use_key` does.
         """
         own = seal_for(self._key).key_print.hex()
-        await self._key_change(timeout).drop(fingerprint_of(key), own, confirmed=confirmed)
+        fingerprint = fingerprint_of(key)
+        record = partial(self._admin_request, "drop_key", None, timeout, name=fingerprint)
+        await self._key_change(timeout).drop(fingerprint, own, record, confirmed=confirmed)
 
     def _key_change(self, timeout: float | None) -> KeyChange:
         if isinstance(self._key, Credential):

@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Container, Sequence
 from typing import TypeAlias
 
+from distinv.client.driver import LOGGER
 from distinv.client.status import UNREACHABLE, ClusterStatus, KeyStatus
 from distinv.errors import InvalidRequest, Unavailable
 from distinv.key_file import key_print
@@ -67,9 +68,20 @@ class KeyChange:
         check_use(await self._whole_cluster(), key)
         await self._change("use", key)
 
-    async def drop(self, key: str, own: str, *, confirmed: bool) -> None:
-        """`own`: what this client uses itself."""
+    async def drop(
+        self, key: str, own: str, record: Callable[[], Awaitable[object]], *, confirmed: bool
+    ) -> None:
+        """`own`: the key of this client. `record` puts the drop into the log."""
         check_drop(await self._whole_cluster(), key, own, confirmed=confirmed)
+        try:
+            await record()
+        except InvalidRequest as error:
+            LOGGER.warning(
+                "the drop of the key %s cannot be recorded in the log (%s): a server that is "
+                "stopped now keeps the key",
+                key,
+                error,
+            )
         await self._change("drop", key)
 
     async def _change(self, step: str, key: str) -> None:

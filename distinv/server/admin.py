@@ -6,7 +6,8 @@ What is so already is done, so a request may be sent again, to whoever leads the
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Callable, Container
+from contextlib import suppress
 
 from distinv.config import Limits
 from distinv.core import events
@@ -14,8 +15,9 @@ from distinv.credentials import SEEN, encode_claims, encode_revoked
 from distinv.entry import NodeId
 from distinv.server.context import Situation
 from distinv.server.permissions import Permissions
-from distinv.wire.batch import Revocation
+from distinv.wire.batch import KEY_DROPS_SINCE, KeyDrop, Revocation
 from distinv.wire.messages import AdminRequest, Answer, Message, QueryFailed
+from distinv.wire.seal import FINGERPRINT_BYTES
 
 ASK_AGAIN = ("not_leader", "no_leader", "not_yet", "overloaded")
 """Reasons after which the client asks again; any other one is for people to read."""
@@ -31,7 +33,11 @@ REVOCATIONS_SINCE = 2
 class AdminRequests:
     """Who waits for which request. Volatile: a new leader is asked anew."""
 
-    def __init__(self, limits: Limits, permissions: Permissions) -> None:
+    def __init__(
+        self, limits: Limits, permissions: Permissions, key_print: Callable[[], bytes] = bytes
+    ) -> None:
+        """`key_print` gives the fingerprint of the cluster key that this server seals with."""
+        self._key_print = key_print
         self._limit = limits.servers_max
         self._revoked_max = limits.revoked_max
         self._name_chars = limits.name_chars
@@ -61,7 +67,7 @@ class AdminRequests:
 
     def on_request(
         self, client: NodeId, request: AdminRequest, situation: Situation, term: int | None = None
-    ) -> events.VoteChange | events.TransferLeadership | Revocation | None:
+    ) -> events.VoteChange | events.TransferLeadership | Revocation | KeyDrop | None:
         """What the core is to be asked or the log is to hold, if anything.
 
         `term`: of a shared log. A revocation ends it even if it changes nothing, so that no
@@ -88,6 +94,8 @@ class AdminRequests:
             return None
         if request.what in ("revoke", "allow"):
             return self._on_name(client, request, situation, term)
+        if request.what == "drop_key":
+            return self._on_key_drop(client, request, situation)
         server = NodeId(request.server)
         ticket = self._next_ticket
         wish: events.VoteChange | events.TransferLeadership
@@ -107,6 +115,27 @@ class AdminRequests:
         self._waiting[ticket] = (client, request)
         self._next_ticket += 1
         return wish
+
+    def _on_key_drop(
+        self, client: NodeId, request: AdminRequest, situation: Situation
+    ) -> KeyDrop | None:
+        """The client asks until the drop is applied. A second copy in the log changes nothing."""
+        machine, fingerprint = self._permissions.machine, b""
+        with suppress(ValueError):
+            fingerprint = bytes.fromhex(request.name)
+        if client in self._permissions.holders:
+            denied = "dropping a key needs the cluster key"
+            self._deny(client, request, denied, situation, "permission_denied")
+        elif fingerprint in machine.dropped_keys:
+            self.outbox.append((client, Answer(request.number, b"")))
+        elif len(fingerprint) != FINGERPRINT_BYTES or self._key_print() in (b"", fingerprint):
+            self._deny(client, request, "name a key that the server does not seal with", situation)
+        elif max(situation.protocol, machine.agreement.protocol) < KEY_DROPS_SINCE:
+            self._deny(client, request, "not every server has been upgraded", situation)
+        else:
+            self._deny(client, request, "not_yet", situation)
+            return KeyDrop(fingerprint)
+        return None
 
     # --- names --------------------------------------------------------------------------------
 

@@ -2,12 +2,18 @@
 
 Who asks has looked whether a step cuts somebody off (`distinv.client.key_change`); here it is only
 refused if this server could not go on.
+
+A drop is also recorded in the log. Invariant: a server that has applied it accepts nothing under
+that key. A server applies everything before it serves, so one that was stopped during the change
+takes no command under the old key.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
+from distinv.errors import ConfigError
 from distinv.server.context import Context
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import KeyAnswer, KeyRequest
@@ -25,8 +31,25 @@ class ClusterKeys:
         self._settings = context.settings
         self._announce = announce
         self._tell = context.tell
+        self.dropped: tuple[bytes, ...] = ()
+        """The fingerprints that the log has dropped, as far as this server has applied it."""
         if keyring is not None:
             self._endpoint.change_seals(keyring.seals)
+
+    def enforce(self, dropped: tuple[bytes, ...]) -> None:
+        """Give up the keys that the log has dropped. Raises ConfigError if no other is left."""
+        self.dropped = dropped
+        held = [] if self.keyring is None else [seal.key_print for seal in self.keyring.seals]
+        kept = [each for each in held if each not in dropped]
+        if held and not kept:
+            raise ConfigError(
+                f"the cluster key {held[0].hex()} has been dropped, and this server has no other: "
+                "start it with the current key (--key)"
+            )
+        for key in held:
+            if key in dropped:
+                self.change("use", kept[0])
+                self.change("drop", key)
 
     def on_request(self, message: KeyRequest) -> KeyAnswer:
         """Raises StorageError."""
@@ -43,7 +66,12 @@ class ClusterKeys:
         """Carry out one step. Returns why not, in words, or nothing. Raises StorageError."""
         keyring = self.keyring
         assert keyring is not None, "without a key there is none to change"
-        steps = {"add": keyring.add_untrusted, "use": keyring.use, "drop": keyring.drop}
+        add = partial(keyring.add_untrusted, dropped=self.dropped)
+        steps: dict[str, Callable[[bytes], str]] = {
+            "add": add,
+            "use": keyring.use,
+            "drop": keyring.drop,
+        }
         if step not in steps:
             return f"there is no step {step[:20]!r}"
         before = keyring.seals

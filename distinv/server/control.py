@@ -15,7 +15,7 @@ from distinv.server.front import Front
 from distinv.server.machine import StoreDigest
 from distinv.server.presence import Presence
 from distinv.sharedlog.relay import Relay
-from distinv.wire.batch import Revocation
+from distinv.wire.batch import KeyDrop, Revocation
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import (
     AdminRequest,
@@ -50,8 +50,11 @@ class Control:
         self._permissions = front.permissions
         self._presence = presence
         self._update_situation = update_situation
-        self.admin = AdminRequests(context.limits, front.permissions)
+        self.admin = AdminRequests(
+            context.limits, front.permissions, lambda: b"".join(context.endpoint.key_prints[:1])
+        )
         self.keys = ClusterKeys(context, keyring, lambda: presence.announce_by(0))
+        self.keys.enforce(front.permissions.machine.dropped_keys)
         self.commits = CommitChecks(context, front)
         self.disk: DiskSpace | None = None
         """Kept up to date by the driver."""
@@ -99,7 +102,7 @@ class Control:
     ) -> None:
         self._update_situation()
         request = self.admin.on_request(client, message, self._front.situation, term)
-        if isinstance(request, Revocation):
+        if isinstance(request, Revocation | KeyDrop):
             self._front.submitted.append(request)
         elif request is not None:
             self._step(request, now)

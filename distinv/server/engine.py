@@ -319,10 +319,10 @@ class Engine:
         """Give a server a vote or take it away, if this one leads; nobody waits for an answer."""
         self._step(events.VoteChange(0, server, votes), now)
 
-    def revoke(self, name: str, now: int) -> None:
-        """Refuse whoever has this name, if this server leads; nobody waits for an answer."""
+    def on_own_request(self, request: messages.AdminRequest, now: int) -> None:
+        """Carry out an admin request, if this server leads; nobody waits for an answer."""
         self._situation_current = False
-        self.control.on_message(self.self_id, messages.AdminRequest(0, "revoke", 0, name=name), now)
+        self.control.on_message(self.self_id, request, now)
 
     def deadline(self) -> int:
         """When `on_deadline` is due; there is always something."""
@@ -432,6 +432,7 @@ class Engine:
         self.machine = machine
         self.commit = head.position.index
         self.apply_waiting = False
+        self.control.keys.enforce(machine.dropped_keys)
         base = BaseRecord(
             head.position, head.time_us, head.voters_index, head.voters_ballot, head.voters
         )
@@ -485,6 +486,8 @@ class Engine:
         front = self.front
         pending = front.pending > 0
         applied = self.machine.apply(entry, answers=pending)
+        if self.machine.dropped_keys is not self.control.keys.dropped:
+            self.control.keys.enforce(self.machine.dropped_keys)
         if pending or front.in_log:
             front.on_applied(applied)
         if self._admin.naming:
@@ -603,6 +606,8 @@ class Engine:
             self.endpoint.mark_client(incoming.peer)
             if self.front.heard(incoming.peer, now, incoming.claims):
                 self._presence.server_list.welcome(incoming.peer)
+            if type(message) is messages.Request and message.pass_on and incoming.seal:
+                message = msgspec.structs.replace(message, key=incoming.seal.key_print)
             _CLIENT_MESSAGES[type(message)](self, incoming.peer, message, now)
 
     def _on_goodbye(self, incoming: Incoming, message: messages.Goodbye, now: int) -> None:

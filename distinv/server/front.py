@@ -281,6 +281,10 @@ class Front:
                 self._not_taken(client, key, message.copy, self._refusal() or "overloaded")
                 return
             self._last_owner = session, claims.name
+        if message.key and message.key in self._machine.dropped_keys:
+            denied = f"the cluster key {message.key.hex()} has been dropped: ask for the new one"
+            self._not_taken(client, key, message.copy, "permission_denied", denied)
+            return
         applied = self._machine.last_number(session)
         if applied is not None and number <= applied:
             result = self._machine.result(session, number)

@@ -67,6 +67,11 @@ class Machine(Protocol):
         """The names that may sign nothing any more."""
         ...
 
+    @property
+    def dropped_keys(self) -> tuple[bytes, ...]:
+        """The fingerprints of dropped cluster keys. The same object until another is dropped."""
+        ...
+
     def session_name(self, session: int) -> str | None:
         """Who has opened a session; None: it is not known."""
         ...

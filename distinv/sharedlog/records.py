@@ -88,8 +88,8 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True):
     """In which the commands were admitted. In a later one they have no effect."""
     batch: bytes = b""
     ends_term: bool = False
-    """The batch changes what is admitted: it holds a revocation or an agreement. Without a batch:
-    the sender has given up its previous record."""
+    """The batch changes what is admitted: it holds a revocation, a key drop or an agreement.
+    Without a batch: the sender has given up its previous record."""
     stops: bool = False
     """The sender's last record."""
     lost: Text = ""

@@ -6,9 +6,9 @@ To the rest of the server a relay that serves looks like a leader.
 1. *One record at a time.* A relay sends its record again until it has read it back, and only then
    makes the next one. So a session's commands first appear in their order, and sessions drop every
    later copy.
-2. *Terms.* A revocation or an agreement ends the term. A batch has an effect only in the term in
-   which it was admitted: none gets behind a revocation that its server did not know, and a second
-   copy of a revocation does nothing.
+2. *Terms.* A revocation, a dropped key or an agreement ends the term. A batch has an effect only in
+   the term in which it was admitted: none gets behind a revocation that its server did not know,
+   and a second copy of a revocation does nothing.
 3. *Serving begins when all own batches are applied.* Whoever still waits then is certainly not in
    the log, and is told so.
 4. *A linearizable read waits for a record that was made after it arrived.* Whatever any server had
@@ -47,7 +47,14 @@ from distinv.sharedlog.members import Members
 from distinv.sharedlog.records import Envelope, Header, Sender
 from distinv.storage.api import EntryRecord, Recovered
 from distinv.transport.api import Address
-from distinv.wire.batch import Agreement, LogCommand, Revocation, SessionCommand, encode_batch
+from distinv.wire.batch import (
+    Agreement,
+    KeyDrop,
+    LogCommand,
+    Revocation,
+    SessionCommand,
+    encode_batch,
+)
 from distinv.wire.messages import Join, LogStatus
 
 _BALLOT = Ballot(1, 0)
@@ -360,7 +367,7 @@ class Relay(LocalLog):
             size += 64 + len(body)
             if batch and size > self._batch_bytes_max:
                 break
-            if type(command) in (Agreement, Revocation):
+            if type(command) in (Agreement, Revocation, KeyDrop):
                 pending.ends_term = True
             batch.append(queue.popleft())
         if batch:

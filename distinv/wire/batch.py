@@ -62,7 +62,17 @@ class Revoked(msgspec.Struct, frozen=True, array_like=True):
     by: str
 
 
-LogCommand: TypeAlias = OpenCommand | SessionCommand | CloseSession | Agreement | Revocation
+class KeyDrop(msgspec.Struct, frozen=True, array_like=True, tag=6):
+    """From here on no server accepts this cluster key, or the credentials made with it."""
+
+    fingerprint: bytes
+
+
+KEY_DROPS_SINCE = 3
+
+LogCommand: TypeAlias = (
+    OpenCommand | SessionCommand | CloseSession | Agreement | Revocation | KeyDrop
+)
 
 OFFSET_BITS = 12
 """Room for the offset of a command in its batch; see `Limits.batch_commands`."""

@@ -12,7 +12,7 @@ A server may have several cluster keys for a while: so the key is changed while 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
@@ -196,12 +196,15 @@ class Keyring:
         self._offered = self._offered or X25519PrivateKey.generate()
         return self._offered.public_key().public_bytes_raw()
 
-    def add_untrusted(self, box: bytes) -> str:
+    def add_untrusted(self, box: bytes, dropped: Container[bytes] = ()) -> str:
         """Open with another key as well. Returns why not, in words, or nothing."""
         key = None if self._offered is None else _open_box(self._offered, box)
         if key is None:
             return "it did not come whole: give the command again"
-        if self.find(KeySeal(key).key_print) is not None:
+        key_print = KeySeal(key).key_print
+        if key_print in dropped:
+            return f"the key {key_print.hex()} has been dropped permanently: generate a new one"
+        if self.find(key_print) is not None:
             return ""
         if len(self.seals) >= KEYS_MAX:
             return f"it has {len(self.seals)} keys already: drop one first"

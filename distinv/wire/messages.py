@@ -388,6 +388,9 @@ class Request(_Message, frozen=True, tag=52):
     for one that has the cluster key."""
     trace: Annotated[bytes, Meta(max_length=64)] = b""
     """The caller's trace context, for observers. It never enters the log."""
+    key: Annotated[bytes, Meta(max_length=HASH_BYTES)] = b""
+    """Set by a follower that passes it on: the fingerprint of the client's cluster key. The
+    follower may not have applied the drop of that key yet."""
 
 
 class Reply(_Message, frozen=True, tag=53):
@@ -600,14 +603,14 @@ class AdminRequest(_Message, frozen=True, tag=65):
     number: Number
     what: Text
     """promote, remove, leave (remove, and let it stop), transfer; revoke, allow, revoked,
-    whoami; check (for any server, see `distinv.server.commit_checks`)"""
+    drop_key, whoami; check (for any server, see `distinv.server.commit_checks`)"""
     server: Number
     """0 for a transfer to the best follower."""
     confirmed: bool = False
     """Who asks knows that fewer than `Limits.voters_min` may be left, and so the next failure
     stops everything."""
     name: Text = ""
-    """Whose credentials are to be revoked, or allowed again."""
+    """Whose credentials are to be revoked, or allowed again; or a key's fingerprint in hex."""
 
 
 class Dismissed(_Message, frozen=True, tag=66):

@@ -5,9 +5,11 @@ from __future__ import annotations
 import anyio
 import pytest
 
-from distinv import InventoryClient
+from distinv import InventoryClient, new_key
 from distinv.errors import InvalidRequest
 from distinv.inventory.calls import Call
+from distinv.key_file import key_print
+from distinv.server.front import Front
 from distinv.testing import MemoryCluster
 from distinv.testing.cluster import PATIENCE_S, CutNetwork
 from distinv.transport.api import Address
@@ -66,6 +68,24 @@ async def test_it_sells_through_the_others() -> None:
             while leader.name not in [each.name for each in inventory.servers if each.home]:
                 await _sell(inventory, 1)
                 await anyio.sleep(0.01)
+
+
+async def test_the_leader_learns_the_key_of_a_forwarded_command(monkeypatch) -> None:
+    """So it can deny a dropped key that the follower still accepts."""
+    network, key, seen = Firewall(), new_key(), []
+    on_request = Front.on_request
+
+    def spy(front, client, message, now):
+        if front.situation.serving:
+            seen.append(message.key.hex())
+        on_request(front, client, message, now)
+
+    monkeypatch.setattr(Front, "on_request", spy)
+    async with MemoryCluster(network=network, key=key) as cluster, cluster.client() as inventory:
+        network.servers = {server.address for server in cluster.servers}
+        network.closed = (await cluster.leader()).address
+        await inventory.put_item("MUG")
+    assert set(seen) == {key_print(key)}
 
 
 async def test_it_follows_the_next_leader() -> None:

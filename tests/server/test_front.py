@@ -60,6 +60,7 @@ class Ledger:
 
     position: Position = ORIGIN
     seq: int = 0
+    dropped_keys: tuple[bytes, ...] = ()
     agreement: Agreement = Factory(lambda: Agreement(1))
     sessions: dict[int, Session] = Factory(dict)
 
@@ -249,6 +250,16 @@ def test_a_command_of_the_agreed_protocol_is_taken_while_a_server_is_silent() ->
     desk = Desk()
     desk.machine.agreement = Agreement(2)
     desk.ask(1, body=b"new")
+    assert desk.numbers() == [1]
+
+
+def test_a_forwarded_command_under_a_dropped_key_is_denied() -> None:
+    """The follower that passed it on may not have applied the drop yet."""
+    desk = Desk()
+    desk.machine.dropped_keys = (b"gone",)
+    for copy, key in enumerate((b"gone", b"kept"), 1):
+        desk.front.on_request(LEADER, Request(desk.session, 1, copy, 1, b"sale", key=key))
+    assert [each.reason for _, each in desk.front.take_messages()] == ["permission_denied"]
     assert desk.numbers() == [1]
 
 

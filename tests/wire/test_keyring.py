@@ -243,6 +243,7 @@ def test_a_keyring_takes_no_step_that_cuts_it_off() -> None:
     assert OTHER not in box
     for bad in (box[:-1], box[:31], bytes(80), b"\0" * 32 + box[32:]):
         assert "give the command again" in ring.add_untrusted(bad)
+    assert "dropped permanently" in ring.add_untrusted(box, [KeySeal(OTHER).key_print])
     assert ring.add_untrusted(box) == ring.add_untrusted(make_box(ring.offer(), OTHER)) == ""
     assert ring.use(new) == ring.use(new) == ""
     assert ring.drop(old) == ring.drop(old) == ""

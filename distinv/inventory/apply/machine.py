@@ -101,6 +101,7 @@ from distinv.wire.batch import (
     UNIQUE_SESSIONS_SINCE,
     Agreement,
     CloseSession,
+    KeyDrop,
     OpenCommand,
     Revocation,
     Revoked,
@@ -129,6 +130,8 @@ class Applied(NamedTuple):
 _encode = msgspec.msgpack.Encoder().encode
 _ENVELOPE_BYTES = 1_000
 """Ample for what a message holds besides an answer."""
+_DROPPED_KEYS_MAX = 1_000
+"""Enough for a new key every week for nineteen years."""
 _DIGEST_QUESTION = encode_query(AskDigest())
 
 
@@ -189,6 +192,7 @@ class StateMachine:
         self._tables = Tables(database, limits, digest_sum, state.seq)
         self.revoked = dict(state.revoked)
         """The names that may sign nothing any more."""
+        self.dropped_keys = state.dropped_keys
         self._keys_told_from = state.keys_told_from
         self._marked_protocol = state.protocol
         """The protocol that the file's schema version stands for."""
@@ -298,6 +302,11 @@ class StateMachine:
                 self._agree(command, entry.index)
             elif isinstance(command, Revocation):
                 self._revoke(command)
+            elif isinstance(command, KeyDrop):
+                if command.fingerprint not in self.dropped_keys:
+                    self.dropped_keys = (*self.dropped_keys, command.fingerprint)[
+                        -_DROPPED_KEYS_MAX:
+                    ]
             else:
                 applied.append(self._open_or_close(command, entry, stamp))
 
@@ -480,7 +489,7 @@ class StateMachine:
     @property
     def has_client_data(self) -> bool:
         """Clients have left something in it: a command, or a session."""
-        return self.seq > 0 or len(self._sessions) > 0 or bool(self.revoked)
+        return self.seq > 0 or len(self._sessions) > 0 or bool(self.revoked or self.dropped_keys)
 
     # --- reading ------------------------------------------------------------------------------
 
@@ -576,8 +585,8 @@ class StateMachine:
         place = _encode((self.position.index, self.time_us, self.seq, self._keys.count))
         if self.revoked:
             place += _encode(tuple(self.revoked.items()))
-        if self.skips:
-            place += _encode(self.skips)
+        if self.skips or self.dropped_keys:
+            place += _encode((self.skips, self.dropped_keys))
         total = self._tables.digest_sum.to_bytes(16, "big")
         return blake2b(total + place, digest_size=16).hexdigest()
 
@@ -715,6 +724,7 @@ class StateMachine:
             keys.forgotten_to,
             tuple(self.revoked.items()),
             self.skips,
+            self.dropped_keys,
         )
         if state.protocol != self._marked_protocol:
             self._database.execute(f"PRAGMA user_version = {SCHEMA_OF_PROTOCOL[state.protocol]}")

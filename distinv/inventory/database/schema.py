@@ -117,6 +117,8 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     """The names that may sign nothing any more."""
     skips: tuple[Skip, ...] = ()
     """One for each restore in this store's past."""
+    dropped_keys: tuple[bytes, ...] = ()
+    """The fingerprints of cluster keys that no server may accept."""
 
     @property
     def position(self) -> Position:

@@ -346,6 +346,7 @@ class ChangeKey(Fault):
                 client.crash()
                 world.after(1, run.start_client, client)
         for server in servers:
+            server.record_key_drop(run.old_key)
             server.change_key("drop", run.old_key)
         world.keys = [key]
         return True

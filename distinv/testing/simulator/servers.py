@@ -35,6 +35,7 @@ from distinv.testing.simulator.faults import Trap
 from distinv.testing.simulator.world import BROADCAST, EPOCH_US, Process, World
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring, make_box
+from distinv.wire.messages import AdminRequest
 from distinv.wire.seal import KeySeal, PlainSeal
 
 APPLY_PER_TURN = 8
@@ -375,7 +376,7 @@ class SimServer(Process):
     def revoke(self, name: str) -> None:
         """Refuse whoever has this name, if this server leads."""
         if self.engine is not None:
-            self.engine.revoke(name, self.now)
+            self.engine.on_own_request(AdminRequest(0, "revoke", 0, name=name), self.now)
             self.wake(self.world.now)
 
     def _keep_keys(self, keys: Sequence[bytes]) -> None:
@@ -394,6 +395,12 @@ class SimServer(Process):
             refusal = engine.control.keys.change(step, what)
             self.world.note(self.name, f"is to {step} a key: {refusal or 'done'}")
             self.wake(self.world.now)
+
+    def record_key_drop(self, key: bytes) -> None:
+        """Put the drop into the log, if this server leads."""
+        if self.engine is not None:
+            request = AdminRequest(0, "drop_key", 0, name=KeySeal(key).key_print.hex())
+            self.engine.on_own_request(request, self.now)
 
     def hand_over(self, target: NodeId | None = None) -> None:
         """To `target`, or to whoever is best, if this one leads."""

@@ -1,0 +1,93 @@
+"""A server that was stopped while a cluster key was dropped must not bring the key back."""
+
+from contextlib import suppress
+
+import anyio
+import pytest
+from attrs import evolve
+from cluster_kit import MemoryCluster, eventually, running
+
+from distinv import ConfigError, DistinvError, InvalidRequest, PermissionDenied
+from distinv.credentials import make_claims
+from distinv.key_file import key_print
+from distinv.sharedlog.memory import MemoryLogService
+from distinv.testing.cluster import quick
+from distinv.wire.keyring import make_credential
+
+pytestmark = pytest.mark.anyio
+
+OLD, NEW = bytes(range(32)), bytes(32)
+
+
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
+def keys_of(server):
+    return [each.fingerprint.hex() for each in server.status().keys]
+
+
+async def rotate(shop, *, add=True):
+    async with shop.client("boss", key=OLD) as boss, shop.client("chief", key=NEW) as chief:
+        await boss.put_item("MUG")
+        await boss.receive({"MUG": 10})
+        if add:
+            await boss.add_key(NEW)
+        await boss.use_key(NEW)
+        await chief.drop_key(OLD, confirmed=True)
+
+
+async def test_relay_with_only_the_dropped_key_stops(tmp_path):
+    shop = MemoryCluster(tmp_path, key=OLD, bind="127.0.0.1", log=MemoryLogService().open)
+    async with running(shop.server(0)):
+        async with running(shop.server(1)) as (stopped,):
+            await stopped.stop()
+        await rotate(shop)
+        for number in (1, 1, 2):  # it catches up; it starts again; a new one reads the log
+            with pytest.raises(ConfigError, match="has been dropped"), anyio.fail_after(60):
+                async with shop.server(number) as relay:
+                    await relay.serve()
+        async with running(shop.server(1, key=NEW)) as (relay,):
+            assert keys_of(relay) == [key_print(NEW)]
+
+
+@pytest.mark.parametrize("shared_log", [True, False])
+async def test_server_with_both_keys_gives_up_the_dropped_one(shared_log, tmp_path):
+    # The leader forgets a silent learner after `link_idle_us`.
+    config = evolve(quick(), timing=evolve(quick().timing, link_idle_us=500_000, beacon_us=100_000))
+    log = MemoryLogService().open if shared_log else None
+    shop = MemoryCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1", log=log, config=config)
+    async with running(shop.server(0)) as (first,):
+        async with running(shop.server(1)) as (second,), shop.client("boss", key=OLD) as boss:
+            await eventually(lambda: len(first.status().servers) == 2)
+            await boss.add_key(NEW)
+            assert len(keys_of(second)) == 2
+            await second.stop()
+        await eventually(lambda: len(first.status().servers) == 1)
+        await rotate(shop, add=False)
+        async with shop.server(1) as second:
+            await eventually(lambda: second.status().seq == 2 and len(keys_of(second)) == 1)
+            assert keys_of(second) == [key_print(NEW)]
+            async with shop.client("former", key=OLD) as former:
+                with suppress(DistinvError):
+                    await former.ship({"MUG": 7}, timeout=0.3)
+            assert second.status().seq == 2
+
+
+async def test_dropped_key_cannot_be_added_again(tmp_path):
+    shop = MemoryCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1")
+    async with running(shop.server(0)), shop.client("chief", key=NEW) as chief:
+        await rotate(shop)
+        with pytest.raises(InvalidRequest, match="dropped permanently"):
+            await chief.add_key(OLD)
+
+
+async def test_only_the_cluster_key_drops_a_key_and_never_the_one_in_use(tmp_path):
+    shop = MemoryCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1")
+    operator = make_credential(OLD, make_claims("operator", "operate"))
+    async with running(shop.server(0)):
+        for key, error in ((operator, PermissionDenied), (OLD, InvalidRequest)):
+            async with shop.client(None, key=key) as client:
+                with pytest.raises(error):
+                    await client._admin_request("drop_key", None, None, name=key_print(OLD))
