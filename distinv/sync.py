@@ -140,7 +140,7 @@ class _Threaded(BlockingInventory, Generic[Client]):
         except DistinvError:
             raise
         except BaseException:  # Ctrl-C, or a time limit of gevent or of a task queue
-            if call.idempotency_key and isinstance(line.client, client.InventoryClient):
+            if call.idempotency_key:
                 _leave_in_doubt(line, line.client._attempts, call.idempotency_key)
             raise
 

@@ -19,10 +19,11 @@ from anyio.abc import TaskGroup
 from attrs import evolve
 from msgspec.structs import replace
 
+from distinv.client.attempts import Attempts
 from distinv.client.client import InventoryClient, _span_us
 from distinv.client.driver import SECOND_US
 from distinv.errors import ConfigError, DistinvError, InvalidRequest, OutcomeUnknown, TimedOut
-from distinv.eventloop import close_stack
+from distinv.eventloop import Detached, close_stack
 from distinv.inventory.arguments import rows_of, text
 from distinv.inventory.asks import Ask, ReadOptions
 from distinv.inventory.calls import Call
@@ -39,7 +40,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import AskLedger, History
-from distinv.inventory.protocol.rules import check_sku
+from distinv.inventory.protocol.rules import LIMITS, check_sku, check_text
 from distinv.inventory.values import Refusal
 from distinv.inventory.watching import Watch
 from distinv.model import (
@@ -59,7 +60,7 @@ from distinv.partitions.by_time import page_by_time
 from distinv.partitions.finishing import FinishReport, finish_all
 from distinv.partitions.layout import Layout
 from distinv.partitions.ordering import Order
-from distinv.partitions.requests import Requests
+from distinv.partitions.requests import Requests, gather
 from distinv.partitions.results import NO_SEQ, in_line_order
 from distinv.partitions.watching import MergedWatch
 
@@ -94,6 +95,10 @@ class PartitionedClient(AsyncInventory):
         )
         self._layout = Layout([each._cluster_name for each in self._clients])
         self._claims = self._clients[0]._claims
+        names = "\0".join(["", *(each._cluster_name for each in self._clients)])
+        self._attempts = Attempts(names, self._clients[0]._cluster_id)
+        """Whole commands, under a name that no cluster has. Each client records the steps."""
+        self._detached: Detached | None = None
         self._stack = AsyncExitStack()
         self._group: TaskGroup | None = None
         """Runs the questions of watches, and the search for abandoned orders."""
@@ -119,6 +124,21 @@ class PartitionedClient(AsyncInventory):
         traceback: TracebackType | None,
     ) -> None:
         await close_stack(self._stack, error)
+
+    async def open(self) -> Self:
+        """Open the network without `async with`, as `InventoryClient.open` does."""
+        detached = Detached(self)
+        await detached.open()
+        self._detached = detached
+        return self
+
+    async def aclose(self) -> None:
+        """Close a client from `open`, as `InventoryClient.aclose` does."""
+        first = self._clients[0]
+        if self._detached is not None and not first._left and first._is_called_inside():
+            await self._detached.aclose()
+        else:
+            await first.aclose()  # It does nothing, or says what is wrong.
 
     # --- partitions ---------------------------------------------------------------------------
 
@@ -157,7 +177,23 @@ class PartitionedClient(AsyncInventory):
     # --- methods that differ ------------------------------------------------------------------
 
     async def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
-        return await resolving.resolve(self._requests(timeout), self._layout, text(key))
+        requests, key = self._requests(timeout), text(key)
+        check_text("A key", key, LIMITS.key_chars)
+
+        async def fence_in(number: int) -> bool:
+            client = self._clients[number - 1]
+            deadline = client._deadline(requests.time_left_s())
+            steps = key, updates.share_key(key)
+            return all([await client._fence(each, deadline) for each in steps])
+
+        async def fence() -> bool:
+            if key.startswith(routing.RESERVED):  # Looking up a generated key decides it.
+                return True
+            return all((await gather(requests.numbers, fence_in)).values())
+
+        return await self._attempts.resolve(
+            key, fence, lambda: resolving.resolve(requests, self._layout, key)
+        )
 
     def watch(
         self,
@@ -193,6 +229,9 @@ class PartitionedClient(AsyncInventory):
     # --- commands -----------------------------------------------------------------------------
 
     async def _command(self, call: Call[T], timeout: float | None) -> T:
+        return await self._attempts.run(call.idempotency_key, lambda: self._send(call, timeout))
+
+    async def _send(self, call: Call[T], timeout: float | None) -> T:
         operations, key = call.operations, call.idempotency_key
         if key is not None and key.startswith(routing.RESERVED):
             raise InvalidRequest(f"An idempotency key must not begin with {routing.RESERVED!r}.")

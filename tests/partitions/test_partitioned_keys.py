@@ -1,0 +1,60 @@
+"""An unknown outcome over several partitions stays unknown until it is settled."""
+
+from __future__ import annotations
+
+import anyio
+import pytest
+from partitioned_shop import ORDER, SOLD, A, C, before, client_of, cut, stock, stocked
+
+from distinv.client import attempts
+from distinv.errors import ConfigError, OutcomeUnknown, Unavailable
+from distinv.inventory.protocol.commands import Fulfill, Receive
+
+pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture(autouse=True)
+def new_process(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(attempts, "_TABLE", attempts._Table())
+
+
+async def test_retry_of_an_order_stays_unknown_until_its_receipt() -> None:
+    async with stocked() as (shop, clusters):
+        before(shop, A, Fulfill, lambda: cut(clusters[0]))
+        async with client_of(clusters) as other:
+            for till in (shop, shop, other):
+                with pytest.raises(OutcomeUnknown):
+                    await till.ship(ORDER, idempotency_key="k")
+            with pytest.raises(OutcomeUnknown):
+                await other.resolve("k")
+        clusters[0].heal()
+        await shop.ship(ORDER, idempotency_key="k", timeout=20)
+        assert await stock(shop) == SOLD
+        for cluster in clusters:
+            cut(cluster)
+        with pytest.raises(Unavailable):
+            await shop.ship(ORDER, idempotency_key="k")
+
+
+async def test_retry_with_the_generated_key_of_a_delivery_stays_unknown() -> None:
+    async with stocked() as (shop, clusters):
+        before(shop, C, Receive, lambda: cut(clusters[2]))
+        with pytest.raises(OutcomeUnknown) as unknown:
+            await shop.receive(ORDER)
+        for cluster in clusters:
+            cut(cluster)
+        with pytest.raises(OutcomeUnknown):
+            await shop.receive(ORDER, idempotency_key=unknown.value.idempotency_key)
+
+
+async def test_open_and_aclose_work_from_different_tasks() -> None:
+    async with stocked() as (shop, clusters):
+        till = client_of(clusters)
+        for cell in (till.open, lambda: till.ship(ORDER), till.aclose, till.aclose):
+            async with anyio.create_task_group() as notebook:
+                notebook.start_soon(cell)
+        assert await stock(shop) == SOLD
+        with pytest.raises(ConfigError, match="closed"):
+            await till.level(A)
+        with pytest.raises(ConfigError, match="async with"):
+            await shop.aclose()
