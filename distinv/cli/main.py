@@ -138,6 +138,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         ended = isinstance(error, Unavailable | OutcomeUnknown | PermissionDenied)
         if ended and hasattr(options, "cut_short"):
             error.add_note(options.cut_short)
+        elif ended and not isinstance(error, OutcomeUnknown):
+            _warn_of_earlier_runs(error, options)
         return _report(error, as_json=getattr(options, "json", False))
     except KeyboardInterrupt:
         _report_interrupted(options)
@@ -183,8 +185,15 @@ def _report_interrupted(options: argparse.Namespace) -> None:
         error = OutcomeUnknown(f"Interrupted. {error}", idempotency_key=error.idempotency_key)
     elif error is not None:
         error = Unavailable("Interrupted. The command was not applied.")
+        _warn_of_earlier_runs(error, options)
     if error is not None:
         _report(error, as_json=getattr(options, "json", False))
+
+
+def _warn_of_earlier_runs(error: DistinvError, options: argparse.Namespace) -> None:
+    """Each run is a new process, which cannot know of earlier attempts with its key."""
+    if getattr(options, "idempotency_key", None):
+        error.add_note("If an earlier run with this key had an unknown outcome, it still has.")
 
 
 def _report(error: DistinvError, *, as_json: bool) -> int:

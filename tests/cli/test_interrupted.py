@@ -62,6 +62,12 @@ def test_what_was_not_sent_is_not_applied(
     assert ran.err == "distinv: Interrupted. The command was not applied.\n"
 
 
+def test_a_failure_with_a_key_does_not_speak_for_earlier_runs(distinv: CommandLine) -> None:
+    ship = "ship", "a=1", "--cluster", "nobody-here", "--timeout", "0.05"
+    assert "earlier run" in distinv(*ship, "--idempotency-key", "order-7").err
+    assert "earlier run" not in distinv(*ship).err
+
+
 AGAIN = "Import the file again, unchanged: what has been applied of it is not applied again.\n"
 
 
