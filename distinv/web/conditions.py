@@ -10,12 +10,14 @@ import re
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import TypeVar
+from zlib import crc32
 
+import msgspec
 from attrs import frozen
 from starlette.responses import Response
 
 from distinv.client.client import InventoryClient
-from distinv.errors import IdempotencyKeyReused, NotFound, StaleVersion
+from distinv.errors import IdempotencyKeyReused, NotFound, PermissionDenied, StaleVersion
 from distinv.inventory.protocol.commands import check_key
 from distinv.model import Item, Level, Location
 from distinv.web.problems import Refused
@@ -32,11 +34,20 @@ _OWN_TAG = re.compile(r'"(0|[1-9][0-9]{0,17})(?:\.[0-9]{1,19})?"')
 
 
 def etag_of(value: object) -> str | None:
-    """Return the ETag of an item or a level, and None for any other value."""
-    if isinstance(value, Level) and value.reserved:
-        # An expiry takes no seq, so it can change a level and leave its version as it was.
-        return f'"{value.version}.{value.reserved}"'
-    return _etag_of_version(value.version) if isinstance(value, Item | Level) else None
+    """Return the ETag of an item or a level, and None for any other value.
+
+    The version alone is not enough: an expiry changes a level without a new version, and a database
+    that was put back issues versions again.
+    """
+    content: tuple[object, ...]
+    if isinstance(value, Level):
+        content = value.on_hand, value.reserved, value.committed
+    elif isinstance(value, Item):
+        attributes = sorted(value.attributes.items())
+        content = value.name, value.unit, value.scale, value.discontinued, attributes
+    else:
+        return None
+    return f'"{value.version}.{crc32(msgspec.msgpack.encode(content))}"'
 
 
 def _etag_of_version(version: int) -> str:
@@ -62,7 +73,12 @@ class Conditions:
         """Compare with the ETag of a resource that exists. A weak ETag never matches."""
         if self.if_match is None or self.if_match == ANY:
             return True
-        return tag in self.if_match and not str(tag).startswith("W/")
+        if tag is None or tag.startswith("W/"):
+            return False
+        version = _version_in(tag)  # a caller may also send the bare version
+        return tag in self.if_match or (
+            version is not None and _etag_of_version(version) in self.if_match
+        )
 
     def passes_if_none_match(self, tag: str | None) -> bool:
         """Compare weakly with the ETag of a resource that exists."""
@@ -174,8 +190,14 @@ async def send_if_met(
     if not conditions or (has_if_version and conditions.need_only_a_version()):
         return await send(versions[0])
     current = None
-    with suppress(NotFound):
+    try:
         current = await read()
+    except NotFound:
+        pass
+    except PermissionDenied:
+        if not has_if_version or conditions.if_none_match or len(versions) != 1 or not versions[0]:
+            raise
+        return await send(versions[0])  # a credential that cannot read compares only the version
     # The first attempt of this very request may be what has made the conditions false.
     if not (conditions.hold_for(current) or (await _was_applied(client, key) and versions)):
         raise _stale(current)

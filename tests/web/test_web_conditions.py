@@ -67,6 +67,21 @@ async def test_the_etag_of_a_level_changes_when_a_reservation_expires(call):
     assert (await call("PUT", "/levels/MUG", NINE, if_match=now.headers["etag"])).status == 200
 
 
+async def test_an_etag_of_another_history_does_not_match(call):
+    """A database that was put back issues the same versions for other content."""
+    async with MemoryCluster(1) as cluster, cluster.client() as client:
+        other = Caller(make_app(client))
+        await client.put_item("MUG", name="Another mug")
+        await client.put_location("back")
+        await client.receive({"MUG": 6})
+        await client.reserve({"MUG": 2}, ttl=60)
+        for path, value in ("/items/MUG", {}), ("/levels/MUG", NINE):
+            seen = await call("GET", path)
+            now = await other("GET", path, if_none_match=seen.headers["etag"])
+            assert (now.status, now.json["version"]) == (200, seen.json["version"])
+            assert (await other("PUT", path, value, if_match=seen.headers["etag"])).status == 412
+
+
 async def test_a_bare_version_is_still_an_etag_for_if_match(call):
     version = (await call("GET", "/levels/MUG")).json["version"]
     assert (await call("PUT", "/levels/MUG", NINE, if_match=f'"{version}"')).status == 200
