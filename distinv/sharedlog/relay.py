@@ -449,7 +449,12 @@ class Relay(LocalLog):
             )
         self.emit(events.NotAppended(pending.commands, reason[:TEXT_CHARS_MAX]))
         self.emit(events.ReadFailed(pending.reads, "no_leader"))
-        self._stop_serving()  # for one turn: the session's later commands must not leave a gap
+        # The session's later commands must not leave a gap, so the front starts afresh. With this
+        # reason their clients try again here.
+        self.emit(events.NotAppended(tuple(self._queue), "overloaded"))
+        self._queue.clear()
+        self._stop_serving()
+        self._maybe_serve()
 
     def _fence(self, pending: _Pending) -> None:
         """Give up a batch that may still arrive. Rule 3 then answers its clients."""

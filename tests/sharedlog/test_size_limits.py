@@ -11,6 +11,7 @@ import pytest
 from attrs import evolve
 
 from distinv import InvalidRequest, InventoryStore, LogUnavailable, OutcomeUnknown, Unavailable
+from distinv.client.stream import CommandStream
 from distinv.inventory import calls
 from distinv.runtime import driver
 from distinv.runtime.new_log import restore_to_log
@@ -94,6 +95,28 @@ async def test_only_the_command_that_is_too_large_fails():
         assert (await skus(client), await client.available("MUG")) == (["MUG"], 497)
         service.bytes_max = VALUE_BYTES_MAX
         await client.execute(LARGE)
+
+
+async def test_a_refusal_does_not_send_the_client_to_another_server(monkeypatch):
+    """With a copy under way at the first one, it could not be sure of the next refusal."""
+    async with shop(2) as (_, cluster, client):
+
+        async def too_large():
+            with pytest.raises(InvalidRequest):
+                await client.execute(LARGE)
+
+        await cluster.converged()
+        reasons, not_taken = set(), CommandStream.not_taken
+
+        def record(stream, message, now):
+            reasons.add(message.reason)
+            not_taken(stream, message, now)
+
+        monkeypatch.setattr(CommandStream, "not_taken", record)
+        async with anyio.create_task_group() as tasks:
+            for _ in range(6):
+                tasks.start_soon(too_large)
+        assert "no_leader" not in reasons
 
 
 @pytest.mark.parametrize("timeouts", [0, 10**6], ids=["refused", "never answered"])
