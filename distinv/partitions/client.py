@@ -9,8 +9,8 @@ The servers know nothing of each other: each partition is an ordinary cluster.
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
-from contextlib import AsyncExitStack, closing, suppress
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
 from types import TracebackType
 from typing import Any, Literal, Self, TypeVar
 
@@ -22,7 +22,14 @@ from msgspec.structs import replace
 from distinv.client.attempts import Attempts
 from distinv.client.client import InventoryClient, _span_us
 from distinv.client.driver import SECOND_US
-from distinv.errors import ConfigError, DistinvError, InvalidRequest, OutcomeUnknown, TimedOut
+from distinv.errors import (
+    ConfigError,
+    DistinvError,
+    InvalidRequest,
+    NotFound,
+    OutcomeUnknown,
+    TimedOut,
+)
 from distinv.eventloop import Detached, close_stack
 from distinv.inventory.arguments import rows_of, text
 from distinv.inventory.asks import Ask, ReadOptions
@@ -93,7 +100,7 @@ class PartitionedClient(AsyncInventory):
             each if isinstance(each, InventoryClient) else InventoryClient(each, **settings)
             for each in partitions
         )
-        self._layout = Layout([each._cluster_name for each in self._clients])
+        self._layout = Layout(self._clients)
         self._claims = self._clients[0]._claims
         names = "\0".join(["", *(each._cluster_name for each in self._clients)])
         self._attempts = Attempts(names, self._clients[0]._cluster_id)
@@ -223,6 +230,7 @@ class PartitionedClient(AsyncInventory):
             await self._check_all()
             for client in self._clients:
                 await exchange.read_into(export, client)
+            await self._check_all()
             export.leave_out(routing.LAYOUT_SKU)
             return await self._run_blocking(lambda: export.write(NO_SEQ))
 
@@ -236,7 +244,7 @@ class PartitionedClient(AsyncInventory):
         if key is not None and key.startswith(routing.RESERVED):
             raise InvalidRequest(f"An idempotency key must not begin with {routing.RESERVED!r}.")
         parts = routing.split(operations, len(self._clients))
-        if self._waiting or not self._layout.checked.issuperset(parts):
+        if self._waiting or self._layout.unchecked(parts):
             timeout = await self._check_before(operations, parts, timeout)
         if len(parts) == 1:
             ((number, share),) = parts.items()
@@ -326,7 +334,8 @@ class PartitionedClient(AsyncInventory):
 
     async def _ask(self, ask: Ask[T], options: ReadOptions) -> T:
         parts = reading.split_query(ask.query, len(self._clients))
-        return ask.read(await reading.answer(await self._reads(parts, options), ask.query, parts))
+        async with self._reads(parts, options) as requests:
+            return ask.read(await reading.answer(requests, ask.query, parts))
 
     async def _ask_page(
         self,
@@ -338,16 +347,29 @@ class PartitionedClient(AsyncInventory):
         if isinstance(query, AskLedger) and query.sku is not None:
             return await self._ask(ask_after(after), options)
         parts = reading.split_query(query, len(self._clients))
-        return await page_by_time(await self._reads(parts, options), parts, ask_after, after)
+        async with self._reads(parts, options) as requests:
+            return await page_by_time(requests, parts, ask_after, after)
 
-    async def _reads(self, numbers: Iterable[int], options: ReadOptions) -> Requests:
+    @asynccontextmanager
+    async def _reads(
+        self, numbers: Collection[int], options: ReadOptions
+    ) -> AsyncIterator[Requests]:
+        """Check the partitions before reading, and again if a client has changed its cluster.
+
+        That can happen during the read, with servers that are too old to prove their history.
+        """
         if options.get("min_seq") is not None:
             raise InvalidRequest("Each partition has its own seq: give min_seq to .partition(sku).")
         requests = self._requests(options.get("timeout"))
         if "read" in options:
             requests = evolve(requests, read=options["read"])
         await self._layout.check(requests, numbers)
-        return requests
+        try:
+            yield requests
+        except NotFound:
+            await self._layout.check(requests, numbers)
+            raise
+        await self._layout.check(requests, numbers)
 
     async def _next_history(self, watch: Watch) -> History:
         return await self._ask(watch.ask(), {})  # which refuses it

@@ -29,7 +29,6 @@ from distinv import (
 )
 from distinv.inventory.protocol.commands import Fulfill
 from distinv.partitions.finishing import finish_all
-from distinv.partitions.layout import Layout
 from distinv.partitions.ordering import Order
 from distinv.partitions.requests import Requests
 from distinv.partitions.resolving import resolve
@@ -88,7 +87,7 @@ class FakeClient:
     def __init__(self, store: InventoryStore, process: Process) -> None:
         self._store, self._process = store, process
 
-    async def _command(self, call: Any, timeout: float) -> Any:
+    async def _compatible_command(self, call: Any, timeout: float) -> Any:
         risk = 4 if isinstance(call.operations[0], Fulfill) else 1  # few calls get this far
         return await self._process.request(
             lambda: self._store._command(call, None), OutcomeUnknown, risk
@@ -98,13 +97,17 @@ class FakeClient:
         return await self._process.request(lambda: self._store._ask(ask, {}), NoServer)
 
 
+class RightLayout:
+    async def check(self, requests: Requests, numbers: Any) -> None:
+        """The stores are the right ones."""
+
+
 class Run:
     def __init__(self, seed: int, stores: list[InventoryStore]) -> None:
         self.random = random = Random(seed)
         self.stores = stores
         self.faults = random.choice([0, 0.03, 0.1, 0.2])
-        self.layout = Layout(["1", "2", "3"])
-        self.layout.checked.update([1, 2, 3])
+        self.layout = RightLayout()
         self.orders: dict[str, dict[str, int]] = {}
         self.told: dict[str, list[str]] = {}
         """By reference: what each call came to, `sold`, `no` or `maybe`."""

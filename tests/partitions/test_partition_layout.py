@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from pathlib import Path
+from typing import Any
 
 import anyio
 import pytest
-from partitioned_shop import SKUS, A, B, client_of, cut, memory_clusters, stocked
+from partitioned_shop import SKUS, A, B, C, client_of, cut, memory_clusters, stocked
 
-from distinv import ConfigError, PartitionedClient
-from distinv.partitions.routing import partition_number
+from distinv import ConfigError, InvalidLocation, InventoryStore, PartitionedClient, Unavailable
+from distinv.partitions.routing import LAYOUT_SKU, partition_number
+from distinv.testing import MemoryCluster
 
 pytestmark = pytest.mark.anyio
 
@@ -70,3 +73,140 @@ async def test_first_commands_keep_their_order_and_need_only_their_partition() -
             for quantity in range(1, 20):
                 group.start_soon(receive, quantity)
         assert [each.delta for each in await till.ledger(sku=B)] == [10, *called]
+
+
+async def assert_second_is_refused(clusters: list[MemoryCluster], path: Path, why: str) -> None:
+    """Whatever a new client does first; the intact partitions stay usable."""
+    uses: list[Any] = [
+        lambda shop: shop.level(B),
+        lambda shop: shop.list_levels(read="local"),
+        lambda shop: shop.ledger(),
+        lambda shop: shop.digest(),
+        lambda shop: shop.export(path),
+        lambda shop: anext(shop.watch(after=0)),
+        lambda shop: shop.resolve("order-1"),
+        lambda shop: shop.finish_orders(),
+        lambda shop: shop.put_item(B),
+        lambda shop: shop.put_location("back", sellable=None),
+        lambda shop: shop.purchase({A: 1, B: 1}),
+    ]
+    for use in uses:
+        async with client_of(clusters) as shop:
+            with pytest.raises(ConfigError, match=why):
+                await use(shop)
+    assert not path.exists()
+    async with client_of(clusters) as shop:
+        assert (await shop.put_item(A)).sku == A
+
+
+async def write_old_layout(clusters: list[MemoryCluster]) -> None:
+    """Turn the records into those of a client that knew no ids."""
+    for cluster in clusters:
+        async with cluster.client() as plain:
+            await plain.put_item(LAYOUT_SKU, unit="each")
+
+
+@pytest.mark.parametrize("old", [False, True])
+async def test_an_empty_partition_is_refused(old: bool, tmp_path: Path) -> None:
+    async with memory_clusters() as (one, two, three), MemoryCluster(1, name="shop-2") as empty:
+        async with client_of([one, two, three]) as shop:
+            await shop.put_item(C if old else B)  # with ids, the others need not hold anything
+        if old:
+            await write_old_layout([one, two, three])
+        await assert_second_is_refused([one, empty, three], tmp_path / "a.csv", "'shop-2' is empty")
+        async with empty.client() as plain:
+            assert not await plain.list_items()
+
+
+async def test_a_partition_of_another_inventory_is_refused(tmp_path: Path) -> None:
+    async with stocked() as (_, (one, _, three)), stocked() as (_, (_, other, _)):
+        await assert_second_is_refused([one, other, three], tmp_path / "a.csv", "different invent")
+
+
+async def test_a_client_that_changes_its_cluster_during_a_read_is_checked_again() -> None:
+    async with (
+        stocked() as (shop, _),
+        MemoryCluster(1, name="shop-2") as empty,
+        empty.client() as moved,
+    ):
+        client = shop.partition(B)
+
+        async def ask(*arguments: Any) -> Any:
+            client._cluster_id = moved._cluster_id
+            return await moved._ask(*arguments)
+
+        client._ask = ask
+        with pytest.raises(ConfigError, match="'shop-2' is empty"):
+            await shop.list_levels()
+
+
+@pytest.mark.parametrize("sent", range(1, 6))
+async def test_an_interrupted_creation_is_completed(sent: int) -> None:
+    async with memory_clusters() as clusters:
+        async with client_of(clusters) as crashing:
+            put, steps = crashing._layout._put, iter(range(sent))
+
+            async def put_until_crash(*arguments: Any, **options: Any) -> Any:
+                if next(steps, None) is None:
+                    raise Unavailable
+                return await put(*arguments, **options)
+
+            crashing._layout._put = put_until_crash
+            with pytest.raises(Unavailable):
+                await crashing.put_item(A)
+        async with client_of(clusters) as shop:
+            assert not await shop.list_items()
+            await shop.put_location("back")
+            units = {(await each.get_item(LAYOUT_SKU)).unit for each in shop.partitions}
+        assert len(units) == 1
+        assert "pending" not in units.pop()
+
+
+async def test_two_clients_create_one_inventory_together() -> None:
+    async def create(sku: str) -> None:
+        async with client_of(clusters) as shop:
+            await shop.put_item(sku)
+
+    async with memory_clusters() as clusters:
+        async with anyio.create_task_group() as group:
+            for sku in (A, B, C):
+                group.start_soon(create, sku)
+        async with client_of(clusters) as shop:
+            assert [each.sku for each in await shop.list_items()] == sorted([A, B, C])
+
+
+async def test_a_partition_is_usable_while_all_others_are_down() -> None:
+    async with stocked() as (_, clusters), client_of(clusters) as till:
+        cut(clusters[0])
+        cut(clusters[2])
+        assert await till.available(B) == 10
+
+
+async def test_an_empty_cluster_can_be_declared_a_partition() -> None:
+    async with stocked() as (_, (one, _, three)), MemoryCluster(1, name="shop-2") as new:
+        async with one.client() as intact, new.client() as empty:
+            item = await intact.get_item(LAYOUT_SKU)
+            await empty.put_item(
+                item.sku, name="partition 2 of 3", unit=item.unit, attributes=item.attributes
+            )
+        async with client_of([one, new, three]) as shop:
+            await shop.put_item(B)
+            assert [each.on_hand for each in await shop.levels([A, B])] == [10, 0]
+
+
+async def test_repartitioning_never_puts_quarantined_stock_on_sale(tmp_path: Path) -> None:
+    with InventoryStore() as old:
+        old.put_item(A)
+        old.put_location("damaged", sellable=False)
+        old.receive({A: 3}, location="damaged")
+        old.export(tmp_path / "items.csv", what="items")
+        old.export(tmp_path / "stock.csv")
+        locations = old.list_locations()
+    async with memory_clusters() as clusters, client_of(clusters) as shop:
+        for each in locations:
+            await shop.put_location(each.name, sellable=each.sellable)
+        await shop.import_file(tmp_path / "items.csv", kind="items")
+        await shop.import_file(tmp_path / "stock.csv", kind="set")
+        assert ((await shop.level(A, "damaged")).on_hand, await shop.available(A)) == (3, 0)
+        with pytest.raises(InvalidLocation):
+            await shop.purchase({A: 1}, location="damaged")
