@@ -185,3 +185,19 @@ async def test_a_restore_fits_its_pieces_to_those_that_arrived(tmp_path: Path):
     await restore_to_log(tmp_path / "shop.db", open_lowered, cluster_name="shop")
     async with MemoryCluster(1, log=service.open) as cluster, cluster.client() as client:
         assert await skus(client) == ["MUG"]
+
+
+async def test_import_skips_no_rows_for_the_size_of_their_batch(tmp_path):
+    skus = [f"ARTICLE-{number:04}" for number in range(400)]
+    (tmp_path / "items.csv").write_text("\n".join(["sku", *skus]))
+    (tmp_path / "delivery.csv").write_text("\n".join(["sku,quantity", *[f"{s},1" for s in skus]]))
+    async with shop(1) as (service, _, client):
+        service.bytes_max = LIMIT
+        await client.import_file(tmp_path / "items.csv", kind="items")
+        assert len(await client.list_items(prefix="ARTICLE", limit=500)) == 400
+        with pytest.raises(InvalidRequest, match="too large for the shared log"):
+            await client.import_file(tmp_path / "delivery.csv", kind="receive", on_error="skip")
+        service.bytes_max = VALUE_BYTES_MAX
+        await client.import_file(tmp_path / "delivery.csv", kind="receive")
+        assert len(await client.ledger(since=1, limit=500)) >= 400
+        assert await client.available(skus[0]) == await client.available(skus[-1]) == 1
