@@ -136,7 +136,7 @@ def test_what_was_rightly_forgotten_is_no_damage_once_keys_are_kept_longer(
     if older:  # the file as a release wrote it that did not say how far keys are forgotten
         with closing(sqlite3.connect(path)) as file, file:
             (body,) = file.execute("SELECT body FROM state").fetchone()
-            *fields, forgotten_to, _ = msgspec.msgpack.decode(body)
+            *fields, forgotten_to = msgspec.msgpack.decode(body)[:14]
             assert forgotten_to == 2
             file.execute("UPDATE state SET body = ?", (msgspec.msgpack.encode(fields),))
     with closing(StateMachine(path, Limits(keys_kept_us=9 * DAY_US))) as machine:
