@@ -26,6 +26,7 @@ from distinv.server.machine import CommandResult, Machine
 from distinv.server.permissions import Permissions
 from distinv.sharedlog.records import COMMAND_BYTES_MAX
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand
+from distinv.wire.mark import MARKS_SINCE
 from distinv.wire.messages import (
     Answer,
     EndSession,
@@ -466,7 +467,11 @@ class EarlierClients:
         if kind is NotTaken and message.reason == "permission_denied":
             earlier = self._protocol_of(client) < REASONS_SINCE
             return replace(message, reason="invalid_request") if earlier else message
-        if (kind is not Reply and kind is not Answer) or self._protocol_of(client) >= REASONS_SINCE:
+        if (kind is not Reply and kind is not Answer) or self._protocol_of(client) >= MARKS_SINCE:
             return message
-        in_words = machine.result_in_words if kind is Reply else machine.answer_in_words
-        return replace(message, result=in_words(message.result))
+        result = message.result
+        if self._protocol_of(client) < REASONS_SINCE:
+            result = (machine.result_in_words if kind is Reply else machine.answer_in_words)(result)
+        if kind is Answer:
+            result = machine.answer_for_protocol_2(result)
+        return message if result is message.result else replace(message, result=result)

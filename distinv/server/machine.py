@@ -112,6 +112,10 @@ class Machine(Protocol):
         """The same of what `query` has answered."""
         ...
 
+    def answer_for_protocol_2(self, answer: bytes) -> bytes:
+        """An answer of `query` without the fields that protocol 3 has added."""
+        ...
+
     @property
     def due_us(self) -> int | None:
         """When something expires, by the time of the log; it does with the next entry from then."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import msgspec
 import pytest
 from attrs import define
 from lone_server import Air, LoneServer, log_of
@@ -152,3 +153,14 @@ def test_only_clients_of_earlier_releases_are_told_in_words(machine: StateMachin
     assert b"There is no item 'A'" in told
     answer = decode_answer(clients.fit(EARLIER, Answer(1, resolved), machine).result)
     assert answer.outcome == told  # type: ignore[union-attr]
+
+
+@pytest.mark.parametrize(("protocol", "fields"), [(1, 6), (2, 6), (3, 9)])
+def test_history_has_only_the_fields_that_the_client_knows(
+    machine: StateMachine, protocol: int, fields: int
+) -> None:
+    """Released clients reject an answer with more fields, so their watches would end."""
+    answer = Answer(1, machine.query(asks.history((0, 0), 10).encode()))
+    fitted = EarlierClients(lambda client: protocol).fit(NodeId(9), answer, machine)
+    assert msgspec.msgpack.decode(fitted.result) == msgspec.msgpack.decode(answer.result)[:fields]
+    assert len(msgspec.msgpack.decode(fitted.result)) == fields

@@ -79,6 +79,7 @@ from distinv.inventory.protocol.queries import (
     AskHistory,
     DigestValue,
     Failure,
+    History,
     Resolved,
     decode_answer,
     decode_query_untrusted,
@@ -519,6 +520,14 @@ class StateMachine:
         if not isinstance(found, Resolved):
             return answer
         return encode_answer(msgspec.structs.replace(found, outcome=for_protocol_1(found.outcome)))
+
+    def answer_for_protocol_2(self, answer: bytes) -> bytes:
+        """Older clients reject an answer with fields that they do not know."""
+        found = decode_answer(answer)
+        if not isinstance(found, History):
+            return answer
+        tag = History.__struct_config__.tag
+        return _encode((tag, found.seq, found.cluster, found.oldest, found.end, found.rows))
 
     def _at_now(self) -> Reader:
         self._reader.seq = self.seq
