@@ -58,6 +58,14 @@ class TooManyLines(InvalidRequest):
     code = "too_many_lines"
 
 
+def lost_seq(seq: int) -> str:
+    """The message for a seq that a request names and the history lacks."""
+    return (
+        f"Seq {seq} is not in this cluster's history. It may have been lost in a restore: read the "
+        "current state instead, and check the orders confirmed since the backup."
+    )
+
+
 # --- what was asked for does not exist --------------------------------------------------------
 
 
@@ -219,14 +227,6 @@ class HistoryMismatch(NoServer):
 
     code = "history_mismatch"
     retryable = False
-
-
-def lost_seq(seq: int) -> str:
-    """The message of a `HistoryMismatch` about one seq."""
-    return (
-        f"Seq {seq} is not in this cluster's history. It may have been lost in a restore: read the "
-        "current state instead, and check the orders confirmed since the backup."
-    )
 
 
 class NoLeader(Unavailable):

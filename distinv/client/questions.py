@@ -18,7 +18,6 @@ from distinv.client.retries import Backoff
 from distinv.config import Limits, Timing
 from distinv.errors import (
     DistinvError,
-    HistoryMismatch,
     InvalidRequest,
     NotFound,
     OutcomeUnknown,
@@ -35,7 +34,6 @@ _FINAL = {
     "invalid_request": InvalidRequest,
     "unknown_server": NotFound,
     "permission_denied": PermissionDenied,
-    "history_mismatch": HistoryMismatch,
 }
 """What the answer stays, however often it is asked."""
 

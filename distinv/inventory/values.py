@@ -298,7 +298,6 @@ _BY_CODE: dict[str, type[DistinvError]] = {
         errors.AlreadyExists,
         errors.ItemNotEmpty,
         errors.ItemDiscontinued,
-        errors.HistoryMismatch,
     )
 }
 

@@ -13,7 +13,7 @@ from attrs import define
 from distinv.config import Limits
 from distinv.credentials import Claims
 from distinv.entry import NodeId
-from distinv.errors import HistoryMismatch, lost_seq
+from distinv.errors import InvalidRequest, lost_seq
 from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.context import Situation
 from distinv.server.machine import Machine
@@ -175,7 +175,7 @@ class ClientReads:
 
     def _fail_lost(self, client: NodeId, query: Query) -> None:
         detail = lost_seq(query.min_seq)
-        self._send(client, QueryFailed(query.number, HistoryMismatch.code, detail, 0, None))
+        self._send(client, QueryFailed(query.number, InvalidRequest.code, detail, 0, None))
 
     def _answer(self, read: _Read) -> None:
         if read.then is not None:

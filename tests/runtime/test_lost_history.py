@@ -10,6 +10,7 @@ from attrs import evolve
 from distinv import (
     Cluster,
     HistoryMismatch,
+    InvalidRequest,
     InventoryClient,
     InventoryStore,
     LiveStock,
@@ -288,11 +289,11 @@ class TestOwnLog:
                     await client.apply_count(lost_count.id)
                 with pytest.raises(WatchCompacted, match="replaced by a restore"):
                     await anext(client.watch(after=lost.seq))
-                with pytest.raises(HistoryMismatch, match=f"Seq {lost.seq} is not in"):
+                with pytest.raises(InvalidRequest, match=f"Seq {lost.seq} is not in"):
                     await client.level("MUG", read="local", min_seq=lost.seq)
-                with pytest.raises(HistoryMismatch):
+                with pytest.raises(InvalidRequest):
                     await client.ledger(after=lost.seq)
-                with pytest.raises(HistoryMismatch):
+                with pytest.raises(InvalidRequest):
                     await client.ledger(since=lost.seq + 1)
                 await client.commit(cart.id)
                 last = await client.receive({"MUG": 1})
@@ -302,7 +303,7 @@ class TestOwnLog:
                 ]
                 await stock.wait(last.seq)
                 assert stock.available("MUG") == 92
-                with pytest.raises(HistoryMismatch):
+                with pytest.raises(InvalidRequest):
                     await client.level("MUG", min_seq=last.seq + 1)
                 for _ in range(100):  # until it has left its old server and heard the new one
                     with pytest.raises(Unavailable) as caught:
@@ -313,11 +314,14 @@ class TestOwnLog:
         assert verify(lagging).problems == ()
 
 
-def test_second_restore_of_one_backup_skips_what_the_first_has_issued():
-    (first,) = with_skip((), 50, 7, 2, age_us=3_600_000_000)
-    (second,) = with_skip((), 50, 7, 2, age_us=7_200_000_000)
-    assert is_lost([second], first.seq + 100_000)
-    assert second.reservation > first.reservation + 100_000
+@pytest.mark.parametrize("second_backup", [(50, 7, 2), (40, 5, 1), (60, 9, 3)])
+def test_second_restore_skips_what_the_first_has_issued(second_backup):
+    now_us = 1_800_000_000_000_000
+    (first,) = with_skip((), 50, 7, 2, now_us)
+    (second,) = with_skip((), *second_backup, now_us + 10_000_000)
+    assert is_lost([second], first.seq + 50_000)
+    assert second.reservation > first.reservation + 1_000
+    assert second.count > first.count + 50
 
 
 def test_skips_do_not_count_as_commands():

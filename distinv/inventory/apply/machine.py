@@ -378,12 +378,11 @@ class StateMachine:
     def skip_numbers(self, now_us: int) -> None:
         """Never issue the numbers that this backup's cluster may have issued until `now_us`."""
         limits = self.agreement.limits if self.agreement.protocol > 1 else told(self.limits)
-        age_us = now_us - self.time_us if self.time_us else 0
         with self._guard():
             self._changed = True
             self._agree(Agreement(numbering.SKIPS_SINCE, limits), self.position.index)
             last_ids = self._tables.reservations.rows.last, self._tables.counts.last
-            self._use_skips(numbering.with_skip(self.skips, self.seq, *last_ids, age_us))
+            self._use_skips(numbering.with_skip(self.skips, self.seq, *last_ids, now_us))
 
     def has_lost(self, seq: int) -> bool:
         """Whether a seq belongs to a history that a restore has replaced."""

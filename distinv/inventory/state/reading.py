@@ -10,7 +10,6 @@ import msgspec
 from distinv.config import Limits
 from distinv.core.sessions import SessionTable
 from distinv.errors import (
-    HistoryMismatch,
     InvalidRequest,
     NotFound,
     StorageError,
@@ -215,10 +214,10 @@ class Reader:
         ).fetchone()
         return Levels(self.seq, listed, end)
 
-    def ledger(self, query: AskLedger) -> LedgerPage | Failure:
+    def ledger(self, query: AskLedger) -> LedgerPage:
         for read_to in (query.after[0] if query.after else 0, (query.since_seq or 1) - 1):
             if is_lost(self.skips, read_to):
-                return Failure(self.seq, HistoryMismatch.code, lost_seq(read_to))
+                raise InvalidRequest(lost_seq(read_to))
         self._tables.write()
         return ledger_page(self._tables.database, query, self.seq, self._limits)
 
