@@ -170,7 +170,11 @@ class Watch:
                 for change, effects in changes_of(self._cluster, row, known):
                     yield (row.seq, row.number), change, effects
         end = WatchToken(answer.cluster, *answer.end, checksum=answer.end_checksum)
-        if before is None or end.place > before.place or end.checksum is not None:
+        if (
+            before is None
+            or end.place > before.place
+            or (before.parts is None and end.checksum is not None)
+        ):
             self._token = end
 
     def skip(self, answer: History) -> None:
@@ -252,7 +256,9 @@ def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> 
         return True
     if token.parts is None:
         return answer.start_checksum not in (None, token.checksum)
-    return any(row_checksum(row.time_us, row.body) != token.checksum for row in answer.rows[:1])
+    if not answer.rows:  # the token's own row should have come again
+        return linearizable
+    return row_checksum(answer.rows[0].time_us, answer.rows[0].body) != token.checksum
 
 
 def effects_of(row: HistoryRow) -> tuple[Effect, ...]:

@@ -10,6 +10,7 @@ from attrs import evolve
 from distinv import (
     Cluster,
     HistoryMismatch,
+    InsufficientStock,
     InvalidRequest,
     InventoryClient,
     InventoryStore,
@@ -349,5 +350,23 @@ def test_watch_token_of_a_store_file_that_was_put_back_fails(tmp_path):
     with InventoryStore(path) as store:
         store.receive({"MUG": 2})
         store.receive({"MUG": 3})
+        with pytest.raises(WatchCompacted):
+            next(store.watch(after=token))
+
+
+def test_token_inside_a_lost_row_fails_although_no_row_follows(tmp_path):
+    path = tmp_path / "shop.db"
+    with InventoryStore(path) as store:
+        store.put_item("MUG")
+        store.receive({"MUG": 5})
+        store.set_thresholds("MUG", reorder_point=3)
+    earlier = path.read_bytes()
+    with InventoryStore(path) as store:
+        store.ship({"MUG": 3})  # one row: the sale, and the signal
+        token = next(store.watch(after=3)).token
+    path.write_bytes(earlier)
+    with InventoryStore(path) as store:
+        with pytest.raises(InsufficientStock):
+            store.ship({"MUG": 9})
         with pytest.raises(WatchCompacted):
             next(store.watch(after=token))
