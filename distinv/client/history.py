@@ -82,8 +82,8 @@ class HistoryCheck:
         self._asked, self._asked_at, self._retry_at = process, now, None
         return True
 
-    def query(self, session: int, answered: int) -> HistoryQuery:
-        return HistoryQuery(self._mark, self._holder[0], session, answered)
+    def query(self, session: int, nonce: int, answered: int) -> HistoryQuery:
+        return HistoryQuery(self._mark, self._holder[0], session, nonce, answered)
 
     def on_answer(self, server: NodeId, answer: HistoryAnswer) -> None:
         """The current server holds the mark that it was asked about."""

@@ -34,6 +34,7 @@ from distinv.errors import BadDatagram, DistinvError, HistoryMismatch, Overloade
 from distinv.transport.api import Address
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Endpoint, Incoming, LinkReset, Notice, PeerSeen
+from distinv.wire.mark import BEGINNING
 from distinv.wire.messages import (
     Answer,
     Beacon,
@@ -461,7 +462,7 @@ class ClientSession:
         history, stream = self._history, self._stream
         begun = history.begin(home, now)
         if begun and self._endpoint.connected(home):
-            self._endpoint.send(home, encode(history.query(stream.session, stream.answered)), now)
+            self._endpoint.send(home, encode(history.query(*stream.progress)), now)
         if history.undecided:
             begun |= self._pump_queries(home, now, local_only=True)
         return begun
@@ -561,7 +562,8 @@ class ClientSession:
             self._history.on_answer(server.node, message)
 
     def _on_opened(self, server: Server, message: SessionOpened, now: int) -> None:
-        self._history.saw(server.node, message.mark, checked=True)
+        # A server of protocol 2 gives no mark, but later servers can still check the session.
+        self._history.saw(server.node, message.mark or BEGINNING, checked=True)
         self._stream.opened(message, now)
 
     def _on_ended(self, server: Server, message: SessionEnded, now: int) -> None:

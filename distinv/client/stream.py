@@ -183,9 +183,9 @@ class CommandStream:
         return self._cursor > self._lowest or self._open_under_way
 
     @property
-    def answered(self) -> int:
-        """Every number of the session up to this one is known to be decided."""
-        return 0 if self._draining else self._lowest - 1
+    def progress(self) -> tuple[int, int, int]:
+        """The session, its nonce, and the number up to which all commands are decided."""
+        return self.session, self._nonce, 0 if self._draining else self._lowest - 1
 
     def next_open(self, now: int, *, pass_on: bool = False) -> OpenSession | None:
         """While there is no session: the one to open, when commands wait for it."""

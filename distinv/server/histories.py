@@ -17,6 +17,7 @@ from distinv.rate_limit import RateLimit
 from distinv.server.context import Context
 from distinv.server.front import Front
 from distinv.server.machine import Machine
+from distinv.wire.batch import opened_at
 from distinv.wire.endpoint import Incoming
 from distinv.wire.mark import HASH_PREFIX_BYTES, Mark, decode_mark_untrusted
 from distinv.wire.messages import (
@@ -85,33 +86,40 @@ class Histories:
             return True
         return False if mark.log_index <= node.commit else None
 
-    def _check(self, mark: Mark, client: NodeId | None, then: Callable[[bool], None]) -> None:
+    def _holds_session(self, query: HistoryQuery) -> bool | None:
+        """The same for a session. Its rejected and cancelled commands are in no ledger row."""
+        machine = self._machine
+        last = machine.last_number(query.session)
+        if last is None:  # it has expired, or is not opened yet
+            return True if opened_at(query.session) <= machine.position.index else None
+        if machine.session_nonce(query.session) != query.nonce:
+            return False
+        return True if last >= query.answered else None
+
+    def _decide(
+        self, holds: Callable[[], bool | None], client: NodeId | None, then: Callable[[bool], None]
+    ) -> None:
         """Call `then` with the verdict. If there is none without a leader, `client` hears that."""
-        held = self._holds(mark)
+        held = holds()
         if held is None:
-            self._front.reads.after_barrier(client, 0, lambda: then(bool(self._holds(mark))))
+            self._front.reads.after_barrier(client, 0, lambda: then(bool(holds())))
         else:
             then(held)
 
     # --- clients ------------------------------------------------------------------------------
 
     def on_query(self, client: NodeId, query: HistoryQuery, now: int) -> None:
+        def holds() -> bool | None:
+            # A client that was idle when the log was copied has a mark that both histories hold.
+            if mark is None or query.server in self._forks:
+                return False
+            return self._holds(mark) and self._holds_session(query)
+
         def answer(held: bool) -> None:
             self._send(client, HistoryAnswer(query.mark, held), max(now, self._node.now))
 
         mark = decode_mark_untrusted(query.mark)
-        if mark is None or query.server in self._forks:
-            # A client that was idle when the log was copied has a mark that both histories hold.
-            answer(False)
-        elif mark.log_index < self._node.log.base.index and self._lacks_commands(query):
-            answer(False)
-        else:
-            self._check(mark, client, answer)
-
-    def _lacks_commands(self, query: HistoryQuery) -> bool:
-        """Rejected, replayed and cancelled commands leave no trace in the ledger."""
-        last = self._machine.last_number(query.session)
-        return last is not None and last < query.answered
+        self._decide(holds, client, answer)
 
     # --- other servers ------------------------------------------------------------------------
 
@@ -132,7 +140,7 @@ class Histories:
         if beacon.forked == self._node.self_id:
             conclude(False)
         elif mark is not None:
-            self._check(mark, None, conclude)
+            self._decide(lambda: self._holds(mark), None, conclude)
 
     def _note_fork(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         peer, name = incoming.peer, beacon.server_name

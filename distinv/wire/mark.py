@@ -35,6 +35,10 @@ class Mark(NamedTuple):
         return _LAYOUT.pack(*self)
 
 
+BEGINNING = bytes(_LAYOUT.size)
+"""The mark that every history holds."""
+
+
 def decode_mark_untrusted(data: bytes) -> Mark | None:
     """None for anything that is not a mark."""
     if len(data) != _LAYOUT.size:

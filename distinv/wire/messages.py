@@ -448,6 +448,8 @@ class HistoryQuery(_Message, frozen=True, tag=72):
     server: Number
     """The last server that was known to hold it."""
     session: Number
+    nonce: Number
+    """With which the client has opened the session. Under protocol 2 its id may be reissued."""
     answered: Number
     """All commands of the session up to this number have been answered."""
 

@@ -1,7 +1,7 @@
 """A restore or a copy must not change the meaning of anything that a client remembers."""
 
 import shutil
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 
 import anyio
 import pytest
@@ -23,12 +23,14 @@ from distinv import (
     calls,
 )
 from distinv.cli.diagnosis import diagnose
+from distinv.inventory.apply import machine
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.state.numbering import count_back, is_lost, with_skip
 from distinv.runtime import driver
 from distinv.runtime.recovery import recover
 from distinv.runtime.rescue import back_up, restore
 from distinv.runtime.verification import verify
+from distinv.server.histories import Histories
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.clock import loop_time
@@ -75,8 +77,8 @@ class Site:
             "transport": self.network.open_transport,
         }
 
-    def client(self, *servers):
-        return InventoryClient("shop", **self.settings(servers or (LIVE, COPY)))
+    def client(self, *servers, name=None):
+        return InventoryClient("shop", name=name, **self.settings(servers or (LIVE, COPY)))
 
 
 def copy_of(service=None):
@@ -148,6 +150,26 @@ class TestSharedLog:
                     await till.available("MUG")
             else:
                 assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
+
+    async def test_reissued_session_of_protocol_2_is_refused(self, monkeypatch):
+        """Servers of that protocol give no marks, and a session's id is its position in the log."""
+        monkeypatch.setattr(Histories, "marked", lambda self, messages: messages)
+        monkeypatch.setattr(Histories, "mark", lambda self: b"")
+        monkeypatch.setattr(machine, "UNIQUE_SESSIONS_SINCE", 99)
+        async with shop() as (site, service), AsyncExitStack() as stack:
+            backup = copy_of(service)
+            tills = [await stack.enter_async_context(site.client(name="till")) for _ in range(9)]
+            for till in tills:
+                await till.ship({"MUG": 1})
+            await go_back(site, backup)
+            confirmed = 0
+            for till in tills:
+                with suppress(HistoryMismatch, OutcomeUnknown):
+                    await till.ship({"MUG": 1})
+                    confirmed += 1
+            async with site.client() as fresh:
+                booked = await fresh.ledger(sku="MUG", since=4)
+                assert [entry.actor for entry in booked] == ["till"] * confirmed
 
     async def test_client_that_saw_nothing_lost_continues(self):
         async with shop() as (site, service), site.client() as till:

@@ -448,6 +448,11 @@ class StateMachine:
         state = self._sessions.get(session)
         return None if state is None else state.last
 
+    def session_nonce(self, session: int) -> int | None:
+        """The nonce with which a session was opened; None: no such session."""
+        state = self._sessions.get(session)
+        return None if state is None else state.nonce
+
     def result(self, session: int, number: int) -> bytes | None:
         """The outcome of a number, encoded; None when there is none, or not any more."""
         with self._guard():
