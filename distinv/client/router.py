@@ -115,6 +115,10 @@ class Router:
         self._probes: list[Address] = []
         self._forked: dict[NodeId, int] = {}
         """Servers that lack this client's history, and when they said so."""
+        self._namesakes: dict[int, int] = {}
+        """Other clusters of this name, and when each was first heard."""
+        self._heard_at = 0
+        """When a server of this client's cluster was last heard."""
 
     @property
     def ready(self) -> bool:
@@ -205,10 +209,14 @@ class Router:
         if not incoming.foreign and beacon.cluster_id in (0, endpoint.cluster_id):
             return incoming.peer not in self._forked
         self._refusals.foreign(incoming.address, beacon.cluster_id)
+        if len(self._namesakes) < self._limits.servers_max:
+            self._namesakes.setdefault(beacon.cluster_id, now)
         if self.home is not None:
             return False
         if self._requests.bound:
-            self._refusals.other_history = incoming.address
+            # A cluster that has run beside this client's own is no replacement for it.
+            if self._namesakes.get(beacon.cluster_id, now) >= self._heard_at:
+                self._refusals.other_history = incoming.address
             return False
         if not self._nobody_answers(now):
             return False
@@ -258,7 +266,7 @@ class Router:
         """A fresh message: the server lives."""
         if server.node in self._forked:
             return
-        server.heard_at = now
+        server.heard_at = self._heard_at = now
         if server.node == self._missed:
             self._missed = None
         if self.home is None:

@@ -534,6 +534,10 @@ class ClientSession:
         if handler is None:
             if isinstance(message, Beacon):
                 self._router.on_beacon(incoming, message, now)
+                if self._router.table.get(incoming.peer) is not None:
+                    # The first relay that is heard fixes the history: a copy of a log names the
+                    # servers of the original, and one of those may be nearer.
+                    self._history.saw(incoming.peer, message.mark, checked=False)
             elif isinstance(message, ClusterDissolved):
                 self._router.on_dissolved(message, now)
             return

@@ -47,10 +47,10 @@ class Histories:
         self._log = context.tell
         self._front = front
         self._cluster_name = context.settings.cluster_name
-        self._forks_max = context.limits.servers_max
+        self._most_forks = context.limits.servers_max
         self._silence_us = 3 * context.timing.beacon_us
         self._alarms = RateLimit(context.timing.alarm_us, context.limits.servers_max)
-        self._forks: dict[int, _Fork] = {}
+        self.forked: dict[int, _Fork] = {}
         """Servers with this cluster's id and another history."""
         self._mark = 0, b""
 
@@ -111,7 +111,7 @@ class Histories:
     def on_query(self, client: NodeId, query: HistoryQuery, now: int) -> None:
         def holds() -> bool | None:
             # A client that was idle when the log was copied has a mark that both histories hold.
-            if mark is None or query.server in self._forks:
+            if mark is None or query.server in self.forked:
                 return False
             return self._holds(mark) and self._holds_session(query)
 
@@ -129,12 +129,12 @@ class Histories:
         """Check a relay of this cluster; `on_fork` is called, now or later, if it has diverged."""
 
         def conclude(held: bool) -> None:
-            fork = self._forks.get(incoming.peer)
+            fork = self.forked.get(incoming.peer)
             if not held:
                 self._note_fork(incoming, beacon, now)
                 on_fork(incoming, now)
             elif fork and mark and mark.log_index > max(fork.commit, self._node.log.base.index):
-                del self._forks[incoming.peer]  # it has since read new records of this log
+                del self.forked[incoming.peer]  # it has since read new records of this log
 
         mark = decode_mark_untrusted(beacon.mark)
         if beacon.forked == self._node.self_id:
@@ -144,10 +144,10 @@ class Histories:
 
     def _note_fork(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         peer, name = incoming.peer, beacon.server_name
-        if self._forks.pop(peer, None) is None and len(self._forks) >= self._forks_max:
-            del self._forks[next(iter(self._forks))]
+        if self.forked.pop(peer, None) is None and len(self.forked) >= self._most_forks:
+            del self.forked[next(iter(self.forked))]
         server = ServerInfo(peer, name, incoming.address, beacon.role, beacon.log_index, False)
-        self._forks[peer] = _Fork(server, now, self._node.commit)
+        self.forked[peer] = _Fork(server, now, self._node.commit)
         if self._alarms.allows(peer, now):
             host, port = incoming.address
             self._log(
@@ -160,4 +160,4 @@ class Histories:
     def forks(self) -> tuple[ServerInfo, ...]:
         """The diverged servers that were heard recently."""
         since = self._node.now - self._silence_us
-        return tuple([each.server for each in self._forks.values() if each.heard_at >= since])
+        return tuple([each.server for each in self.forked.values() if each.heard_at >= since])

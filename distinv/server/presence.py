@@ -50,6 +50,7 @@ class Presence:
         self.announce_at = now
         self.server_list = ServerList(context, front, now)
         self.histories = Histories(context, front)
+        self.server_list.forked = self.histories.forked
         self._key_users = KeyUsers(front, context.endpoint, self.server_list.name_of)
         self._alarms = RateLimit(timing.alarm_us, limits.servers_max)
         """By the other cluster's id."""

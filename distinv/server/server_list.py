@@ -7,6 +7,8 @@ connected to it, as it is from where it stands: without a leader it says so, and
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from attrs import frozen
 from msgspec.structs import replace
 
@@ -43,6 +45,8 @@ class ServerList:
         self._settings = context.settings
         self._timing = context.timing
         self._limits = context.limits
+        self.forked: Container[int] = ()
+        """Servers that a copied log still names, although they belong to another history."""
         self._heard: dict[NodeId, _Heard] = {}
         """The servers heard last."""
         self._told: Servers | None = None
@@ -204,6 +208,7 @@ class ServerList:
                 False,
             )
             for each in members.known(time_us)
+            if each.sender.node not in self.forked
         }
 
     def _address_of(self, sender: Sender) -> Address | None:

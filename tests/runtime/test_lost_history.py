@@ -15,6 +15,7 @@ from distinv import (
     InventoryClient,
     InventoryStore,
     LiveStock,
+    NoServer,
     OutcomeUnknown,
     Unavailable,
     UnknownCount,
@@ -240,6 +241,33 @@ class TestSharedLog:
             await till.ship({"TEA": 1})
             async with site.client(COPY) as staging:
                 assert await staging.available("TEA") == 100
+
+    @pytest.mark.parametrize("servers_meet", [False, True])
+    async def test_client_of_the_copy_does_not_move_to_the_original(self, servers_meet):
+        """The copied log names the original's servers."""
+        async with shop() as (site, service), AsyncExitStack() as stack:
+            if not servers_meet:
+                site.network.connects = lambda *ends: set(ends) != {LIVE, COPY}
+            await site.start(COPY, copy_of(service))
+            staging = [await stack.enter_async_context(site.client(COPY)) for _ in range(12)]
+            for client in staging:
+                await client.status(digest=False)
+            await anyio.sleep(70)
+            for client in staging:
+                await client.ship({"MUG": 1})
+            async with site.client(LIVE) as till:
+                assert await till.available("MUG") == 100
+
+    async def test_outage_beside_another_cluster_of_the_name_is_no_restore(self):
+        async with shop() as (site, service), site.client() as client:
+            await client.ship({"MUG": 1})
+            await site.start(COPY, copy_of())
+            await anyio.sleep(70)  # the client looks for servers now and then
+            await client.level("MUG")
+            await site.stop(LIVE)
+            with pytest.raises(NoServer, match="Another cluster of this name") as caught:
+                await client.level("MUG")
+            assert caught.type is NoServer
 
     async def test_servers_and_doctor_report_a_copy(self, caplog):
         async with shop() as (site, service):
