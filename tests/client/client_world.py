@@ -21,6 +21,8 @@ from distinv.wire.messages import (
     Beacon,
     ClusterDissolved,
     EndSession,
+    HistoryAnswer,
+    HistoryQuery,
     Message,
     NotTaken,
     OpenSession,
@@ -189,6 +191,8 @@ class FakeServer:
         match message:
             case Ping():
                 self.send(peer, Pong(message.number, leader, leader_address))
+            case HistoryQuery():
+                self.send(peer, HistoryAnswer(message.mark, True))
             case OpenSession() if leads:
                 self.send(peer, SessionOpened(message.nonce, world.log.open(message.nonce)))
             case OpenSession():

@@ -131,7 +131,7 @@ def values(owner: type, name: str, hint: Any) -> st.SearchStrategy[Any]:
     """Values that a field may have on the wire."""
     if (owner, name) == (ReadIndexReply, "index"):
         return numbers | st.just(-1)
-    if name in ("hash", "digest", "fingerprint") and hint is bytes:
+    if name in ("hash", "digest", "fingerprint", "key", "mark") and hint is bytes:
         return hashes
     if hint in FIELDS:
         return FIELDS[hint]

@@ -259,7 +259,7 @@ class TestSharedLog:
                 assert await till.available("MUG") == 100
 
     async def test_outage_beside_another_cluster_of_the_name_is_no_restore(self):
-        async with shop() as (site, service), site.client() as client:
+        async with shop() as (site, _), site.client() as client:
             await client.ship({"MUG": 1})
             await site.start(COPY, copy_of())
             await anyio.sleep(70)  # the client looks for servers now and then
