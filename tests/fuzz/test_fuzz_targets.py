@@ -175,7 +175,7 @@ def test_a_seed_is_a_run(name: str) -> None:
 def test_the_insider_reaches_what_lies_behind_the_seal() -> None:
     """The seeds depend on the fields of the messages: a new field may need others."""
     reached: set[str] = set()
-    for seed in (28, 38):
+    for seed in (2, 4):
         report = campaign.run_seed("insider", seed, 6_000)
         assert report.outcomes["taken"] > report.outcomes["dropped"]
         reached |= {table for table, size in report.sizes.items() if size}

@@ -162,6 +162,7 @@ class TestSharedLog:
             tills = [await stack.enter_async_context(site.client(name="till")) for _ in range(9)]
             for till in tills:
                 await till.ship({"MUG": 1})
+                await till.level("MUG")  # three records each, so that some positions coincide
             await go_back(site, backup)
             confirmed = 0
             for till in tills:
