@@ -15,7 +15,7 @@ from distinv.limits import TOLD_SINCE, differences, told
 from distinv.rate_limit import RateLimit
 from distinv.server.machine import Machine
 from distinv.sharedlog.relay import Relay
-from distinv.wire.batch import Agreement, LogCommand
+from distinv.wire.batch import KEY_DROPS_SINCE, Agreement, KeyDrop, LogCommand
 from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.messages import Beacon
 
@@ -52,7 +52,10 @@ class AgreementProposer:
             return commands
         agreed = present.protocol >= AGREEMENTS_SINCE
         if isinstance(node, Relay) and agreed and not node.may_change_agreement:
-            return commands
+            if present.protocol >= KEY_DROPS_SINCE:
+                return commands
+            # A key drop must follow the agreement that allows it. Its client asks again.
+            return [each for each in commands if not isinstance(each, KeyDrop)]
         self._asked = node.leader_ballot, wanted
         return [wanted, *commands]
 

@@ -51,14 +51,14 @@ class ClusterKeys:
                 self.change("use", kept[0])
                 self.change("drop", key)
 
-    def on_request(self, message: KeyRequest) -> KeyAnswer:
-        """Raises StorageError."""
-        keyring, public, refusal = self.keyring, b"", ""
+    def on_request(self, message: KeyRequest, refusal: str = "") -> KeyAnswer:
+        """With a `refusal`, no key is changed. Raises StorageError."""
+        keyring, public = self.keyring, b""
         if keyring is None:
             refusal = "it has no cluster key"
         elif message.step == "offer":
             public = keyring.offer()
-        else:
+        elif not refusal:
             refusal = self.change(message.step, message.key)
         return KeyAnswer(message.number, self._node, self._settings.server_name, public, refusal)
 

@@ -32,6 +32,8 @@ CONTROL_MESSAGES = (Ping, StatusRequest, AdminRequest, KeyRequest)
 _DIGEST = b""
 """The kind of background job that computes the inventory digest."""
 
+_NOT_CURRENT = "it has not read the log to its end: give the command again when it has caught up"
+
 
 class Control:
     def __init__(
@@ -75,7 +77,22 @@ class Control:
             case AdminRequest():
                 self._on_admin_request(client, message, now)
             case KeyRequest():
-                self._send(client, self.keys.on_request(message), now)
+                self._on_key_request(client, message, now)
+
+    def _on_key_request(self, client: NodeId, message: KeyRequest, now: int) -> None:
+        """A key is added only after a barrier: the client's own key may have been dropped."""
+        node, keys, dropped = self._node, self.keys, self.keys.dropped
+
+        def decide() -> None:
+            refusal = "" if keys.dropped == dropped else _NOT_CURRENT
+            self._send(client, keys.on_request(message, refusal), node.now)
+
+        if message.step != "add" or node.birth is not None:
+            self._send(client, keys.on_request(message), now)
+        elif node.leader is None:
+            self._send(client, keys.on_request(message, _NOT_CURRENT), now)
+        else:
+            self._front.reads.after_barrier(None, message.number, decide)
 
     def _on_admin_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
         if message.what == "check":

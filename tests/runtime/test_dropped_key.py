@@ -91,3 +91,18 @@ async def test_only_the_cluster_key_drops_a_key_and_never_the_one_in_use(tmp_pat
             async with shop.client(None, key=key) as client:
                 with pytest.raises(error):
                     await client._admin_request("drop_key", None, None, name=key_print(OLD))
+
+
+async def test_relay_takes_no_new_key_before_it_has_read_the_log(tmp_path):
+    """It would keep that key after the drop, and sell to the holder of the dropped one."""
+    service = MemoryLogService()
+    shop = MemoryCluster(tmp_path, key=OLD, bind="127.0.0.1", log=service.open)
+    async with running(shop.server(0)):
+        async with running(shop.server(1)) as (stopped,):
+            await stopped.stop()
+        await rotate(shop)
+    service.stop()
+    async with shop.server(1) as relay, shop.client("former", key=OLD) as former:
+        with pytest.raises(InvalidRequest, match="has not read the log"):
+            await former.add_key(bytes([7] * 32))
+        assert keys_of(relay) == [key_print(OLD)]

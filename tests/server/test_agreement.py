@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -17,9 +18,11 @@ from distinv.inventory.protocol.outcomes import Declined, Refused
 from distinv.inventory.protocol.queries import decode_answer
 from distinv.server.agreement import AgreementProposer
 from distinv.server.front import EarlierClients
+from distinv.sharedlog.relay import Relay
 from distinv.wire.batch import (
     Agreement,
     CloseSession,
+    KeyDrop,
     LogCommand,
     OpenCommand,
     SessionCommand,
@@ -72,6 +75,16 @@ def test_nothing_is_settled_while_a_later_protocol_may_come() -> None:
     proposer = AgreementProposer(leader, Limits())  # type: ignore[arg-type]
     assert ordered(proposer, machine) == [OPEN]
     assert proposer.settled_in == NO_BALLOT, "a server may be upgraded in this leadership"
+
+
+def test_a_relay_appends_no_key_drop_before_the_agreement_that_allows_it() -> None:
+    relay = Mock(Relay, serving=True, cluster_protocol=3, protocol=3, leader_ballot=BALLOT)
+    proposer, machine = AgreementProposer(relay, Limits()), Mock(agreement=Agreement(2))
+    drop = KeyDrop(b"gone")
+    relay.may_change_agreement = False
+    assert proposer.before([drop, OPEN], machine) == [OPEN]
+    relay.may_change_agreement = True
+    assert proposer.before([drop, OPEN], machine) == [Agreement(3), drop, OPEN]
 
 
 def test_who_does_not_serve_asks_for_nothing() -> None:
