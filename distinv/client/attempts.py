@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Awaitable, Callable
 from hashlib import blake2b
 from typing import TypeAlias, TypeVar
@@ -133,6 +133,8 @@ class Attempts:
     def __init__(self, cluster_name: str, cluster_id: Callable[[], int] = lambda: 0) -> None:
         self._cluster_name = cluster_name
         self._cluster_id = cluster_id
+        self._in_flight = Counter[str]()
+        """This client's own calls, by key."""
 
     def begin(self, key: str) -> Attempt:
         """Note a call before it is sent. `end` must follow, exactly once."""
@@ -140,6 +142,7 @@ class Attempts:
             entry = _TABLE.enter((self._cluster_name, key))
             entry.in_flight += 1
             _TABLE.in_flight += 1
+            self._in_flight[key] += 1
             return Attempt(key, entry, entry.events, entry.in_flight == 1)
 
     def end(self, attempt: Attempt, error: DistinvError | None) -> DistinvError | None:
@@ -151,6 +154,9 @@ class Attempts:
         with _TABLE.lock:
             entry.in_flight -= 1
             _TABLE.in_flight -= 1
+            self._in_flight[key] -= 1
+            if not self._in_flight[key]:
+                del self._in_flight[key]
             if error is not None and not isinstance(error, OutcomeUnknown):
                 error = self._checked(key, error)
             if error is None or isinstance(error, OutcomeUnknown):
@@ -182,6 +188,11 @@ class Attempts:
             return error
         with _TABLE.lock:
             return self._checked(key, error)
+
+    def has_overtaken(self, attempt: Attempt) -> bool:
+        """Return whether an earlier call of another client may still be in flight with the key."""
+        with _TABLE.lock:
+            return not attempt.was_first and attempt.entry.in_flight > self._in_flight[attempt.key]
 
     def abandoned(self, key: str) -> list[str]:
         """Return the session keys of the attempts that a fence has to decide."""

@@ -584,15 +584,20 @@ class InventoryClient(AsyncInventory):
             value = call.value(completion.value)
         except DistinvError as error:
             if is_refusal(error):
-                await self._confirm(error, attempt.key, deadline)
+                await self._confirm(error, attempt, deadline)
                 self._attempts.settle(attempt, error)
             raise
         self._attempts.settle(attempt, value)
         return value
 
-    async def _confirm(self, refusal: Refusal, key: str, deadline: int) -> None:
-        """Raise OutcomeUnknown if an abandoned attempt may be applied after this refusal."""
-        if isinstance(refusal, IdempotencyKeyReused) or not self._attempts.abandoned(key):
+    async def _confirm(self, refusal: Refusal, attempt: Attempt, deadline: int) -> None:
+        """Raise OutcomeUnknown if an earlier attempt may be applied after this refusal."""
+        key = attempt.key
+        if isinstance(refusal, IdempotencyKeyReused):
+            return
+        if self._attempts.has_overtaken(attempt):
+            raise still_unknown(key, refusal) from refusal
+        if not self._attempts.abandoned(key):
             return
         try:
             await self._fence(key, deadline)

@@ -186,6 +186,17 @@ async def test_delayed_attempt_is_not_applied_after_a_negative_answer(answer: st
         assert (await other.level("MUG")).on_hand == 11
 
 
+async def test_refusal_is_not_final_while_another_client_has_the_key_in_flight() -> None:
+    async with stocked() as (cluster, till), cluster.client() as other:
+        delay = Delay(till)
+        begun = await till._begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 30)
+        with pytest.raises(OutcomeUnknown):
+            await ship(other, 11)
+        await other.receive({"MUG": 1})
+        await delay.deliver()
+        assert (await till._end(begun)).idempotency_key == KEY
+
+
 async def test_resolve_does_not_answer_none_while_a_call_is_in_flight() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         Delay(till)
