@@ -109,7 +109,7 @@ async def core_shares(
     client: InventoryClient, port: int, pids: list[int], count: int, seconds: float
 ) -> list[float]:
     """Per cent of a core for each process, with so many streams. Each must get every sale."""
-    streams = [Connection(b'"reference":"streamed"') for _ in range(count)]
+    streams = [Connection(b"event: change") for _ in range(count)]
     for stream in streams:
         await stream.open(port)
         stream.transport.write(b"GET /watch HTTP/1.1\r\nHost: localhost\r\n\r\n")
