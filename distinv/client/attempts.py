@@ -172,7 +172,7 @@ class Attempts:
     def settle(self, attempt: Attempt, answer: object) -> None:
         """Note that the caller of an ended call gets `answer`: a value, or a refusal."""
         if isinstance(answer, Reservation | Count) and answer.replayed:
-            return  # The call goes on to read it again, and that can still fail.
+            return  # The call then reads it again, and that can still fail.
         if attempt.was_first or not isinstance(answer, DistinvError):
             with _TABLE.lock:
                 self._settle(attempt.key, attempt.entry, attempt.events)

@@ -73,7 +73,7 @@ class WatchToken:
     number: int
     parts: int | None = None
     checksum: int | None = None
-    """Of the last row up to this place. After a restore, the place holds another row."""
+    """The checksum of the last row up to this place, which a restore may replace."""
 
     def __str__(self) -> str:
         parts = "" if self.parts is None else f".{self.parts}"

@@ -97,7 +97,7 @@ class LoopThread:
     @overload
     def call(self, function: Callable[..., T], /, *arguments: Any) -> T: ...
     def call(self, function: Callable[..., Any], /, *arguments: Any) -> Any:
-        """Call a function in the loop and wait for it. It goes on if the wait is interrupted."""
+        """Call a function in the loop and wait for it. It continues if the wait is interrupted."""
         job = self._wait_for(partial(function, *arguments))
         if job.error is not None:
             raise job.error

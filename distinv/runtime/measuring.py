@@ -87,7 +87,7 @@ class Measurements:
 
 
 def disk_space(path: str) -> DiskSpace | None:
-    """Of the file system that holds `path`. May block: call it in a thread."""
+    """Measure the file system that holds `path`. May block: call it in a thread."""
     try:
         usage = shutil.disk_usage(path)
     except OSError:

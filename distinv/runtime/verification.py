@@ -45,7 +45,7 @@ def verify(path: Path) -> Verified:
     """Derive levels, reservations, stocktakes, keys and items from the ledger, and compare.
 
     `path` is a server's data directory, or the file of an `InventoryStore`. The check covers
-    everything that the server has applied; it goes on meanwhile. Raises ConfigError when there is
+    everything that the server has applied; it keeps running. Raises ConfigError when there is
     no store, StorageError when it cannot be opened: that says nothing about what is in it.
     """
     with telling(path):

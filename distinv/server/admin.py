@@ -54,7 +54,7 @@ class AdminRequests:
         return out
 
     def denies(self, client: NodeId, request: AdminRequest, situation: Situation) -> bool:
-        """Whether the client's credential does not allow the request; then the client is told."""
+        """Whether the client's credential forbids the request; if so, send the denial."""
         claims = self._permissions.holders.get(client)
         if claims is None:
             return False

@@ -93,7 +93,7 @@ class Machine(Protocol):
         ...
 
     def ledger_checksum(self, seq: int, number: int) -> int | None:
-        """Of the last ledger row up to that place; None if the ledger ends before it."""
+        """Return the checksum of the last ledger row up to that place; None beyond the end."""
         ...
 
     def has_lost(self, seq: int) -> bool:

@@ -196,7 +196,7 @@ class ServerList:
         return next((info for info in told if info.node == server), None)
 
     def _as_announced(self, relay: Relay) -> dict[int, ServerInfo]:
-        """What the shared log says."""
+        """Return the servers that the shared log names."""
         members, time_us = relay.members, relay.time_us
         return {
             each.sender.node: ServerInfo(

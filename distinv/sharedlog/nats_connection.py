@@ -27,7 +27,7 @@ HEADER_BYTES = 100
 _PAYLOAD_BYTES_MIN = 2_048
 """Every call of JetStream's API, and every record without commands, fits into this."""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
-"""What versions of OpenSSL call a greeting in plain text."""
+"""OpenSSL's errors for a greeting in plain text, which differ by version."""
 
 Json = dict[str, Any]
 
@@ -108,7 +108,7 @@ class Connection:
 
     @property
     def max_payload(self) -> int:
-        """Of the server, the account and the user. A later change is not always announced."""
+        """The lowest limit of server, account and user. A later change is not always announced."""
         announced = self._client.info.get("max_payload", 0)
         return (
             min(announced, self._client.max_payload) if announced > 0 else self._client.max_payload

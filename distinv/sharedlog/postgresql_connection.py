@@ -86,7 +86,7 @@ class Connection:
         self.host = host
         self.address = address
         self.read_only = read_only
-        """What its user needs. The role may have more privileges."""
+        """The privileges that its user needs. The role may have more privileges."""
         self.notifications: deque[bytes] = deque(maxlen=_NOTIFICATIONS_MAX)
         self.is_pooled = False
         self.lost_session = False

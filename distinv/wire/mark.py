@@ -29,7 +29,7 @@ class Mark(NamedTuple):
     number: int
     """With `seq`, the end of the ledger: expiries after the last command are numbered from 1."""
     checksum: int
-    """Of the last ledger row. Identifies the history after the log has been compacted."""
+    """The last ledger row's checksum identifies the history after the log is compacted."""
 
     def encode(self) -> bytes:
         return _LAYOUT.pack(*self)

@@ -537,7 +537,7 @@ class LogStatus(msgspec.Struct, frozen=True, array_like=True):
 
 
 class DiskSpace(msgspec.Struct, frozen=True, array_like=True):
-    """Of the file system that holds a server's data directory."""
+    """The space on the file system that holds a server's data directory."""
 
     free_bytes: Number
     total_bytes: Number

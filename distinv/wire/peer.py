@@ -59,7 +59,7 @@ class Peer:
         """When it may move again as often as ever."""
         self.heard_at = now
         self.is_client = False
-        """It speaks up whenever it waits for something, so its silence may suspend the link."""
+        """A client sends whenever it waits for something, so its silence may suspend the link."""
         self.suspended = False
         """The stream to it rests until it is heard again. Nothing is dropped."""
         self.handshake = Handshake(context.random, context.limits.replay_window, context.speaks)

@@ -94,7 +94,7 @@ async def test_only_the_cluster_key_drops_a_key_and_never_the_one_in_use(tmp_pat
 
 
 async def test_relay_takes_no_new_key_before_it_has_read_the_log(tmp_path):
-    """It would keep that key after the drop, and sell to the holder of the dropped one."""
+    """The server would keep that key after the drop, and sell to the holder of the dropped one."""
     service = MemoryLogService()
     shop = MemoryCluster(tmp_path, key=OLD, bind="127.0.0.1", log=service.open)
     async with running(shop.server(0)):

@@ -1,4 +1,4 @@
-"""What root does to a data directory leaves it usable for the server's own user."""
+"""Commands run as root leave a data directory usable for the server's own user."""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ from distinv.wire.batch import session_id
 
 
 def failures(runs, *, shared_log):
-    """Of small runs that have no fault but the restore."""
+    """Yield the failures of small runs that have no fault but the restore."""
     for seed in islice(count(LATER_SEEDS + 1, 2), runs):
         plan = draw_plan(seed, hostile=False)
         plan = evolve(plan, faults=(), heal_all=True, shared_log=shared_log, duration_us=300_000)

@@ -26,7 +26,7 @@ def chat(network: Network, a: Host, b: Host, seconds: int) -> None:
 
 
 def largest_datagram(network: Network, a: Host, b: Host) -> int:
-    """Of those in which a large message leaves."""
+    """Return the size of the largest datagram that carries a large message."""
     network.recorded = []
     a.send(b, LARGE)
     largest = max(len(data) for _, _, data in network.recorded)

@@ -609,7 +609,7 @@ class StateMachine:
         return *place, self.ledger_checksum(*place) or 0
 
     def ledger_checksum(self, seq: int, number: int) -> int | None:
-        """Of the last ledger row up to that place; None if the ledger ends before it."""
+        """Return the checksum of the last ledger row up to that place; None beyond the end."""
         ledger = self._tables.ledger
         if (seq, number) > ledger.end(self.seq):
             return None

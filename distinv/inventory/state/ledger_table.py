@@ -145,7 +145,7 @@ class LedgerTable:
         return read_record(self._database, seq)
 
     def checksum(self, place: Place) -> int:
-        """Of the last row at or before a place; 0 if there is none."""
+        """Return the checksum of the last row at or before a place; 0 if there is none."""
         for lines in (self.new, self._written):
             if at := bisect_right(lines, place, key=_place_of):
                 return row_checksum(lines[at - 1][2], lines[at - 1][4])
