@@ -252,8 +252,9 @@ def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> 
     """Whether the server's history differs from the token's. Only a local read may lag."""
     if token.checksum is None:
         return False
-    if linearizable and token.seq > answer.seq:
-        return True
+    has_not_reached = answer.start_checksum is not None and answer.end_checksum is None
+    if has_not_reached or token.seq > answer.seq:
+        return linearizable
     if token.parts is None:
         return answer.start_checksum not in (None, token.checksum)
     if not answer.rows:  # the token's own row should have come again

@@ -421,3 +421,18 @@ def test_token_inside_a_lost_row_fails_although_no_row_follows(tmp_path):
             store.ship({"MUG": 9})
         with pytest.raises(WatchCompacted):
             next(store.watch(after=token))
+
+
+def test_token_of_a_lost_expiry_fails_although_its_seq_exists(tmp_path):
+    path, now_us = tmp_path / "shop.db", 1_800_000_000_000_000
+    with InventoryStore(path, clock=lambda: now_us) as store:
+        store.put_item("MUG")
+        store.receive({"MUG": 5})
+        store.reserve({"MUG": 1}, ttl=60)
+    earlier = path.read_bytes()
+    with InventoryStore(path, clock=lambda: now_us + 90_000_000) as store:
+        expiry = next(store.watch(after=3))
+    assert expiry.kind == "expire"
+    path.write_bytes(earlier)
+    with InventoryStore(path, clock=lambda: now_us) as store, pytest.raises(WatchCompacted):
+        next(store.watch(after=expiry.token))

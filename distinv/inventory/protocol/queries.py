@@ -291,8 +291,8 @@ class History(ArrayStruct, frozen=True, tag=12):
     rows: tuple[HistoryRow, ...]
     start_checksum: int | None = None
     end_checksum: int | None = None
-    """The `row_checksum` of the last row up to the place asked for, and up to `end`. None: the
-    server has not come that far, or speaks protocol 2."""
+    """The `row_checksum` of the last row up to the place asked for, and up to `end`. The second
+    is None if the server has not come that far; both are if it speaks protocol 2."""
     lost: bool = False
     """The place asked for belongs to a history that a restore has replaced."""
 

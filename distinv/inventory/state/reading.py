@@ -346,7 +346,7 @@ class Reader:
                 rows.append(HistoryRow(*line))
                 room_bytes -= size
         if after > end:
-            return History(self.seq, self.cluster, oldest, after, ())
+            return History(self.seq, self.cluster, oldest, after, (), ledger.checksum(end))
         checksums = ledger.checksum(after), ledger.checksum(end)
         return History(self.seq, self.cluster, oldest, end, tuple(rows), *checksums)
 
