@@ -64,6 +64,15 @@ def test_a_disk_does_not_rot_when_the_voters_are_about_to_become_fewer() -> None
     assert rots(run, 1)
 
 
+def test_the_second_server_to_be_removed_may_outlast_the_first_change() -> None:
+    """Removing the first leaves three voters, which may include both rotten disks."""
+    run = born(5)
+    assert rots(run, 3)
+    assert removed(run, 0)
+    assert removed(run, 2)
+    assert not rots(run, 2)
+
+
 def test_who_is_evicted_makes_the_voters_fewer_too() -> None:
     run = born(5, evict_us=300_000)
     assert rots(run, 0)

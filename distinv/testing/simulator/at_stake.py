@@ -91,7 +91,9 @@ class AtStake:
             if self._evicts:
                 count = min(count, self._limits.voters_min)
             elsewhere = eligible - set(voters)  # they look well, and may yet be given a vote
-            if _present(stay, lost) + len(elsewhere) > count - majority(count):
+            # Requests are carried out one at a time: the first set may hold the others' subjects.
+            kept = voters if len(voters) - len(stay) > 1 else stay
+            if _present(kept, lost) + len(elsewhere) > count - majority(count):
                 return False
         return True
 
