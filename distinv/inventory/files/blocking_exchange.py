@@ -225,12 +225,17 @@ def _settle(
             job.settled(batch, decode_effects(row.seq, row.body))
             return
         except (Rejected, NotFound, InvalidRequest) as refusal:
-            if isinstance(refusal, TooManyLines) and job.kind.name == "items" and rest.rows[1:]:
+            # Without a seq, a server has refused the command as a whole, such as for its size.
+            whole = type(refusal) is InvalidRequest and refusal.seq is None
+            too_large = whole or isinstance(refusal, TooManyLines)
+            if too_large and job.kind.name == "items" and rest.rows[1:]:
                 for half in rest.halves():
                     if skip or not job.tally.refused:
                         begun = inventory._begin(job.command(half), None)
                         _settle(inventory, job, half, begun, skip=skip)
                 return
+            if whole and rest.rows[1:]:
+                raise  # no row is to blame, so none may be skipped
             if isinstance(refusal, NotFound | ItemDiscontinued):
                 skus = list({row.sku: None for row in rest.rows})
                 places = list({row.location: None for row in rest.rows})
