@@ -595,9 +595,15 @@ class InventoryClient(AsyncInventory):
         key = attempt.key
         if isinstance(refusal, IdempotencyKeyReused):
             return
+
+        async def pause() -> None:
+            if monotonic_us() >= deadline:
+                raise still_unknown(key, refusal) from refusal
+            await anyio.sleep(RETRY_AFTER / 10)
+
         if self._attempts.has_overtaken(attempt):
-            raise still_unknown(key, refusal) from refusal
-        if not self._attempts.abandoned(key):
+            await self._attempts.wait_for_others(attempt, pause)
+        elif not self._attempts.abandoned(key):
             return
         try:
             await self._fence(key, deadline)

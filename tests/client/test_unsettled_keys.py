@@ -186,15 +186,39 @@ async def test_delayed_attempt_is_not_applied_after_a_negative_answer(answer: st
         assert (await other.level("MUG")).on_hand == 11
 
 
+async def test_simultaneous_calls_with_one_key_all_get_the_refusal() -> None:
+    async def refused(client: InventoryClient) -> None:
+        with pytest.raises(InsufficientStock):
+            await ship(client, 11)
+
+    async with stocked() as (cluster, till), cluster.client() as other:  # noqa: SIM117
+        async with anyio.create_task_group() as group:
+            for client in (till, other) * 3:
+                group.start_soon(refused, client)
+
+
 async def test_refusal_is_not_final_while_another_client_has_the_key_in_flight() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
         begun = await till._begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 30)
         with pytest.raises(OutcomeUnknown):
-            await ship(other, 11)
+            await other.ship({"MUG": 11}, idempotency_key=KEY, timeout=0.2)
         await other.receive({"MUG": 1})
         await delay.deliver()
         assert (await till._end(begun)).idempotency_key == KEY
+
+
+async def test_refusal_waits_until_the_call_in_flight_can_no_longer_be_applied() -> None:
+    async with stocked() as (cluster, till), cluster.client() as other:
+        delay = Delay(till)
+        begun = await till._begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 2)
+        with pytest.raises(InsufficientStock):
+            await ship(other, 11)
+        await other.receive({"MUG": 1})
+        await delay.deliver()
+        with pytest.raises(OutcomeUnknown):
+            await till._end(begun)
+        assert await other.available("MUG") == 11
 
 
 async def test_resolve_does_not_answer_none_while_a_call_is_in_flight() -> None:

@@ -17,6 +17,7 @@ from plain_inventory import Operation, PlainInventory, Row
 from plain_kit import KEYS, LIMITS, OPENING, TRADES, calls_of, operations, plain, reworded, told
 
 from distinv import InventoryClient, config
+from distinv.client.attempts import Attempts
 from distinv.errors import DistinvError
 from distinv.model import Change, Progress
 from distinv.testing import MemoryCluster, jumping_clock
@@ -95,6 +96,7 @@ async def live_through(day: Sequence[Hour]) -> Records:
         cluster.client() as other,
         anyio.create_task_group() as watching,
     ):
+        other._attempts = Attempts("another process")  # it knows nothing of the first till's keys
         watching.start_soon(records.watch, other)
         await records.send(one, Sent(OPENING, None))
         for hour in day:
