@@ -55,8 +55,6 @@ _ADVICE = "Send it again with the same key, or ask `resolve(error.idempotency_ke
 @define(eq=False)
 class _Key:
     in_flight: int = 0
-    waiting: int = 0
-    """Calls in flight that hold a refusal, and wait for the answers of the others."""
     events: int = 0
     """Counts attempts and interruptions. An answer cannot settle those that came after its own."""
     doubts: dict[int, dict[int, int]] = Factory(dict)
@@ -195,18 +193,6 @@ class Attempts:
         """Return whether an earlier call of another client may still be in flight with the key."""
         with _TABLE.lock:
             return not attempt.was_first and attempt.entry.in_flight > self._in_flight[attempt.key]
-
-    async def wait_for_others(self, attempt: Attempt, pause: Callable[[], Awaitable[None]]) -> None:
-        """Wait until every call with the key has an answer. They may run in other event loops."""
-        entry = attempt.entry
-        with _TABLE.lock:
-            entry.waiting += 1
-        try:
-            while entry.in_flight > entry.waiting:
-                await pause()
-        finally:
-            with _TABLE.lock:
-                entry.waiting -= 1
 
     def abandoned(self, key: str) -> list[str]:
         """Return the session keys of the attempts that a fence has to decide."""

@@ -595,14 +595,11 @@ class InventoryClient(AsyncInventory):
         key = attempt.key
         if isinstance(refusal, IdempotencyKeyReused):
             return
-
-        async def pause() -> None:
-            if monotonic_us() >= deadline:
-                raise still_unknown(key, refusal) from refusal
-            await anyio.sleep(RETRY_AFTER / 10)
-
         if self._attempts.has_overtaken(attempt):
-            await self._attempts.wait_for_others(attempt, pause)
+            while self._attempts.has_overtaken(attempt):  # that call may be in another event loop
+                if monotonic_us() >= deadline:
+                    raise still_unknown(key, refusal) from refusal
+                await anyio.sleep(RETRY_AFTER / 10)
         elif not self._attempts.abandoned(key):
             return
         try:
