@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from distinv.bounds import HASH_BYTES
+from distinv._util.field_types import HASH_BYTES
 from distinv.entry import (
     NO_BALLOT,
     ORIGIN,
@@ -229,14 +229,17 @@ def flip_bit(path: Path, at: int, bit: int) -> None:
 
 
 def killed_after(count: int, work: Callable[[Callable[[int], None]], None]) -> int:
-    """Kill a process once it has said `count`; the last number that it said."""
+    """Kill a process during the step that follows report number `count`; its last report.
+
+    The process waits at its next report, so the outcome does not depend on how fast it runs.
+    """
     reading, writing = os.pipe()
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)  # a fork beside threads, at one's risk
         child = os.fork()
     if child == 0:
         try:
-            work(lambda number: _say(writing, number))
+            work(lambda number: _say(writing, number, count))
         finally:
             os._exit(1)
     os.close(writing)
@@ -251,5 +254,7 @@ def killed_after(count: int, work: Callable[[Callable[[int], None]], None]) -> i
     return last
 
 
-def _say(writing: int, number: int) -> None:
+def _say(writing: int, number: int, count: int) -> None:
     os.write(writing, b"%d\n" % number)
+    while number > count:
+        signal.pause()
