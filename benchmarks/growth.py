@@ -19,9 +19,9 @@ import anyio.to_thread
 
 from benchmarks.figures import show_figures, summary
 from distinv import calls
+from distinv.api.calls import Call
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
 from distinv.inventory.apply.machine import Applied, StateMachine
-from distinv.inventory.calls import Call
 from distinv.wire.batch import LogCommand, OpenCommand, SessionCommand, encode_batch
 
 SKUS = 5_000

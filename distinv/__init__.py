@@ -14,10 +14,13 @@ from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from distinv import calls
+    from distinv.api.locations import LocationReopenedWarning
+    from distinv.api.store import InventoryStore
     from distinv.client.client import InventoryClient
     from distinv.client.live import LiveStock
     from distinv.client.status import ClusterStatus, KnownServer, ServerStatus
     from distinv.config import Config, FaultSettings, Limits, Network, Timing
+    from distinv.credentials.key_file import new_key
     from distinv.errors import (
         AlreadyExists,
         BadDatagram,
@@ -64,9 +67,6 @@ if TYPE_CHECKING:
         WatchCompacted,
         WrongEventLoop,
     )
-    from distinv.inventory.locations import LocationReopenedWarning
-    from distinv.inventory.store import InventoryStore
-    from distinv.key_file import new_key
     from distinv.model import (
         MAIN,
         AttributeValue,
@@ -154,8 +154,8 @@ _HOMES = {
     "WatchCompacted": "distinv.errors",
     "WrongEventLoop": "distinv.errors",
     "LiveStock": "distinv.client.live",
-    "LocationReopenedWarning": "distinv.inventory.locations",
-    "InventoryStore": "distinv.inventory.store",
+    "LocationReopenedWarning": "distinv.api.locations",
+    "InventoryStore": "distinv.api.store",
     "MAIN": "distinv.model",
     "AttributeValue": "distinv.model",
     "Change": "distinv.model",
@@ -189,7 +189,7 @@ _HOMES = {
     "hookimpl": "distinv.plugins.hookspecs",
     "Plugins": "distinv.plugins.manager",
     "Cluster": "distinv.runtime.cluster",
-    "new_key": "distinv.key_file",
+    "new_key": "distinv.credentials.key_file",
 }
 """Where each public name lives."""
 

@@ -9,7 +9,7 @@ Each takes what the method of its name does, but for `timeout` and `idempotency_
 
 from __future__ import annotations
 
-from distinv.inventory.calls import (
+from distinv.api.calls import (
     Call,
     adjust,
     apply_count,

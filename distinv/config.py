@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from attrs import evolve, fields, frozen
 
-from distinv.bounds import NUMBER_MAX
+from distinv._util.field_types import NUMBER_MAX
 from distinv.errors import ConfigError
 
 MILLISECOND = 1_000

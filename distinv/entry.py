@@ -15,7 +15,7 @@ from typing import Annotated, NamedTuple, NewType
 
 import msgspec
 
-from distinv.bounds import HASH_BYTES, ITEMS_MAX, Hash, Number, Text
+from distinv._util.field_types import HASH_BYTES, ITEMS_MAX, Hash, Number, Text
 
 NodeId = NewType("NodeId", int)
 """A process: a random integer of 1..2**63-1, chosen once and kept on disk by a server."""

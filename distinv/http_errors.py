@@ -11,6 +11,7 @@ from http import HTTPStatus
 from math import ceil
 from typing import Any, NamedTuple
 
+from distinv.api.json_values import plain_error
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
@@ -25,7 +26,6 @@ from distinv.errors import (
     VersionMismatch,
     WatchCompacted,
 )
-from distinv.json_values import plain_error
 
 RETRY_AFTER_S = 1
 

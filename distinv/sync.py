@@ -24,6 +24,12 @@ import anyio.lowlevel
 from anyio.from_thread import BlockingPortal
 from attrs import frozen
 
+from distinv.api.asks import Ask, ReadOptions
+from distinv.api.blocking import BlockingInventory, Stream
+from distinv.api.calls import Call
+from distinv.api.stock_copy import StockCopy
+from distinv.api.values import Refusal
+from distinv.api.watching import Watch
 from distinv.client import client, live
 from distinv.client.attempts import Attempts
 from distinv.client.status import ClusterStatus, KnownServer
@@ -31,13 +37,7 @@ from distinv.config import Config
 from distinv.credentials import Claims, RevokedName
 from distinv.discovery.api import DiscoveryFactory
 from distinv.errors import ConfigError, DistinvError
-from distinv.inventory.asks import Ask, ReadOptions
-from distinv.inventory.blocking import BlockingInventory, Stream
-from distinv.inventory.calls import Call
 from distinv.inventory.protocol.queries import History
-from distinv.inventory.stock_copy import StockCopy
-from distinv.inventory.values import Refusal
-from distinv.inventory.watching import Watch
 from distinv.model import (
     Change,
     Cursor,

@@ -72,7 +72,7 @@ def test_only_the_plugins_folder_imports_pluggy() -> None:
 
 def test_anyio_is_at_the_edge_only() -> None:
     edge = (
-        "eventloop",
+        "_util.eventloop",
         "runtime",
         "transport",
         "discovery",

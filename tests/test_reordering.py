@@ -6,7 +6,7 @@ from random import Random
 
 import pytest
 
-from distinv.reordering import Reordering
+from distinv._util.reordering import Reordering
 
 
 def take(order: Reordering[str], number: int, taken: list[str]) -> None:

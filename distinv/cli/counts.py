@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING, Literal
 
+from distinv.api.json_values import plain
 from distinv.cli.files import add_reading, run_import
 from distinv.cli.inventory import (
     about_of,
@@ -22,7 +23,6 @@ from distinv.cli.options import Commands, add_client, count, with_client
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE
 from distinv.errors import InsufficientStock
-from distinv.json_values import plain
 
 if TYPE_CHECKING:
     from distinv.model import Count

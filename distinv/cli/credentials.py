@@ -8,13 +8,13 @@ import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from distinv.api.json_values import plain
 from distinv.cli.keys import keep_to_oneself, write_secret
 from distinv.cli.options import Commands, add_client, add_json, with_client
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.problems import DONE
+from distinv.credentials.rights import RIGHTS, SETS
 from distinv.errors import ConfigError
-from distinv.json_values import plain
-from distinv.rights import RIGHTS, SETS
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
@@ -82,7 +82,7 @@ def _add_credential(commands: Commands) -> None:
 def _run_credential(options: argparse.Namespace) -> int:
     from distinv.client.client import KEY_VARIABLE
     from distinv.credentials import make_claims, write_credential
-    from distinv.key_file import load_key, load_secret
+    from distinv.credentials.key_file import load_key, load_secret
     from distinv.wire.keyring import make_credential
 
     if options.show is not None:
@@ -120,7 +120,7 @@ def _run_credential(options: argparse.Namespace) -> int:
 
 def _show(secret: bytes | Credential | None, options: argparse.Namespace) -> int:
     from distinv.credentials import Credential
-    from distinv.key_file import key_print
+    from distinv.credentials.key_file import key_print
 
     claims = secret.claims if isinstance(secret, Credential) else None
     if options.json:

@@ -64,7 +64,7 @@ async def _examine(options: argparse.Namespace, client: InventoryClient) -> list
     from distinv.cli.diagnosis import diagnose
     from distinv.cli.this_machine import look_around, names_not_found
     from distinv.client.client import KEY_VARIABLE
-    from distinv.key_file import load_secret
+    from distinv.credentials.key_file import load_secret
 
     key = load_secret(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
     listener = BeaconListener(config_of(options), key, options.discovery)

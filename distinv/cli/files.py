@@ -8,13 +8,13 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Literal
 
+from distinv.api.json_values import plain
 from distinv.cli.mapping import add_mapping, columns_of, keep_columns
 from distinv.cli.options import Commands, add_client, with_client
 from distinv.cli.output import print_json, print_table, say, shown
 from distinv.cli.partitions import add_partitions
 from distinv.cli.problems import DONE, REFUSED
 from distinv.errors import InvalidRequest
-from distinv.json_values import plain
 
 if TYPE_CHECKING:
     from distinv.model import ImportReport

@@ -7,12 +7,12 @@ import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_client, row_count
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.partitions import add_partitions
 from distinv.cli.problems import DONE
 from distinv.errors import InvalidQuantity, InvalidRequest
-from distinv.json_values import plain
 
 if TYPE_CHECKING:
     from distinv.model import Line, Page, Receipt, Reservation

@@ -8,12 +8,12 @@ import stat
 import sys
 from typing import TYPE_CHECKING, Any
 
+from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_client, add_json, with_client
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE, UNAVAILABLE
 from distinv.cli.status import describe_key
 from distinv.errors import ConfigError, PermissionDenied
-from distinv.json_values import plain
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
@@ -52,7 +52,7 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from distinv.key_file import new_key
+    from distinv.credentials.key_file import new_key
     from distinv.wire.seal import KeySeal
 
     key = new_key()
@@ -105,7 +105,7 @@ def _run_change(options: argparse.Namespace) -> int:
 
 
 async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[str, Any]:
-    from distinv.key_file import fingerprint_of
+    from distinv.credentials.key_file import fingerprint_of
 
     step, file = options.step, options.file
     if step is None:

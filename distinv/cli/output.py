@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Literal, TextIO
 
-from distinv.json_values import plain
+from distinv.api.json_values import plain
 
 _WORD_MAX = 16
 """Longer ones are broken where they stand among others."""

@@ -59,7 +59,7 @@ def exit_status(error: DistinvError) -> int:
 
 def describe(error: DistinvError) -> dict[str, Any]:
     """The error as one JSON object; `message` is one line that says what to do."""
-    from distinv.json_values import plain_error
+    from distinv.api.json_values import plain_error
 
     fields = plain_error(error)
     return {"code": fields.pop("code"), "message": _message(error), **fields}

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
+from distinv.api.json_values import plain
 from distinv.cli.inventory import (
     about_of,
     add_about,
@@ -19,7 +20,6 @@ from distinv.cli.inventory import (
 from distinv.cli.options import Commands, count, duration, with_client
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE
-from distinv.json_values import plain
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient

@@ -12,6 +12,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from distinv._util.platforms import require_posix
 from distinv.cli.background import output_in_background
 from distinv.cli.monitoring import add_monitoring, exported_traces, set_up_log
 from distinv.cli.options import (
@@ -28,7 +29,6 @@ from distinv.cli.options import (
 )
 from distinv.cli.output import print_json
 from distinv.cli.problems import DONE, ServerStopped
-from distinv.platforms import require_posix
 
 if TYPE_CHECKING:
     from anyio.abc import TaskGroup

@@ -5,10 +5,10 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
+from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_client, with_client
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.problems import DONE, UNAVAILABLE
-from distinv.json_values import plain
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
+from distinv.api.json_values import plain
 from distinv.cli.inventory import (
     LEVEL_COLUMNS,
     about_of,
@@ -27,7 +28,6 @@ from distinv.cli.output import print_json, say
 from distinv.cli.partitions import finish_orders
 from distinv.cli.problems import DONE
 from distinv.errors import InvalidRequest
-from distinv.json_values import plain
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
@@ -212,7 +212,7 @@ def _locations(options: argparse.Namespace) -> int:
 async def _put_location(
     client: InventoryClient, options: argparse.Namespace, name: str
 ) -> Location:
-    from distinv.inventory.locations import LocationReopenedWarning
+    from distinv.api.locations import LocationReopenedWarning
 
     if options.sellable or options.not_sellable or options.if_missing:
         sellable = None if options.if_missing else options.sellable

@@ -50,7 +50,7 @@ def _low_stock(options: argparse.Namespace) -> int:
 
 
 def _reorder_point(options: argparse.Namespace) -> int:
-    from distinv.inventory import calls
+    from distinv.api import calls
 
     ops = [
         calls.set_thresholds(sku, reorder_point=point)

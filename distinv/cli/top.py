@@ -18,9 +18,9 @@ from distinv.errors import Unavailable
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
+    from distinv.api.stock_copy import StockCopy
     from distinv.client.client import InventoryClient
     from distinv.client.live import LiveStock
-    from distinv.inventory.stock_copy import StockCopy
     from distinv.model import Item
 
 _ROWS_ONCE = 20

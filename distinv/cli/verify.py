@@ -6,10 +6,10 @@ import argparse
 import sys
 from pathlib import Path
 
+from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_json, run_on
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE, REFUSED
-from distinv.json_values import plain
 
 _SHOWN = 20
 

@@ -10,11 +10,11 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
+from distinv.api.json_values import plain
 from distinv.cli.inventory import add_command
 from distinv.cli.options import Commands, row_count, with_client
 from distinv.cli.output import RunningTable, print_json
 from distinv.cli.problems import DONE
-from distinv.json_values import plain
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient

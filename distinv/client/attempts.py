@@ -27,6 +27,7 @@ from typing import TypeAlias, TypeVar
 
 from attrs import Factory, define
 
+from distinv._util.threads import native_lock
 from distinv.errors import (
     ConfigError,
     DistinvError,
@@ -38,7 +39,6 @@ from distinv.errors import (
 )
 from distinv.inventory.protocol.commands import parse_session_key, session_key
 from distinv.model import Count, Reservation
-from distinv.threads import native_lock
 
 T = TypeVar("T")
 _Name: TypeAlias = tuple[str, str]

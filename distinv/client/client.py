@@ -22,6 +22,13 @@ import anyio
 import anyio.to_thread
 from attrs import evolve
 
+from distinv._util.eventloop import Detached, close_stack, task_check
+from distinv.api import asks
+from distinv.api.asks import Ask, ReadOptions
+from distinv.api.calls import Call
+from distinv.api.methods import AsyncInventory
+from distinv.api.values import Refusal, Resolution
+from distinv.api.watching import Watch
 from distinv.client.attempts import Attempt, Attempts, is_refusal, still_unknown
 from distinv.client.availability import RETRY_AFTER
 from distinv.client.driver import SECOND_US, ClientDriver, Waiter, complain, monotonic_us
@@ -43,6 +50,7 @@ from distinv.credentials import (
     decode_claims,
     revoked_names,
 )
+from distinv.credentials.key_file import fingerprint_of, load_key, load_secret
 from distinv.discovery.api import DiscoveryContext, DiscoveryFactory
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.errors import (
@@ -58,17 +66,9 @@ from distinv.errors import (
     Unavailable,
     WrongEventLoop,
 )
-from distinv.eventloop import Detached, close_stack, task_check
-from distinv.inventory import asks
-from distinv.inventory.asks import Ask, ReadOptions
-from distinv.inventory.calls import Call
-from distinv.inventory.methods import AsyncInventory
 from distinv.inventory.protocol.commands import kind_of, parse_session_key, session_key
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.inventory.protocol.queries import Fate, History
-from distinv.inventory.values import Refusal, Resolution
-from distinv.inventory.watching import Watch
-from distinv.key_file import fingerprint_of, load_key, load_secret
 from distinv.model import Receipt, Reservation
 from distinv.plugins.manager import plugins_with
 from distinv.runtime.settings import (

@@ -18,11 +18,11 @@ from typing import NamedTuple, TypeAlias
 import anyio.lowlevel
 from anyio.abc import TaskGroup
 
+from distinv._util.eventloop import Alarm, Future, future_maker
 from distinv.client.availability import StandingLog
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.errors import DistinvError, Overloaded, PluginError
-from distinv.eventloop import Alarm, Future, future_maker
 from distinv.transport.api import Address, Datagram, Transport
 from distinv.wire.events import Notice
 

@@ -13,8 +13,8 @@ from typing import TypeAlias
 
 from distinv.client.driver import LOGGER
 from distinv.client.status import UNREACHABLE, ClusterStatus, KeyStatus
+from distinv.credentials.key_file import key_print
 from distinv.errors import InvalidRequest, Unavailable
-from distinv.key_file import key_print
 from distinv.wire.keyring import make_box
 from distinv.wire.messages import KeyAnswer, KeyRequest
 

@@ -20,6 +20,9 @@ from typing import Self
 import anyio
 from attrs import evolve
 
+from distinv._util.eventloop import close_stack
+from distinv.api.stock_copy import RECENT_ROWS, StockCopy
+from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient
 from distinv.client.driver import LOGGER
 from distinv.client.status import UNREACHABLE, KnownServer
@@ -37,10 +40,7 @@ from distinv.errors import (
     VersionMismatch,
     WatchCompacted,
 )
-from distinv.eventloop import close_stack
-from distinv.inventory.files.exchange import PAGE_ROWS
-from distinv.inventory.stock_copy import RECENT_ROWS, StockCopy
-from distinv.inventory.watching import Watch, WatchToken
+from distinv.files.exchange import PAGE_ROWS
 from distinv.model import MAIN, Item, Level
 
 STALE_AFTER_S = 3.0

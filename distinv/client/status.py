@@ -9,10 +9,10 @@ from attrs import frozen
 from distinv.client.availability import place
 from distinv.client.servers import Server
 from distinv.entry import NodeId
-from distinv.limits import differences
 from distinv.model import datetime_of
 from distinv.transport.api import Address
 from distinv.wire.messages import KeyUser, ServerInfo, StatusReply
+from distinv.wire.shared_limits import differences
 
 UNREACHABLE = "unreachable"
 SERVING = ("leader", "relay")

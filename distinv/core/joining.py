@@ -19,9 +19,9 @@ from distinv.entry import (
     encode_voters,
     make_entry,
 )
-from distinv.limits import TOLD_SINCE, told
 from distinv.storage.api import BirthRecord
 from distinv.wire.messages import BirthAnswer, BirthOffer, Join
+from distinv.wire.shared_limits import TOLD_SINCE, told
 
 
 def on_beacon(node: Replica, event: BeaconSeen) -> None:

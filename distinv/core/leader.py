@@ -13,6 +13,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from distinv._util.throttle import Throttle
 from distinv.core.changes import Changes
 from distinv.core.events import (
     LeaderChanged,
@@ -38,7 +39,6 @@ from distinv.entry import (
     encode_successor,
     make_entry,
 )
-from distinv.rate_limit import RateLimit
 from distinv.wire.batch import LogCommand, OpenCommand, SessionCommand, encode_batch
 from distinv.wire.messages import (
     Append,
@@ -84,7 +84,7 @@ class Leader:
         self._queue: list[LogCommand] = []
         self.hand_over = HandOver(node, self)
         self._missing: tuple[NodeId, ...] = ()
-        self._clock_alarms = RateLimit(10 * node.timing.max_clock_skew_us, 1)
+        self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, 1)
         self._questions: dict[int, tuple[NodeId, int]] = {}
         """Followers' numbered questions for a read index, by the ticket they wait under."""
         self._next_question = -1

@@ -13,6 +13,7 @@ from typing import Any, Protocol
 
 from attrs import define
 
+from distinv._util.throttle import Throttle
 from distinv.config import Limits, Timing
 from distinv.core.birth import Birth
 from distinv.core.elector import Elector
@@ -23,7 +24,6 @@ from distinv.core.quorum import VoterSets, is_quorum
 from distinv.core.reads import ReadQuestions, ReadRounds
 from distinv.election.api import Election
 from distinv.entry import NO_BALLOT, TERM_JUMP_MAX, Ballot, Entry, EntryKind, NodeId
-from distinv.rate_limit import RateLimit
 from distinv.storage.api import (
     EntryRecord,
     PromiseRecord,
@@ -211,7 +211,7 @@ class Replica(LocalLog, ABC):
             )
         self.contradicting: set[NodeId] = set()
         """Servers whose log is another one where this log is committed: see `contradict`."""
-        self._contradictions = RateLimit(timing.alarm_us, 1)
+        self._contradictions = Throttle(timing.alarm_us, 1)
         self.voters_heard: dict[NodeId, int] = {}
         """When each voter last said anything at all."""
         self._take_first_role()

@@ -1,0 +1,1 @@
+"""The replicated state machine, and its commands and queries as bytes."""

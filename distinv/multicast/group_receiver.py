@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from random import Random
 
+from distinv._util.reordering import Reordering
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 from distinv.multicast.api import Deliver, MulticastAction, Unicast
 from distinv.multicast.frames import ACK, HEARD, LAST, Frame, encode_frame, encode_ranges, ranges_of
-from distinv.reordering import Reordering
 
 ACKS_PER_WINDOW = 8
 """For what is larger than the window. Else the server's own acknowledgements tell enough, and

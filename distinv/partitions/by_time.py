@@ -16,8 +16,8 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec.structs import replace
 
+from distinv.api.asks import Ask
 from distinv.errors import InvalidRequest
-from distinv.inventory.asks import Ask
 from distinv.inventory.protocol.queries import AskLedger, AskReservations
 from distinv.model import Cursor, LedgerEntry, Page, Reservation
 from distinv.partitions.reading import answer_of

@@ -19,6 +19,13 @@ from anyio.abc import TaskGroup
 from attrs import evolve
 from msgspec.structs import replace
 
+from distinv._util.eventloop import Detached, close_stack
+from distinv.api.arguments import rows_of, text
+from distinv.api.asks import Ask, ReadOptions
+from distinv.api.calls import Call
+from distinv.api.methods import AsyncInventory, AsyncStream
+from distinv.api.values import Refusal
+from distinv.api.watching import Watch
 from distinv.client.attempts import Attempts
 from distinv.client.client import InventoryClient, _span_us
 from distinv.client.driver import SECOND_US
@@ -30,13 +37,8 @@ from distinv.errors import (
     OutcomeUnknown,
     TimedOut,
 )
-from distinv.eventloop import Detached, close_stack
-from distinv.inventory.arguments import rows_of, text
-from distinv.inventory.asks import Ask, ReadOptions
-from distinv.inventory.calls import Call
-from distinv.inventory.files import exchange
-from distinv.inventory.files.exporting import ConsistentExport
-from distinv.inventory.methods import AsyncInventory, AsyncStream
+from distinv.files import exchange
+from distinv.files.exporting import ConsistentExport
 from distinv.inventory.protocol.commands import (
     EnsureLocation,
     Operation,
@@ -48,8 +50,6 @@ from distinv.inventory.protocol.commands import (
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import AskLedger, History
 from distinv.inventory.protocol.rules import LIMITS, check_sku, check_text
-from distinv.inventory.values import Refusal
-from distinv.inventory.watching import Watch
 from distinv.model import (
     Change,
     Cursor,

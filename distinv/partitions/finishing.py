@@ -25,6 +25,8 @@ from contextlib import suppress
 from attrs import frozen
 from msgspec.structs import replace
 
+from distinv.api import asks
+from distinv.api.watching import effects_of
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
@@ -35,12 +37,10 @@ from distinv.errors import (
     Unavailable,
     UnknownReservation,
 )
-from distinv.inventory import asks
 from distinv.inventory.protocol.commands import About, Fulfill, Release
 from distinv.inventory.protocol.history import KeyUse, Record, accepted_again
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.inventory.watching import effects_of
 from distinv.model import Cursor, Reservation
 from distinv.partitions.requests import Requests, gather, raise_first, try_each
 from distinv.partitions.results import merged

@@ -20,9 +20,9 @@ from secrets import token_hex
 import anyio
 from attrs import evolve
 
+from distinv.api import asks, calls
 from distinv.client.client import InventoryClient
 from distinv.errors import ConfigError, DistinvError, StaleVersion, UnknownItem
-from distinv.inventory import asks, calls
 from distinv.model import Item
 from distinv.partitions.requests import Requests, gather
 from distinv.partitions.routing import LAYOUT_SKU, PARTITIONS_MAX

@@ -18,6 +18,8 @@ from secrets import token_hex
 import anyio
 from msgspec.structs import replace
 
+from distinv.api.calls import Call
+from distinv.api.values import last_reservation
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
@@ -28,12 +30,10 @@ from distinv.errors import (
     TimedOut,
     Unavailable,
 )
-from distinv.inventory.calls import Call
 from distinv.inventory.protocol.commands import About, Command, Commit, Fulfill, Reserve, Ship
 from distinv.inventory.protocol.history import DEFAULT_REASONS, Kind
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state.keys import payload_hash
-from distinv.inventory.values import last_reservation
 from distinv.model import Reservation
 from distinv.partitions import finishing
 from distinv.partitions.finishing import Attempt

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
+from distinv.api import asks
+from distinv.api.values import class_of
 from distinv.errors import DistinvError
-from distinv.inventory import asks
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.queries import Unknown
 from distinv.inventory.protocol.refusals import Reason, code_of, text_of
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.inventory.values import class_of
 from distinv.model import MAIN, Shortage
 from distinv.partitions.requests import Requests
 from distinv.partitions.results import NO_SEQ, too_few

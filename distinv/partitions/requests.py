@@ -8,15 +8,15 @@ from typing import Any, TypeVar
 import anyio
 from attrs import evolve, frozen
 
+from distinv.api import asks, calls
+from distinv.api.asks import Ask
+from distinv.api.calls import Call
+from distinv.api.methods import AsyncInventory
+from distinv.api.values import accepted_or_raise
 from distinv.errors import DistinvError, TimedOut
-from distinv.inventory import asks, calls
-from distinv.inventory.asks import Ask
-from distinv.inventory.calls import Call
-from distinv.inventory.methods import AsyncInventory
 from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.queries import Query
-from distinv.inventory.values import accepted_or_raise
 from distinv.model import Read
 
 T = TypeVar("T")

@@ -7,10 +7,10 @@ import re
 from attrs import evolve
 from msgspec.structs import replace
 
+from distinv.api.values import Refusal, receipt_of
 from distinv.errors import InvalidRequest, OutcomeUnknown
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.inventory.protocol.rules import LIMITS, check_text
-from distinv.inventory.values import Refusal, receipt_of
 from distinv.model import Receipt
 from distinv.partitions.finishing import attempt_of, attempt_sold_by, finish
 from distinv.partitions.layout import Layout

@@ -11,10 +11,10 @@ import anyio
 from anyio.abc import TaskGroup
 from attrs import evolve
 
+from distinv.api.methods import AsyncInventory
+from distinv.api.watching import Watch
 from distinv.errors import ConfigError, DistinvError, InvalidRequest, WatchCompacted
-from distinv.inventory.methods import AsyncInventory
 from distinv.inventory.protocol.queries import History
-from distinv.inventory.watching import Watch
 from distinv.model import Change, Item, Progress, Reservation
 from distinv.partitions.requests import gather
 from distinv.partitions.results import NO_SEQ

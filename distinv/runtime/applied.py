@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 from zlib import crc32
 
-from distinv.bounds import HASH_BYTES
+from distinv._util.field_types import HASH_BYTES
 from distinv.storage.failures import disk_failure
 
 if sys.platform != "win32":

@@ -24,6 +24,7 @@ import anyio.to_thread
 from distinv.config import Config, lan
 from distinv.core.leader import Leader
 from distinv.core.node import Node
+from distinv.credentials.key_file import load_key
 from distinv.discovery.api import DiscoveryFactory
 from distinv.election.api import ElectionFactory
 from distinv.entry import NodeId
@@ -34,7 +35,6 @@ from distinv.errors import (
     OutcomeUnknown,
     StorageError,
 )
-from distinv.key_file import load_key
 from distinv.multicast.api import MulticastFactory
 from distinv.plugins.manager import Plugins
 from distinv.runtime.driver import Driver

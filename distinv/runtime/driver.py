@@ -20,13 +20,14 @@ import anyio
 import anyio.to_thread
 from anyio.abc import TaskGroup
 
+from distinv._util.eventloop import Alarm
+from distinv._util.suspend import slept_us
 from distinv.config import Config
 from distinv.core.events import InvariantBroken, LeaderChanged, LogEvent
 from distinv.core.leader import Leader
 from distinv.discovery.api import Discovery
 from distinv.entry import NodeId, SnapshotHead
 from distinv.errors import DistinvError, StorageError
-from distinv.eventloop import Alarm
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import MEMORY
 from distinv.runtime.measuring import Measurements, counters_of, disk_space, tick_of
@@ -43,7 +44,6 @@ from distinv.sharedlog.events import SignOff, SnapshotDiffers
 from distinv.sharedlog.relay import Relay
 from distinv.sharedlog.worker import LogWorker
 from distinv.storage.api import Storage
-from distinv.suspend import slept_us
 from distinv.transport.api import Address, Datagram, GroupListener, Transport
 from distinv.wire.messages import StatusReply
 

@@ -21,9 +21,9 @@ from typing import Any, TypeVar, overload
 import anyio
 from anyio.abc import TaskGroup
 
+from distinv._util.eventloop import threadsafe_scheduler
+from distinv._util.threads import Signal, native_ident, new_signal, start_native_thread, uses_gevent
 from distinv.errors import ConfigError, WrongEventLoop
-from distinv.eventloop import threadsafe_scheduler
-from distinv.threads import Signal, native_ident, new_signal, start_native_thread, uses_gevent
 
 T = TypeVar("T")
 

@@ -9,7 +9,7 @@ from functools import partial
 
 from attrs import asdict, frozen
 
-from distinv.bounds import NUMBER_MAX
+from distinv._util.field_types import NUMBER_MAX
 from distinv.core.follower import Follower
 from distinv.entry import NO_BALLOT
 from distinv.inventory.protocol.commands import decode_command_untrusted, kind_of

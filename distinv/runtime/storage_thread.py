@@ -15,8 +15,8 @@ from queue import Empty, SimpleQueue
 from time import monotonic
 from typing import Protocol
 
+from distinv._util.eventloop import SocketReader
 from distinv.errors import StorageError
-from distinv.eventloop import SocketReader
 from distinv.storage.api import Record
 
 _END: tuple[int, Sequence[Record]] = (0, ())

@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from distinv._util.throttle import Throttle
 from distinv.config import Limits, Timing
 from distinv.core.node import Node
 from distinv.entry import NO_BALLOT, NodeId
-from distinv.limits import TOLD_SINCE, differences, told
-from distinv.rate_limit import RateLimit
 from distinv.server.machine import Machine
 from distinv.sharedlog.relay import Relay
 from distinv.wire.batch import KEY_DROPS_SINCE, Agreement, KeyDrop, LogCommand
 from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.messages import Beacon
+from distinv.wire.shared_limits import TOLD_SINCE, differences, told
 
 AGREEMENTS_SINCE = 2
 """The protocol since which a log may hold one."""
@@ -79,7 +79,7 @@ class OtherLimits:
         self._own = told(limits)
         self._most = limits.servers_max
         self._tell = tell
-        self._alarms = RateLimit(timing.alarm_us, limits.servers_max)
+        self._alarms = Throttle(timing.alarm_us, limits.servers_max)
         self.servers: dict[NodeId, None] = {}
         """Whose messages do not count."""
 

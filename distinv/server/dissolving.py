@@ -16,10 +16,10 @@ from typing import TypeAlias
 
 from attrs import define, frozen
 
+from distinv._util.throttle import Throttle
 from distinv.core.dissolution import gives_way_to, may_give_way
 from distinv.core.events import ClusterGone, OtherClusterMet
 from distinv.entry import NodeId
-from distinv.rate_limit import RateLimit
 from distinv.server.context import Context
 from distinv.server.machine import Machine
 from distinv.sharedlog.relay import Relay
@@ -80,7 +80,7 @@ class Dissolving:
         self._others: dict[int, _Other] = {}
         self.told: Dissolved | None = None
         """What this server was told of its own cluster."""
-        self._contradictions = RateLimit(timing.alarm_us, 1)
+        self._contradictions = Throttle(timing.alarm_us, 1)
 
     # --- who is heard -------------------------------------------------------------------------
 

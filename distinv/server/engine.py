@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from distinv._util.throttle import Throttle
 from distinv.config import Config
 from distinv.core import events
 from distinv.core.follower import Follower
@@ -26,7 +27,6 @@ from distinv.election.api import ElectionContext, ElectionFactory
 from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
 from distinv.errors import BadDatagram
 from distinv.multicast.api import MulticastContext, MulticastFactory
-from distinv.rate_limit import RateLimit
 from distinv.server.agreement import AgreementProposer
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
 from distinv.server.context import Context, Settings, Situation
@@ -178,7 +178,7 @@ class Engine:
         """The node has had effects since the last turn ended."""
         self._probes: list[tuple[NodeId, Address]] = []
         self._lines: list[events.Tell] = []
-        self._malformed = RateLimit(timing.notice_us, 1)
+        self._malformed = Throttle(timing.notice_us, 1)
         """Of the lines about malformed messages: a datagram holds thousands."""
 
     def _make_node(

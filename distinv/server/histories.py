@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
+from distinv._util.throttle import Throttle
 from distinv.entry import NodeId
-from distinv.rate_limit import RateLimit
 from distinv.server.context import Context
 from distinv.server.front import Front
 from distinv.server.machine import Machine
@@ -49,7 +49,7 @@ class Histories:
         self._cluster_name = context.settings.cluster_name
         self._most_forks = context.limits.servers_max
         self._silence_us = 3 * context.timing.beacon_us
-        self._alarms = RateLimit(context.timing.alarm_us, context.limits.servers_max)
+        self._alarms = Throttle(context.timing.alarm_us, context.limits.servers_max)
         self.forked: dict[int, _Fork] = {}
         """Servers with this cluster's id and another history."""
         self._mark = 0, b""

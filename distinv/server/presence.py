@@ -7,9 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from distinv._util.throttle import Throttle
 from distinv.core.leader import Leader
-from distinv.limits import told
-from distinv.rate_limit import RateLimit
 from distinv.server.context import Context
 from distinv.server.dissolving import Dissolving
 from distinv.server.front import Front
@@ -23,6 +22,7 @@ from distinv.wire import messages
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Incoming, Notice
 from distinv.wire.messages import Beacon
+from distinv.wire.shared_limits import told
 
 
 class Presence:
@@ -52,11 +52,11 @@ class Presence:
         self.histories = Histories(context, front)
         self.server_list.forked = self.histories.forked
         self._key_users = KeyUsers(front, context.endpoint, self.server_list.name_of)
-        self._alarms = RateLimit(timing.alarm_us, limits.servers_max)
+        self._alarms = Throttle(timing.alarm_us, limits.servers_max)
         """By the other cluster's id."""
-        self._warnings = RateLimit(timing.alarm_us, limits.notices_max)
+        self._warnings = Throttle(timing.alarm_us, limits.notices_max)
         """By what is noticed, and where."""
-        self._strangers = RateLimit(timing.beacon_us, limits.servers_max)
+        self._strangers = Throttle(timing.beacon_us, limits.servers_max)
         """Servers of other clusters that were told of this one."""
 
     # --- beacons ------------------------------------------------------------------------------

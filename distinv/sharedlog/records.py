@@ -11,7 +11,7 @@ from zlib import crc32
 
 import msgspec
 
-from distinv.bounds import Hash, Number, Place, Text
+from distinv._util.field_types import Hash, Number, Place, Text
 from distinv.entry import (
     NO_BALLOT,
     ORIGIN,
@@ -24,8 +24,8 @@ from distinv.entry import (
     make_entry,
 )
 from distinv.errors import StorageError, UpgradeNeeded
-from distinv.limits import Limit
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord
+from distinv.wire.shared_limits import Limit
 
 HEADER = "header"
 """The name of the blob."""

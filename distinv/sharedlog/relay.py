@@ -32,14 +32,13 @@ from typing import Any, NoReturn
 import msgspec
 from attrs import define, frozen
 
-from distinv.bounds import TEXT_CHARS_MAX
+from distinv._util.field_types import TEXT_CHARS_MAX
+from distinv._util.throttle import Throttle
 from distinv.config import Config
 from distinv.core import events
 from distinv.core.local_log import LocalLog
 from distinv.entry import Ballot, Entry, NodeId, SnapshotHead
 from distinv.errors import ConfigError, LogLost
-from distinv.limits import told
-from distinv.rate_limit import RateLimit
 from distinv.sharedlog import events as log_events
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogRecord
@@ -56,6 +55,7 @@ from distinv.wire.batch import (
     encode_batch,
 )
 from distinv.wire.messages import Join, LogStatus
+from distinv.wire.shared_limits import told
 
 _BALLOT = Ballot(1, 0)
 """What clients are told by every relay: none outranks another."""
@@ -147,8 +147,8 @@ class Relay(LocalLog):
             self_id, boot, server_name, (), *speaks, told(limits), settings.advertised
         )
         self._addresses_at = now
-        self._complaints = RateLimit(timing.alarm_us, limits.notices_max)
-        self._ticks = RateLimit(timing.log_patience_us, limits.notices_max)
+        self._complaints = Throttle(timing.alarm_us, limits.notices_max)
+        self._ticks = Throttle(timing.log_patience_us, limits.notices_max)
 
         self._queue: deque[LogCommand] = deque()
         self._reads: list[int] = []

@@ -44,7 +44,7 @@ from zlib import crc32
 
 import msgspec
 
-from distinv.bounds import HASH_BYTES
+from distinv._util.field_types import HASH_BYTES
 from distinv.entry import Ballot, Entry, Position
 from distinv.storage.api import BaseRecord, BirthRecord, EntryRecord, Record
 

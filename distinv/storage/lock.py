@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from distinv._util.platforms import require_posix
 from distinv.errors import StorageError
-from distinv.platforms import require_posix
 
 if sys.platform != "win32":
     import fcntl

@@ -15,9 +15,9 @@ from ipaddress import IPv4Address
 import anyio
 import anyio.lowlevel
 
+from distinv._util.eventloop import SocketReader
 from distinv.config import Limits, Network
 from distinv.errors import ConfigError
-from distinv.eventloop import SocketReader
 from distinv.transport.api import Address, Datagram
 from distinv.transport.interfaces import ipv4_interfaces
 from distinv.transport.socket_filter import drop_from

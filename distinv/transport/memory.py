@@ -16,10 +16,10 @@ from typing import Any
 import anyio
 import anyio.lowlevel
 
+from distinv._util.eventloop import Future, future_maker
 from distinv.config import Limits, Network
 from distinv.discovery.api import DiscoveryContext
 from distinv.errors import ConfigError
-from distinv.eventloop import Future, future_maker
 from distinv.transport.api import Address, Datagram, TransportContext
 
 BROADCAST = "255.255.255.255"

@@ -19,9 +19,9 @@ import anyio
 import anyio.lowlevel
 from attrs import define
 
+from distinv._util.eventloop import SocketReader
 from distinv.config import Limits, Network
 from distinv.errors import ConfigError
-from distinv.eventloop import SocketReader
 from distinv.transport.api import Address, Datagram, TransportContext
 from distinv.transport.group_socket import GroupSocket, join, send_by
 from distinv.transport.reply_source import ANCILLARY_BYTES, Ancillary, reply_sources

@@ -9,9 +9,9 @@ from datetime import datetime
 
 from attrs import frozen
 
+from distinv.api import asks
 from distinv.client.status import ClusterStatus
-from distinv.inventory import asks
-from distinv.rights import RIGHTS
+from distinv.credentials.rights import RIGHTS
 from distinv.web.operations import Call, operation
 from distinv.web.requests import HandOver, Promotion, Removal
 

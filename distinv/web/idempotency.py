@@ -7,6 +7,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
+from distinv.api import asks
 from distinv.client.attempts import still_unknown
 from distinv.client.client import InventoryClient
 from distinv.errors import (
@@ -16,7 +17,6 @@ from distinv.errors import (
     Unavailable,
     VersionMismatch,
 )
-from distinv.inventory import asks
 from distinv.inventory.protocol.queries import Fate
 from distinv.web.problems import Refused
 

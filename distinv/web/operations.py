@@ -18,13 +18,13 @@ from typing import Any, Literal, TypeVar, get_type_hints
 import msgspec
 from attrs import Factory, define, frozen
 
+from distinv.api import calls
+from distinv.api.asks import ReadOptions
+from distinv.api.calls import CommandOptions
+from distinv.api.json_values import plain_error
+from distinv.api.locations import with_outcome
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError, InvalidRequest, StaleVersion
-from distinv.inventory import calls
-from distinv.inventory.asks import ReadOptions
-from distinv.inventory.calls import CommandOptions
-from distinv.inventory.locations import with_outcome
-from distinv.json_values import plain_error
 from distinv.model import (
     Count,
     CountLine,

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias, get_args
 
 import msgspec
 
+from distinv.api import calls
 from distinv.errors import InvalidRequest
-from distinv.inventory import calls
 from distinv.model import MAIN, AttributeValue, Read, ReservationState
 from distinv.model import Line as InventoryLine
 from distinv.model import Lines as InventoryLines

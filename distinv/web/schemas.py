@@ -10,7 +10,7 @@ from typing import Annotated, Any, Literal, Union, get_args, get_origin, get_typ
 import attrs
 import msgspec
 
-from distinv.inventory.calls import IMPLICIT_TRUE
+from distinv.api.calls import IMPLICIT_TRUE
 from distinv.model import Page
 
 _SIMPLE: dict[Any, dict[str, Any]] = {

@@ -18,12 +18,12 @@ import msgspec
 from starlette.responses import StreamingResponse
 from starlette.types import Send
 
+from distinv.api.json_values import plain_error
+from distinv.api.watching import Place, Watch, WatchToken
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError
 from distinv.http_errors import detail_of
 from distinv.inventory.protocol.queries import History
-from distinv.inventory.watching import Place, Watch, WatchToken
-from distinv.json_values import plain_error
 from distinv.model import Change, Progress
 from distinv.web.operations import Call, as_json, operation
 from distinv.web.requests import Watching

@@ -9,7 +9,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from distinv.limits import Limit
+from distinv.wire.shared_limits import Limit
 
 
 class OpenCommand(msgspec.Struct, frozen=True, array_like=True, tag=1):

@@ -1,5 +1,5 @@
 """Messages to bytes and back (MessagePack). The types of the fields say how far each may go:
-`distinv.bounds`."""
+`distinv._util.field_types`."""
 
 from __future__ import annotations
 

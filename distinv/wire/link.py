@@ -29,8 +29,8 @@ from random import Random
 import msgspec
 from attrs import frozen
 
+from distinv._util.reordering import Reordering
 from distinv.config import Limits, Timing
-from distinv.reordering import Reordering
 from distinv.wire.events import Stats
 from distinv.wire.frame import (
     DATA_BYTES,

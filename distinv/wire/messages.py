@@ -12,11 +12,19 @@ from typing import Annotated, TypeAlias
 import msgspec
 from msgspec import Meta
 
-from distinv.bounds import HASH_BYTES, ITEMS_MAX, NUMBER_MAX, Number, Numbers, Place, Text
+from distinv._util.field_types import (
+    HASH_BYTES,
+    ITEMS_MAX,
+    NUMBER_MAX,
+    Number,
+    Numbers,
+    Place,
+    Text,
+)
 from distinv.entry import Ballot, Entry, Position, SnapshotHead, VoterSet
-from distinv.limits import Limit
 from distinv.wire.frame import SPEAKS
 from distinv.wire.mark import EncodedMark
+from distinv.wire.shared_limits import Limit
 
 _MANY = Meta(max_length=ITEMS_MAX)
 

@@ -9,8 +9,8 @@ from distinv.cli.diagnosis import diagnose
 from distinv.client.status import cluster_status
 from distinv.config import Limits
 from distinv.entry import Ballot
-from distinv.limits import told
 from distinv.wire.messages import ServerInfo, StatusReply
+from distinv.wire.shared_limits import told
 
 INFOS = tuple([ServerInfo(node, f"s{node}", None, "follower", 9, True) for node in (1, 2, 3)])
 SAID = "s3 takes no part with s1: keys_max is 1000000 at s1 and 5 at s3"

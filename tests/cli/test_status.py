@@ -7,11 +7,11 @@ import pytest
 from command_line import CommandLine
 
 from distinv import InventoryClient, TimedOut
+from distinv.api.json_values import plain
 from distinv.cli import status
 from distinv.cli.output import print_json, print_table
 from distinv.client.status import ClusterStatus, KeyStatus, ServerStatus, cluster_status
 from distinv.entry import Ballot
-from distinv.json_values import plain
 from distinv.wire.messages import ServerInfo, StatusReply
 
 INFOS = (

@@ -23,11 +23,11 @@ from attrs import evolve
 from client_shop import Shop
 
 from distinv import Cluster, sync
+from distinv._util.threads import _ThreadSignal
 from distinv.errors import ConfigError, NoServer, OutcomeUnknown, WrongEventLoop
 from distinv.runtime.loop_thread import LoopThread
 from distinv.testing.cluster import quick
 from distinv.testing.ports import free_port
-from distinv.threads import _ThreadSignal
 from distinv.transport.api import TransportContext
 from distinv.transport.udp import open_udp
 

@@ -8,9 +8,9 @@ import anyio
 import pytest
 
 from distinv import InventoryClient
+from distinv.api import calls
+from distinv.api.watching import Watch
 from distinv.errors import ConfigError
-from distinv.inventory import calls
-from distinv.inventory.watching import Watch
 from distinv.model import Change, Progress, Reservation
 from distinv.testing.cluster import MemoryCluster
 

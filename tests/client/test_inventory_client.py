@@ -11,6 +11,7 @@ import anyio
 import pytest
 from client_shop import Shop
 
+from distinv.api import calls
 from distinv.client.client import InventoryClient
 from distinv.discovery.api import DiscoveryContext
 from distinv.errors import (
@@ -29,7 +30,6 @@ from distinv.errors import (
     Unavailable,
     UnknownItem,
 )
-from distinv.inventory import calls
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.model import Level, Line, Location, Receipt
 from distinv.transport.api import Datagram, TransportContext
@@ -135,7 +135,7 @@ async def test_the_stock() -> None:
 
 
 async def test_levels_are_paged_through(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("distinv.inventory.files.exchange.PAGE_ROWS", 2)
+    monkeypatch.setattr("distinv.files.exchange.PAGE_ROWS", 2)
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         skus = [f"sku-{number}" for number in range(5)]

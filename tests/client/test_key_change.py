@@ -16,9 +16,9 @@ from distinv.client.key_change import (
     check_use,
 )
 from distinv.client.status import ClusterStatus, KeyStatus, ServerStatus, keys_in_use
+from distinv.credentials.key_file import key_print
 from distinv.entry import Ballot
 from distinv.errors import DistinvError, InvalidRequest
-from distinv.key_file import key_print
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import KeyAnswer, KeyInUse, KeyUser, StatusReply
 

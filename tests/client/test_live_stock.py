@@ -22,9 +22,9 @@ from distinv import (
     UnknownLocation,
     new_key,
 )
+from distinv.api import calls
 from distinv.client import live
 from distinv.credentials import make_claims
-from distinv.inventory import calls
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import quick
 from distinv.wire.keyring import make_credential

@@ -17,9 +17,9 @@ import anyio
 import pytest
 from client_shop import Shop
 
+from distinv.api import calls
 from distinv.client.client import InventoryClient
 from distinv.errors import WrongEventLoop
-from distinv.inventory import calls
 
 pytestmark = pytest.mark.anyio
 

@@ -11,8 +11,8 @@ from storm import Storm
 from distinv.core import events
 from distinv.core.events import ServerState
 from distinv.entry import NO_BALLOT, Ballot, NodeId, VoterSet
-from distinv.limits import Limit
 from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer, Join
+from distinv.wire.shared_limits import Limit
 
 
 def clusters(scene: Scene) -> set[int]:

@@ -14,7 +14,7 @@ from documents import DOCS, documented_blocks, table
 
 import distinv
 from distinv import errors
-from distinv.inventory.files.import_rows import FILE_KINDS, kind_of
+from distinv.files.import_rows import FILE_KINDS, kind_of
 from distinv.plugins import hookspecs
 from distinv.wire import frame, messages
 

@@ -10,6 +10,8 @@ import msgspec
 import pytest
 
 from distinv import config
+from distinv.api import asks, calls
+from distinv.api.watching import Watch
 from distinv.config import Limits
 from distinv.core.events import ServerState
 from distinv.core.progress import Mode
@@ -24,7 +26,6 @@ from distinv.entry import (
     make_entry,
 )
 from distinv.errors import InvalidRequest, StorageError, VersionMismatch
-from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.check import every_problem
 from distinv.inventory.database.schema import read_state
@@ -32,8 +33,6 @@ from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import NOTHING
 from distinv.inventory.protocol.history import Effect
 from distinv.inventory.protocol.outcomes import Accepted, ReservationRow, encode_outcome
-from distinv.inventory.watching import Watch
-from distinv.limits import Limit
 from distinv.model import Change, Progress
 from distinv.testing.fuzzing.bounds import endpoint_sizes
 from distinv.testing.fuzzing.copies import forged, head_of, opened, worked_copy
@@ -62,6 +61,7 @@ from distinv.wire.messages import (
     SnapshotPull,
 )
 from distinv.wire.seal import PlainSeal
+from distinv.wire.shared_limits import Limit
 
 LEADER, FOLLOWER, BLANK = 4, 1, 3
 """Seeds in which the victim is one, see `inbox._ROLES`."""

@@ -1,6 +1,6 @@
 """Makes the blocking face of the inventory from the asynchronous one.
 
-Run it after a change to `distinv/inventory/methods.py`; a test tells when that was forgotten.
+Run it after a change to `distinv/api/methods.py`; a test tells when that was forgotten.
 """
 
 from __future__ import annotations
@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-FOLDER = Path(__file__).parents[2] / "distinv" / "inventory"
-MADE = {"methods": "blocking", "files/exchange": "files/blocking_exchange"}
+FOLDER = Path(__file__).parents[2] / "distinv"
+MADE = {"api/methods": "api/blocking", "files/exchange": "files/blocking_exchange"}
 """Which module is made from which."""
 
 _WORDS = (
@@ -22,7 +22,7 @@ _WORDS = (
     (r"\bStopAsyncIteration\b", "StopIteration"),
     (r"\basynccontextmanager\b", "contextmanager"),
     (r"\bAsyncInventory\b", "BlockingInventory"),
-    (r"\bdistinv\.inventory\.methods\b", "distinv.inventory.blocking"),
+    (r"\bdistinv\.api\.methods\b", "distinv.api.blocking"),
     (r"\b(import [\w, ]*)exchange$", r"\1blocking_exchange as exchange"),
 )
 

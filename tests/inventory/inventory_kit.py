@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any, TypeVar
 
+from distinv.api.calls import Call
+from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.entry import (
     ORIGIN,
@@ -17,9 +19,7 @@ from distinv.entry import (
 )
 from distinv.errors import DistinvError
 from distinv.inventory.apply.machine import Applied, StateMachine
-from distinv.inventory.calls import Call
 from distinv.inventory.protocol.outcomes import Outcome, decode_outcome
-from distinv.inventory.store import InventoryStore
 from distinv.model import Level, Receipt
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand, encode_batch
 

@@ -17,9 +17,9 @@ from plain_inventory import (
     Row,
 )
 
+from distinv.api import calls
 from distinv.config import Limits
 from distinv.errors import DistinvError
-from distinv.inventory import calls
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.model import EPOCH, Line
 

@@ -9,13 +9,13 @@ from attrs import evolve, fields
 from inventory_kit import Log, outcome
 
 from distinv import InventoryStore
+from distinv.api import calls
 from distinv.config import Limits, SharedLimits
 from distinv.errors import ConfigError, TooManyKeys, UpgradeNeeded
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, Refused
-from distinv.limits import Limit, told
 from distinv.wire.batch import Agreement, SessionCommand
+from distinv.wire.shared_limits import Limit, told
 
 FEW = Limits(keys_max=1, session_window=2, sessions_max=2)
 MANY = Limits(levels_cached=7)

@@ -8,6 +8,8 @@ from __future__ import annotations
 import pytest
 from inventory_kit import VOTERS, CheckedStore, Log
 
+from distinv.api import calls
+from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import (
     InsufficientStock,
@@ -16,10 +18,8 @@ from distinv.errors import (
     StaleVersion,
     TooManyLines,
 )
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import SnapshotBytes
-from distinv.inventory.store import InventoryStore
 from distinv.model import Line
 
 

@@ -9,6 +9,8 @@ from typing import Any
 import pytest
 
 from distinv import errors
+from distinv.api import asks, calls
+from distinv.api.values import class_of
 from distinv.errors import (
     DistinvError,
     InvalidLocation,
@@ -19,11 +21,9 @@ from distinv.errors import (
     TooManyLines,
     Unavailable,
 )
-from distinv.inventory import asks, calls
 from distinv.inventory.protocol.commands import decode_command_untrusted, session_key
 from distinv.inventory.protocol.outcomes import Refused, Trimmed, Voided, encode_outcome
 from distinv.inventory.protocol.queries import Failure, encode_answer
-from distinv.inventory.values import class_of
 from distinv.model import Line
 
 BUILDERS = {

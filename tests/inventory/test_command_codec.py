@@ -9,6 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from distinv.api import asks, calls
 from distinv.config import Limits
 from distinv.errors import (
     InvalidLocation,
@@ -17,7 +18,6 @@ from distinv.errors import (
     InvalidSku,
     TooManyLines,
 )
-from distinv.inventory import asks, calls
 from distinv.inventory.protocol.commands import (
     decode_command_untrusted,
     parse_session_key,

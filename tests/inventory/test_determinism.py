@@ -11,7 +11,8 @@ SCRIPT = """
 import hashlib, sys
 sys.path.insert(0, {here!r})
 from inventory_kit import Log
-from distinv.inventory import asks, calls
+from distinv.api import asks
+from distinv.api import calls
 from distinv.model import Line
 
 log, digest = Log(), hashlib.sha256()

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from inventory_kit import CheckedStore, Log
 
-from distinv.inventory import calls
+from distinv.api import calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.state.digest import digest_of
 from distinv.model import Line

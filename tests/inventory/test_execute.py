@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from inventory_kit import CheckedStore
 
+from distinv.api import calls
 from distinv.errors import (
     InsufficientStock,
     InvalidRequest,
@@ -12,7 +13,6 @@ from distinv.errors import (
     TooManyLines,
     UnknownItem,
 )
-from distinv.inventory import calls
 
 
 def test_each_operation_sees_what_the_one_before_left(shop: CheckedStore) -> None:

@@ -11,9 +11,9 @@ import openpyxl
 import pytest
 from inventory_kit import CheckedStore
 
+from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest, StorageError
-from distinv.inventory.files import writing
-from distinv.inventory.store import InventoryStore
+from distinv.files import writing
 
 
 def test_the_file_holds_what_is_on_hand(shop: CheckedStore, tmp_path: Path) -> None:
@@ -70,7 +70,7 @@ class Trading(InventoryStore):
 def test_it_is_one_moment_though_others_go_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("distinv.inventory.files.blocking_exchange.PAGE_ROWS", 2)
+    monkeypatch.setattr("distinv.files.blocking_exchange.PAGE_ROWS", 2)
     with Trading() as store:
         skus = [f"sku-{number}" for number in range(9)]
         for sku in skus:

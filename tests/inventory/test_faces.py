@@ -13,9 +13,9 @@ from attrs import frozen
 
 import distinv
 import distinv.sync
-from distinv.inventory.asks import ReadOptions
-from distinv.inventory.calls import CommandOptions
-from distinv.inventory.methods import AsyncInventory
+from distinv.api.asks import ReadOptions
+from distinv.api.calls import CommandOptions
+from distinv.api.methods import AsyncInventory
 
 PAGE = Path(__file__).parents[2] / "docs" / "inventory.md"
 _BLOCK = re.compile(r"^<!-- test: interface -->\n```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)

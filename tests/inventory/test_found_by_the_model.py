@@ -11,8 +11,8 @@ from inventory_kit import CheckedStore, Log, outcome
 from plain_kit import everything
 
 from distinv import TooManyLines
+from distinv.api import calls
 from distinv.config import Limits
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import Change, Line, LowStock

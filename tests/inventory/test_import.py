@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from inventory_kit import CheckedStore
 
+from distinv.api.calls import Call, put_item, put_location
+from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest, Unavailable
-from distinv.inventory.calls import Call, put_item, put_location
-from distinv.inventory.files import importing
-from distinv.inventory.store import InventoryStore
+from distinv.files import importing
 from distinv.model import ImportReport
 
 Write = Callable[[str], Path]

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
+from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest
-from distinv.inventory.files import workbook
-from distinv.inventory.files.notation import Marks
-from distinv.inventory.store import InventoryStore
+from distinv.files import workbook
+from distinv.files.notation import Marks
 from distinv.model import ImportReport
 from distinv.testing.fuzzing import files
 from distinv.testing.fuzzing.workbooks import FORMATS, TABLE, ods, packed, xlsx

@@ -11,9 +11,9 @@ import pytest
 from attrs import evolve
 from inventory_kit import DAY_US, START_US, CheckedStore, Log, outcome
 
+from distinv.api import calls
 from distinv.config import Limits
 from distinv.errors import IdempotencyKeyReused, InsufficientStock, TooManyKeys
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, Refused
 from distinv.inventory.state.key_filter import KeyFilter

@@ -11,10 +11,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from inventory_kit import CheckedStore, Log
 
+from distinv.api import asks, calls
+from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import InsufficientStock
-from distinv.inventory import asks, calls
-from distinv.inventory.store import InventoryStore
 from distinv.model import LedgerEntry, Line, Page
 
 

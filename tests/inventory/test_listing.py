@@ -7,11 +7,11 @@ from typing import Any
 import pytest
 from inventory_kit import CheckedStore, Log
 
+from distinv.api import asks, calls
+from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import InvalidRequest, UnknownItem, UnknownLocation
-from distinv.inventory import asks, calls
 from distinv.inventory.state.reading import prefix_end
-from distinv.inventory.store import InventoryStore
 from distinv.model import Level, Line
 
 SKUS = ["", "A", "A1", "A2", "B", "a", "Ä", "\ud7ff", "\ue000", "\U0010ffff", "\U0010ffffx"]

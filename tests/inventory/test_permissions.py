@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 from inventory_kit import BALLOT, START_US, Log
 
+from distinv.api import asks, calls
+from distinv.api.calls import Call
 from distinv.credentials import RIGHTS, make_claims
 from distinv.entry import EntryKind, make_entry
-from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.calls import Call
 from distinv.inventory.permissions import RIGHT_FOR
 from distinv.inventory.protocol.commands import (
     OPERATION_SINCE,

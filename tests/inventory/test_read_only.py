@@ -13,8 +13,8 @@ from tempfile import mkdtemp
 import pytest
 from inventory_kit import Log
 
+from distinv.api import calls
 from distinv.errors import StorageError
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import read_state

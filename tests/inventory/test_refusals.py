@@ -12,8 +12,9 @@ from every_refusal import ACCEPTED_COUNT, LIMITS, commands
 from inventory_kit import Log, outcome
 
 from distinv import InventoryStore
+from distinv.api import calls
+from distinv.api.values import refusal_of
 from distinv.errors import InsufficientStock, UpgradeNeeded
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import SCHEMA_VERSION, TABLES_VERSION
 from distinv.inventory.protocol import refusals
@@ -27,9 +28,8 @@ from distinv.inventory.protocol.outcomes import (
     for_protocol_1,
 )
 from distinv.inventory.protocol.refusals import Reason, reason_of, text_of
-from distinv.inventory.values import refusal_of
-from distinv.limits import told
 from distinv.wire.batch import Agreement
+from distinv.wire.shared_limits import told
 
 SHAKING = "\U0001fae8"
 """A face of Unicode 15: `repr` shows it from Python 3.12 on, and before that its number."""

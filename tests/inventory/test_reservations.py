@@ -7,6 +7,8 @@ from typing import Any
 import pytest
 from inventory_kit import START_US, CheckedStore, Log, outcome
 
+from distinv.api import calls
+from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import (
     InsufficientStock,
@@ -18,9 +20,7 @@ from distinv.errors import (
     ReservationExpired,
     UnknownReservation,
 )
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.store import InventoryStore
 from distinv.model import Line, Reservation, datetime_of
 
 SECOND_US = 1_000_000

@@ -8,12 +8,12 @@ import pytest
 from attrs import evolve
 from inventory_kit import DAY_US, CheckedStore, Clock, Log
 
+from distinv.api import asks, calls
+from distinv.api.store import InventoryStore
+from distinv.api.values import Resolution
 from distinv.errors import InsufficientStock, OutcomeUnknown, UnknownItem
-from distinv.inventory import asks, calls
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.protocol.queries import Fate
-from distinv.inventory.store import InventoryStore
-from distinv.inventory.values import Resolution
 from distinv.model import Receipt
 
 

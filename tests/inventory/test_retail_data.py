@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from distinv.api import calls
+from distinv.api.store import InventoryStore
 from distinv.errors import InsufficientStock
-from distinv.inventory import calls
-from distinv.inventory.store import InventoryStore
 
 ROOT = Path(__file__).parent.parent.parent
 sys.path.insert(0, str(ROOT / "examples"))

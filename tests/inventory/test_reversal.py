@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from inventory_kit import CheckedStore
 
+from distinv.api import calls
 from distinv.errors import AlreadyExists, InsufficientStock, InvalidRequest, NotFound
-from distinv.inventory import calls
 
 
 def test_everything_that_moved_moves_back(shop: CheckedStore) -> None:

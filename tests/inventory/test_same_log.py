@@ -13,14 +13,14 @@ from inventory_kit import START_US, Log, outcome
 from plain_inventory import Operation, PlainInventory
 from plain_kit import KEYS, LIMITS, OPENING, TRADES, calls_of, operations, told
 
-from distinv.inventory import asks, calls
+from distinv.api import asks, calls
+from distinv.api.watching import Watch
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, Refused
-from distinv.inventory.watching import Watch
-from distinv.limits import told as shared_limits
 from distinv.model import Change, Progress
 from distinv.wire.batch import Agreement, SessionCommand
 from distinv.wire.frame import SPEAKS
+from distinv.wire.shared_limits import told as shared_limits
 
 FORGETFUL = evolve(LIMITS, levels_cached=2, store_ahead_rows=1, session_kept_us=10**15)
 LAZY = evolve(FORGETFUL, levels_cached=200_000, store_ahead_rows=500)

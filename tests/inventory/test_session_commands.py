@@ -8,10 +8,10 @@ import msgspec
 import pytest
 from inventory_kit import DAY_US, Log, outcome
 
+from distinv.api import asks, calls
 from distinv.config import Limits
 from distinv.entry import ORIGIN, EntryKind, make_entry
 from distinv.errors import StorageError, UpgradeNeeded
-from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.outcomes import (

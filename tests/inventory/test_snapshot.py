@@ -15,9 +15,9 @@ import msgspec
 import pytest
 from inventory_kit import BALLOT, VOTERS, Log, outcome
 
+from distinv.api import calls
 from distinv.entry import NO_BALLOT, NO_HASH, Position, SnapshotHead, VoterSet
 from distinv.errors import StorageError
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database import file
 from distinv.inventory.database import snapshot as inventory_snapshot

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from inventory_kit import START_US, CheckedStore, Log, outcome
 
+from distinv.api import asks, calls
 from distinv.config import Limits
 from distinv.errors import (
     InsufficientStock,
@@ -23,7 +24,6 @@ from distinv.errors import (
     UnknownItem,
     UnknownLocation,
 )
-from distinv.inventory import asks, calls
 from distinv.inventory.protocol.commands import Command, LineRow, Receive, encode_command
 from distinv.inventory.protocol.outcomes import Accepted, Refused
 from distinv.model import Level, Line, Receipt, Shortage

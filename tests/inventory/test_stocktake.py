@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from inventory_kit import CheckedStore
 
+from distinv.api import calls
 from distinv.config import Limits
 from distinv.errors import (
     AlreadyExists,
@@ -18,7 +19,6 @@ from distinv.errors import (
     UnknownItem,
     UnknownLocation,
 )
-from distinv.inventory import calls
 from distinv.model import CountLine, Line
 
 

@@ -15,13 +15,13 @@ import msgspec
 import pytest
 from inventory_kit import BALLOT, VOTERS, Clock, Log
 
+from distinv.api import asks, calls
+from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.entry import NO_BALLOT, EntryKind, Position, Voter, VoterSet
 from distinv.errors import InsufficientStock, InvalidRequest, StorageError
-from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import OLDEST_READ, SCHEMA_VERSION, TABLES_VERSION
-from distinv.inventory.store import InventoryStore
 
 
 def busy_log(machine: StateMachine, flush_every: int) -> Log:

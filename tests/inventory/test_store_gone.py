@@ -10,8 +10,8 @@ import pytest
 from inventory_kit import Log
 
 from distinv import InventoryStore
+from distinv.api import calls
 from distinv.errors import StorageError
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
 
 

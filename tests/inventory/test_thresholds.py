@@ -7,8 +7,8 @@ from itertools import takewhile
 import pytest
 from inventory_kit import CheckedStore, Log
 
+from distinv.api import asks, calls
 from distinv.errors import InsufficientStock, InvalidQuantity, UnknownItem
-from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.history import Kind, decode_effects
 from distinv.model import Change, LowStock

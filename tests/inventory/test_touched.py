@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from distinv.api.calls import put_item
 from distinv.entry import (
     Ballot,
     EntryKind,
@@ -15,7 +16,6 @@ from distinv.entry import (
     make_entry,
 )
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.calls import put_item
 from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
 
 VOTERS = encode_voters(VoterSet("shop", 77, (Voter(1, "s1"),)))

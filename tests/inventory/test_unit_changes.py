@@ -12,9 +12,9 @@ import pytest
 from inventory_kit import CheckedStore, Log, outcome
 
 from distinv import ItemNotEmpty, LowStock, Rejected, StaleVersion, UnknownItem, calls
-from distinv.inventory import asks
+from distinv.api import asks
+from distinv.api.stock_copy import StockCopy
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.stock_copy import StockCopy
 from distinv.wire.batch import Agreement
 
 Changes = list[calls.Call[Any]]

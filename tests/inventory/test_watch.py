@@ -9,12 +9,12 @@ from typing import Any
 import pytest
 from inventory_kit import VOTERS, CheckedStore, Log
 
+from distinv.api import calls
+from distinv.api.watching import Watch
 from distinv.config import Limits
 from distinv.entry import EntryKind, VoterSet, encode_voters
 from distinv.errors import InsufficientStock, InvalidRequest, WatchCompacted
-from distinv.inventory import calls
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.watching import Watch
 from distinv.model import Change, Count, Item, Level, Line, Location, Progress, Reservation
 
 Told = Change | Progress

@@ -12,7 +12,7 @@ from typing import Any, ClassVar
 import pytest
 from inventory_kit import Log
 
-from distinv.inventory import calls
+from distinv.api import calls
 from distinv.inventory.apply.machine import StateMachine
 
 CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"

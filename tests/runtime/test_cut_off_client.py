@@ -6,9 +6,9 @@ import anyio
 import pytest
 
 from distinv import InventoryClient, new_key
+from distinv.api.calls import Call
+from distinv.credentials.key_file import key_print
 from distinv.errors import InvalidRequest
-from distinv.inventory.calls import Call
-from distinv.key_file import key_print
 from distinv.server.front import Front
 from distinv.testing import MemoryCluster
 from distinv.testing.cluster import PATIENCE_S, CutNetwork

@@ -9,7 +9,7 @@ from cluster_kit import MemoryCluster, eventually, running
 
 from distinv import ConfigError, DistinvError, InvalidRequest, PermissionDenied
 from distinv.credentials import make_claims
-from distinv.key_file import key_print
+from distinv.credentials.key_file import key_print
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick
 from distinv.wire.keyring import make_credential

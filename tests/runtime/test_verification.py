@@ -10,8 +10,8 @@ import msgspec
 import pytest
 from cluster_kit import MemoryCluster, running
 
+from distinv.api.store import InventoryStore
 from distinv.errors import ConfigError
-from distinv.inventory.store import InventoryStore
 from distinv.runtime.verification import verify
 
 

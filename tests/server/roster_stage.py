@@ -6,11 +6,11 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from distinv.api import calls
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.core.leader import Leader
 from distinv.entry import NodeId
-from distinv.inventory import calls
 from distinv.inventory.protocol import queries
 from distinv.testing.simulator.drawing import MS
 from distinv.testing.simulator.plan import draw_plan

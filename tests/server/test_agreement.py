@@ -10,9 +10,9 @@ import pytest
 from attrs import define
 from lone_server import Air, LoneServer, log_of
 
+from distinv.api import asks, calls
 from distinv.config import Limits
 from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
-from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Declined, Refused
 from distinv.inventory.protocol.queries import decode_answer

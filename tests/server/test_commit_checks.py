@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from roster_stage import MS, Shop, status
 
+from distinv.api import calls
 from distinv.client.open_calls import Completion
 from distinv.errors import InvalidRequest
-from distinv.inventory import calls
 from distinv.server import commit_checks
 from distinv.server.engine import Engine
 from distinv.testing.simulator.servers import SimServer

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from roster_stage import Shop, level_of, status
 
+from distinv.api import asks, calls
 from distinv.errors import Unavailable
-from distinv.inventory import asks, calls
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from lone_server import LoneServer, log_of
 
+from distinv.api import asks
 from distinv.credentials import make_claims
 from distinv.entry import NO_BALLOT, Ballot, NodeId
-from distinv.inventory import asks
 from distinv.wire.batch import Revoked
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Incoming

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from roster_stage import MS, Shop, status
 
+from distinv.api import asks, calls
 from distinv.core.clocks import SETTLED_US
-from distinv.inventory import asks, calls
 from distinv.model import Reservation
 from distinv.testing.simulator.servers import SimServer
 

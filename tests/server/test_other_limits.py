@@ -6,7 +6,7 @@ from attrs import asdict, evolve, fields
 from lone_server import Air, LoneServer, log_of
 
 from distinv.config import Limits, SharedLimits
-from distinv.limits import Limit, differences, told
+from distinv.wire.shared_limits import Limit, differences, told
 
 OTHER = {"keys_max": 5}
 COMPLAINT = "keys_max is 5 here and 1000000 there"

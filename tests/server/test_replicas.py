@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from roster_stage import Shop, level_of, shown, status
 
+from distinv.api import asks, calls
 from distinv.config import Limits
 from distinv.errors import Unavailable
-from distinv.inventory import asks, calls
 from distinv.testing.simulator.servers import SimServer
 
 

@@ -7,10 +7,10 @@ from lone_server import LoneServer, log_of
 from roster_stage import MS, Shop
 
 from distinv import config
+from distinv.api import asks, calls
+from distinv.api.watching import Watch
 from distinv.entry import Ballot, EntryKind, NodeId, make_entry
-from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.watching import Watch
 from distinv.model import Change, Progress
 from distinv.server.watchers import Watchers
 from distinv.testing.fuzzing.copies import head_of, worked_copy

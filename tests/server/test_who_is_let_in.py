@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from distinv.api import asks, calls
 from distinv.config import Limits
 from distinv.credentials import (
     SEEN,
@@ -16,7 +17,6 @@ from distinv.credentials import (
     revoked_names,
 )
 from distinv.entry import ORIGIN, Ballot, EntryKind, NodeId, make_entry
-from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.server.admin import AdminRequests

@@ -20,6 +20,7 @@ from distinv import (
     StorageError,
     new_key,
 )
+from distinv.api.calls import together
 from distinv.cli.diagnosis import diagnose
 from distinv.cli.status import show
 from distinv.client.nearest import Nearest
@@ -27,7 +28,6 @@ from distinv.client.servers import Server
 from distinv.config import Timing
 from distinv.credentials import make_claims
 from distinv.errors import UpgradeNeeded
-from distinv.inventory.calls import together
 from distinv.inventory.protocol.commands import About, PutItem
 from distinv.runtime import driver
 from distinv.sharedlog import records

@@ -11,8 +11,8 @@ import pytest
 from attrs import evolve
 
 from distinv import InvalidRequest, InventoryStore, LogUnavailable, OutcomeUnknown, Unavailable
+from distinv.api import calls
 from distinv.client.stream import CommandStream
-from distinv.inventory import calls
 from distinv.runtime import driver
 from distinv.runtime.new_log import restore_to_log
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogContext, ValueTooLarge

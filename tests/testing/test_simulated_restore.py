@@ -5,8 +5,8 @@ from itertools import count, islice
 import pytest
 from attrs import evolve
 
+from distinv.api import watching
 from distinv.client.history import HistoryCheck
-from distinv.inventory import watching
 from distinv.inventory.apply import machine
 from distinv.testing.simulator import model
 from distinv.testing.simulator.drawing import LATER_SEEDS

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from distinv.api import asks, calls
+from distinv.api.calls import Call
+from distinv.api.watching import Watch
 from distinv.entry import Ballot, EntryKind, make_entry
-from distinv.inventory import asks, calls
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.calls import Call
 from distinv.inventory.protocol.queries import History
-from distinv.inventory.watching import Watch
 from distinv.model import Progress
 from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
 

@@ -15,11 +15,11 @@ from script import ScriptError, duration_ms, expect
 from shop import Shop, ShopServer
 from words import letter, node_of
 
+from distinv.api import asks, calls
+from distinv.api.calls import Call
 from distinv.client.open_calls import Completion
 from distinv.election.bully import Bully
 from distinv.entry import EntryKind
-from distinv.inventory import asks, calls
-from distinv.inventory.calls import Call
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import PutItem, Receive, Ship, decode_command_untrusted
 from distinv.inventory.protocol.outcomes import Accepted, Refused, decode_outcome

@@ -1,4 +1,4 @@
-"""`distinv.eventloop`: the same on every loop, whichever way it takes."""
+"""`distinv._util.eventloop`: the same on every loop, whichever way it takes."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import anyio
 import pytest
 
-from distinv.eventloop import Alarm, SocketReader, future_maker
+from distinv._util.eventloop import Alarm, SocketReader, future_maker
 
 pytestmark = pytest.mark.anyio
 

@@ -7,6 +7,7 @@ from asgi_caller import Caller
 
 from distinv import InventoryClient
 from distinv.credentials import make_claims, write_credential
+from distinv.credentials.key_file import new_key
 from distinv.errors import (
     IdempotencyKeyReused,
     NoLeader,
@@ -15,7 +16,6 @@ from distinv.errors import (
     TooManyKeys,
     WatchCompacted,
 )
-from distinv.key_file import new_key
 from distinv.testing.cluster import MemoryCluster
 from distinv.web import access, app, bodies, make_app
 from distinv.web.problems import problem

@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import inspect
 
-from distinv.bounds import ITEMS_MAX, TEXT_CHARS_MAX
+from distinv._util.field_types import ITEMS_MAX, TEXT_CHARS_MAX
 from distinv.entry import (
     NO_HASH,
     ORIGIN,

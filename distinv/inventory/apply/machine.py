@@ -96,7 +96,6 @@ from distinv.inventory.state.ledger_table import Place
 from distinv.inventory.state.reading import Reader
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import Tables
-from distinv.limits import agreed, are_known, told
 from distinv.model import Digest
 from distinv.wire.batch import (
     UNIQUE_SESSIONS_SINCE,
@@ -112,6 +111,7 @@ from distinv.wire.batch import (
     unique_session_id,
 )
 from distinv.wire.frame import SPEAKS
+from distinv.wire.shared_limits import agreed, are_known, told
 
 
 class Applied(NamedTuple):

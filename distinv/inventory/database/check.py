@@ -31,8 +31,8 @@ from distinv.inventory.state.ledger_table import former_unit_key
 from distinv.inventory.state.reading import item_row
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import decode_attributes
-from distinv.limits import agreed
 from distinv.model import MAIN
+from distinv.wire.shared_limits import agreed
 
 Key = tuple[str, str]
 

@@ -15,10 +15,10 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from threading import Lock
 
+from distinv._util.platforms import require_posix
 from distinv.entry import ORIGIN, Position
 from distinv.errors import StorageError
 from distinv.inventory.database.schema import open_reader, open_second
-from distinv.platforms import require_posix
 
 if sys.platform != "win32":
     import fcntl

@@ -17,8 +17,8 @@ import msgspec
 from distinv.entry import NO_BALLOT, NO_HASH, Ballot, Position, VoterSet
 from distinv.errors import StorageError
 from distinv.inventory.state.numbering import Skip
-from distinv.limits import Limit
 from distinv.wire.batch import Revoked
+from distinv.wire.shared_limits import Limit
 
 MEMORY = ":memory:"
 APPLICATION_ID = 0x64496E76

@@ -5,9 +5,9 @@ from __future__ import annotations
 from random import Random
 from typing import Any
 
+from distinv.api import calls
 from distinv.entry import Ballot
 from distinv.errors import DistinvError
-from distinv.inventory import calls
 from distinv.testing.fuzzing import bounds
 from distinv.testing.fuzzing.corpus import captured, questions, work
 from distinv.testing.fuzzing.inbox import INBOX, TURN_EVERY

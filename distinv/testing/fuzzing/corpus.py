@@ -9,10 +9,10 @@ from typing import Any
 
 from attrs import define, field
 
+from distinv.api import asks, calls
+from distinv.api.asks import Ask
+from distinv.api.calls import Call
 from distinv.errors import BadDatagram
-from distinv.inventory import asks, calls
-from distinv.inventory.asks import Ask
-from distinv.inventory.calls import Call
 from distinv.testing.fuzzing.scene import Client, Net, Server, born
 from distinv.wire import messages
 from distinv.wire.codec import decode_untrusted

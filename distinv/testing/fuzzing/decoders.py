@@ -9,17 +9,17 @@ from typing import Any
 
 import msgspec
 
+from distinv.api.asks import Ask
+from distinv.api.calls import Call
+from distinv.api.watching import Watch
 from distinv.config import Timing
 from distinv.credentials import make_claims
 from distinv.election import bully, ring
 from distinv.election.api import ElectionContext, ElectionFactory
 from distinv.entry import Ballot, NodeId, Voter, VoterSet, encode_voters
 from distinv.errors import BadDatagram, DistinvError
-from distinv.inventory.asks import Ask
-from distinv.inventory.calls import Call
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import decode_outcome, encode_outcome
-from distinv.inventory.watching import Watch
 from distinv.multicast.api import Deliver, MulticastContext
 from distinv.multicast.fanout import fanout
 from distinv.multicast.frames import (

@@ -13,9 +13,9 @@ from random import Random
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from distinv.api.json_values import plain
+from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest
-from distinv.inventory.store import InventoryStore
-from distinv.json_values import plain
 from distinv.testing.fuzzing import workbooks
 from distinv.testing.fuzzing.mutation import BYTES_MAX, EDGES, Mutator
 from distinv.testing.fuzzing.target import Target
@@ -161,7 +161,7 @@ TARGETS = (
     Target(
         "workbooks",
         "xlsx, xlsb, xls and ods files, imported",
-        ("inventory.files.workbook_loader.load_untrusted",),
+        ("files.workbook_loader.load_untrusted",),
         lambda seed: Files(seed, as_workbooks=True),
         per_seed=50,
         check_every=50,

@@ -12,12 +12,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from distinv.api import asks, calls
 from distinv.core.events import Effect, Event, InvariantBroken
 from distinv.core.node import Node
 from distinv.credentials import make_claims
 from distinv.entry import ORIGIN, TERM_JUMP_MAX, Ballot, NodeId, Voter, VoterSet, encode_voters
 from distinv.errors import UpgradeNeeded
-from distinv.inventory import asks, calls
 from distinv.testing.fuzzing import bounds
 from distinv.testing.fuzzing.copies import made_up_copy
 from distinv.testing.fuzzing.corpus import Corpus, captured

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from distinv.errors import StorageError
-from distinv.limits import Limit
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogRecord
 from distinv.testing.fuzzing.target import Decoding, Target
 from distinv.wire.batch import OpenCommand, encode_batch
+from distinv.wire.shared_limits import Limit
 
 _HEADER = records.Header("shop", 7)
 _FIRST = _HEADER.first_entry()

@@ -21,7 +21,6 @@ from distinv.inventory.protocol.commands import (
     is_of_later_release,
 )
 from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.limits import are_known
 from distinv.testing.fuzzing.corpus import captured, work
 from distinv.testing.fuzzing.decoders import voter_payloads
 from distinv.testing.fuzzing.scene import EPOCH_US, tight
@@ -36,6 +35,7 @@ from distinv.wire.batch import (
     encode_batch,
 )
 from distinv.wire.frame import SPEAKS
+from distinv.wire.shared_limits import are_known
 
 FLUSH_EVERY = 500
 

@@ -12,11 +12,11 @@ from typing import TypeVar
 
 from attrs import define, evolve
 
+from distinv.api import asks
+from distinv.api.asks import Ask
 from distinv.config import Limits
 from distinv.entry import Ballot, Entry, EntryKind, NodeId, Position, decode_voters
-from distinv.inventory import asks
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.asks import Ask
 from distinv.inventory.protocol import outcomes
 from distinv.model import Cursor, Page
 from distinv.testing.simulator.blackboard import Level

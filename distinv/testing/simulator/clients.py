@@ -6,14 +6,14 @@ from random import Random
 
 from attrs import define
 
+from distinv.api import asks
+from distinv.api.asks import Ask
+from distinv.api.calls import Call
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.client.stream import PendingCommand
 from distinv.credentials import Credential, make_claims
 from distinv.errors import HistoryMismatch, OutcomeUnknown, PermissionDenied, Unavailable
-from distinv.inventory import asks
-from distinv.inventory.asks import Ask
-from distinv.inventory.calls import Call
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import State
 from distinv.testing.simulator.blackboard import Level

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from random import Random
 from typing import Any
 
-from distinv.inventory import calls
-from distinv.inventory.calls import Call
+from distinv.api import calls
+from distinv.api.calls import Call
 from distinv.testing.simulator.checkers import History
 
 SKUS = ("apple", "Äpfel", "bolt")

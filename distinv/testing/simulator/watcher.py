@@ -9,8 +9,8 @@ from __future__ import annotations
 from bisect import bisect
 from random import Random
 
+from distinv.api.watching import Watch, parse_token
 from distinv.errors import DistinvError, WatchCompacted
-from distinv.inventory.watching import Watch, parse_token
 from distinv.model import Change
 from distinv.testing.simulator.checkers import History, SafetyViolation
 from distinv.testing.simulator.model import Place, Told

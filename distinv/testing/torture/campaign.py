@@ -25,8 +25,8 @@ from anyio.abc import TaskGroup
 from attrs import define, field, frozen
 
 from distinv.config import Limits
+from distinv.credentials.key_file import new_key
 from distinv.errors import ConfigError
-from distinv.key_file import new_key
 from distinv.plugins.manager import Plugins
 from distinv.testing.log_services import LogService, log_service
 from distinv.testing.processes import ServerFailed, ServerProcesses

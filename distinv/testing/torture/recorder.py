@@ -9,6 +9,7 @@ from typing import Any
 import anyio
 from attrs import define, field, frozen
 
+from distinv.api import calls as builders
 from distinv.client.client import InventoryClient
 from distinv.errors import (
     DistinvError,
@@ -20,7 +21,6 @@ from distinv.errors import (
     StaleVersion,
     Unavailable,
 )
-from distinv.inventory import calls as builders
 from distinv.model import Item, Level, Location, Receipt
 from distinv.testing.torture.history import Answer, Arguments, Call
 

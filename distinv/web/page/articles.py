@@ -10,8 +10,8 @@ from typing import NamedTuple, get_args
 
 from starlette.responses import Response
 
+from distinv.api.stock_copy import Selection
 from distinv.errors import DistinvError, Unavailable
-from distinv.inventory.stock_copy import Selection
 from distinv.model import MAIN, LedgerEntry, Level
 from distinv.web.page.language import FormError
 from distinv.web.page.visit import READ_TIMEOUT_S, Visit

@@ -1,0 +1,1 @@
+"""The interface that callers use: methods, their arguments and results, the embedded store."""

@@ -1,0 +1,77 @@
+"""The client's part of `put_location`: its fallback for older servers, and its warning.
+
+Nothing here does I/O.
+"""
+
+from __future__ import annotations
+
+import warnings
+from collections.abc import Iterable
+from typing import Any, TypeVar
+
+from attrs import evolve
+
+from distinv.api.calls import Call
+from distinv.errors import DistinvError, VersionMismatch
+from distinv.inventory.protocol.commands import (
+    DeleteLocation,
+    EnsureLocation,
+    Operation,
+    PutLocation,
+)
+from distinv.inventory.protocol.outcomes import Accepted
+from distinv.inventory.protocol.refusals import Reason, text_of
+from distinv.model import Location
+
+T = TypeVar("T")
+
+
+class LocationReopenedWarning(UserWarning):
+    """`put_location` was called without `sellable`, and put a closed location on sale."""
+
+
+def needs_fallback(call: Call[Any], error: DistinvError) -> bool:
+    """Whether the command was not applied because a server does not know `EnsureLocation`."""
+    unknown = isinstance(error, VersionMismatch) or str(error) == text_of(Reason.NO_COMMAND, ())
+    return unknown and any(isinstance(each, EnsureLocation) for each in call.operations)
+
+
+def without_ensure(call: Call[T], existing: Iterable[Location]) -> Call[T]:
+    """Replace each `EnsureLocation` by a `PutLocation` that repeats the location's setting."""
+    sellable = {each.name: each.sellable for each in existing}
+    operations: list[Operation] = []
+    for each in call.operations:
+        if isinstance(each, EnsureLocation):
+            operations.append(PutLocation(each.name, sellable.get(each.name, True), each.about))
+            continue
+        if isinstance(each, PutLocation):
+            sellable[each.name] = each.sellable
+        elif isinstance(each, DeleteLocation):
+            sellable.pop(each.name, None)
+        operations.append(each)
+    return evolve(call, operations=tuple(operations))
+
+
+def with_outcome(call: Call[T]) -> Call[tuple[T, Accepted]]:
+    """The same command, whose value comes with the outcome that it was made from."""
+    return Call(
+        call.operations,
+        call.idempotency_key,
+        lambda accepted, key: (call.read(accepted, key), accepted),
+    )
+
+
+def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
+    """Warn the caller of `put_location` or `execute` where the default has opened a location."""
+    if accepted.replayed:
+        return
+    closed = {row.name for row in accepted.locations if not row.sellable}
+    sellable = {row.name: row.sellable for row in accepted.locations}
+    for name in call.sellable_by_default:
+        if name in closed and sellable[name]:
+            message = (
+                f"The location {name!r} was not sellable, and put_location has put it on sale. "
+                "Pass sellable=None to leave an existing location as it is, or sellable=True to "
+                "open it on purpose."
+            )
+            warnings.warn(message, LocationReopenedWarning, stacklevel=3)

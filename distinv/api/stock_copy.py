@@ -1,0 +1,206 @@
+"""All items and levels in memory, filled from lists and kept up to date from the history.
+
+A row of the history says what it left behind, not only what it changed. So it does no harm to apply
+one that the lists already held, as long as all later ones follow.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterable, Iterator
+from heapq import nsmallest
+from typing import Literal, TypeAlias
+
+from distinv.api.values import item_of, location_of
+from distinv.api.watching import changes_of, effects_of
+from distinv.inventory.protocol.history import Effect, Kind
+from distinv.inventory.protocol.outcomes import CountRow, ThresholdRow
+from distinv.inventory.protocol.queries import History, HistoryRow
+from distinv.model import Change, Item, Level, Location, LowStock
+
+RECENT_ROWS = 30
+BARCODE_ATTRIBUTES = ("barcode", "ean", "gtin", "upc")
+_SEARCHES_KEPT = 16
+
+Selection: TypeAlias = Literal["all", "low", "sold-out"]
+_Quantities: TypeAlias = tuple[int, int, int, int]
+"""On hand, reserved, committed, version."""
+
+
+class StockCopy:
+    """One task changes it. `items`, `level`, `levels` and `available` may be used by any thread."""
+
+    def __init__(self) -> None:
+        self.seq = 0
+        self.cluster = 0
+        self.position = (0, 0)
+        """In the history: unlike `seq` it also moves when a reservation expires."""
+        self.counted_at = 0
+        """The last seq that has changed a stocktake."""
+        self.items: dict[str, Item] = {}
+        self.locations: dict[str, Location] = {}
+        self.reorder_points: dict[str, int] = {}
+        """At least of every item that is low: the history names the point when it is crossed."""
+        self._levels: dict[str, dict[str, _Quantities]] = {}
+        self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
+        self._barcodes: dict[str, list[str]] = {}
+        self._short: dict[Selection, set[str]] = {"low": set(), "sold-out": set()}
+        self._changed: dict[str, None] = {}
+        """Skus whose place in `_short` has to be looked at again."""
+        self._searches: dict[str, list[str]] = {}
+        """Sorted skus by search text, until the catalogue changes."""
+
+    # --- writing ------------------------------------------------------------------------------
+
+    def add(self, rows: Iterable[Item | Location | Level | LowStock]) -> None:
+        """A page of a list."""
+        for row in rows:
+            if isinstance(row, Item):
+                self._put_item(row)
+            elif isinstance(row, Location):
+                self.locations[row.name] = row
+            elif isinstance(row, Level):
+                quantities = row.on_hand, row.reserved, row.committed, row.version
+                self._levels.setdefault(row.sku, {})[row.location] = quantities
+            elif row.reorder_point is not None:
+                self.reorder_points[row.sku] = row.reorder_point
+
+    def apply(self, history: History) -> None:
+        """The next part of the history. Raises VersionMismatch."""
+        for row in history.rows:
+            for effect in effects_of(row):
+                for line in effect.lines:
+                    quantities = line.on_hand, line.reserved, line.committed, row.seq
+                    self._levels.setdefault(line.sku, {})[line.location] = quantities
+                    self._changed[line.sku] = None
+                if type(effect.subject) is CountRow:
+                    self.counted_at = row.seq
+                elif not effect.lines:
+                    self._apply_to_catalogue(effect, row.seq)
+        self._recent.extend(history.rows)
+        self.cluster = history.cluster or self.cluster
+        self.position, self.seq = history.end, history.end[0]
+
+    def _apply_to_catalogue(self, effect: Effect, seq: int) -> None:
+        item, place, subject = effect.item, effect.place, effect.subject
+        if item is not None and effect.kind == Kind.DELETE_ITEM:
+            self._unindex(item.sku)
+            for table in (self.items, self._levels, self.reorder_points):
+                table.pop(item.sku, None)
+        elif item is not None:
+            self._put_item(item_of(item, seq))
+        elif place is not None and effect.kind == Kind.DELETE_LOCATION:
+            self.locations.pop(place.name, None)
+            for levels in self._levels.values():
+                levels.pop(place.name, None)
+        elif place is not None:
+            self.locations[place.name] = location_of(place)
+            self._changed |= dict.fromkeys(self.items)
+        if isinstance(subject, ThresholdRow):  # also beside an item whose scale has changed
+            self._changed[subject.sku] = None
+            self.reorder_points[subject.sku] = subject.reorder_point
+            if subject.reorder_point < 0:
+                del self.reorder_points[subject.sku]
+
+    def _put_item(self, item: Item) -> None:
+        self._unindex(item.sku)
+        self.items[item.sku] = item
+        for code in _barcodes_of(item):
+            self._barcodes.setdefault(code, []).append(item.sku)
+
+    def _unindex(self, sku: str) -> None:
+        """The item is about to change."""
+        self._changed[sku] = None
+        self._searches.clear()
+        for code in _barcodes_of(self.items[sku]) if sku in self.items else ():
+            self._barcodes[code].remove(sku)
+            if not self._barcodes[code]:
+                del self._barcodes[code]
+
+    # --- reading ------------------------------------------------------------------------------
+
+    def level(self, sku: str, location: str) -> Level:
+        quantities = self._levels.get(sku, {}).get(location, (0, 0, 0, 0))
+        return Level(sku, location, *quantities, as_of=self.seq)
+
+    def levels(self, sku: str) -> list[Level]:
+        """By location."""
+        return [self.level(sku, location) for location in sorted(self._levels.get(sku, ()))]
+
+    def available(self, sku: str) -> int:
+        """Over all sellable locations."""
+        return sum(
+            on_hand - reserved - committed
+            for name, (on_hand, reserved, committed, _) in self._levels.get(sku, {}).copy().items()
+            if (location := self.locations.get(name)) is not None and location.sellable
+        )
+
+    def shortage(self, sku: str) -> Selection | None:
+        """Whether an item needs attention; a discontinued one never does."""
+        if sku not in self.items or self.items[sku].discontinued:
+            return None
+        available = self.available(sku)
+        if available <= 0:
+            return "sold-out"
+        return "low" if available <= self.reorder_points.get(sku, 0) else None
+
+    def scanned(self, code: str) -> list[str]:
+        """The skus that a code stands for: the sku itself, else those with this barcode."""
+        return [code] if code in self.items else sorted(self._barcodes.get(_normal(code), ()))
+
+    def find(
+        self, text: str, selection: Selection, start: int, count: int
+    ) -> tuple[int, list[Item]]:
+        """How many items have all words of `text` in sku or name, and a part of them, by sku."""
+        if selection == "all":
+            skus = self._search(text)
+            total = len(skus)
+        else:
+            self._update_shortages()
+            short = self._short[selection]
+            found = short.intersection(self._search(text)) if text else short
+            total, skus = len(found), nsmallest(start + count, found)
+        return total, [self.items[sku] for sku in skus[start : start + count]]
+
+    def recent(self) -> Iterator[Change]:
+        """The last changes, newest first."""
+        for row in reversed(self._recent):
+            yield from reversed([change for change, _ in changes_of(self.cluster, row)])
+
+    def _search(self, text: str) -> list[str]:
+        skus = self._searches.pop(text, None)
+        if skus is None:
+            skus = list(self.items)
+            for word in text.casefold().split():
+                skus = [sku for sku in skus if word in f"{sku} {self.items[sku].name}".casefold()]
+            skus = sorted(dict.fromkeys([*skus, *self.scanned(text)]))
+        if len(self._searches) >= _SEARCHES_KEPT:
+            del self._searches[next(iter(self._searches))]
+        self._searches[text] = skus
+        return skus
+
+    def _update_shortages(self) -> None:
+        for sku in self._changed:
+            for skus in self._short.values():
+                skus.discard(sku)
+            if (shortage := self.shortage(sku)) is not None:
+                self._short[shortage].add(sku)
+        self._changed.clear()
+
+
+def _barcodes_of(item: Item) -> Iterable[str]:
+    codes = [
+        str(value)
+        for name, value in item.attributes.items()
+        if name.lower() in BARCODE_ATTRIBUTES and value
+    ]
+    return dict.fromkeys(map(_normal, [*codes, item.sku] if _is_gtin(item.sku) else codes))
+
+
+def _is_gtin(code: str) -> bool:
+    return code.isdecimal() and 11 <= len(code) <= 14
+
+
+def _normal(code: str) -> str:
+    """Scanners send a UPC with or without the zero that makes it an EAN."""
+    return code.zfill(14) if _is_gtin(code) else code

@@ -1,0 +1,209 @@
+"""The inventory on one machine: the client's methods, blocking, on a file of one's own."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from threading import Condition
+from types import TracebackType
+from typing import Self, TypeVar
+
+from distinv.api import asks
+from distinv.api.asks import Ask, ReadOptions
+from distinv.api.blocking import BlockingInventory
+from distinv.api.calls import Call
+from distinv.api.store_clock import StoreClock, system_clock_us
+from distinv.api.values import Refusal
+from distinv.api.watching import Watch
+from distinv.config import Limits
+from distinv.entry import NO_BALLOT, EntryKind, make_entry
+from distinv.errors import DistinvError, InvalidRequest, StorageError
+from distinv.inventory.apply.machine import Applied, StateMachine
+from distinv.inventory.database.schema import MEMORY
+from distinv.inventory.protocol.commands import session_key
+from distinv.inventory.protocol.queries import Fate, History
+from distinv.inventory.protocol.rules import LIMITS, check_text
+from distinv.model import Receipt, Reservation
+from distinv.wire.batch import (
+    Agreement,
+    CloseSession,
+    LogCommand,
+    OpenCommand,
+    SessionCommand,
+    encode_batch,
+)
+from distinv.wire.frame import SPEAKS
+from distinv.wire.shared_limits import told
+
+T = TypeVar("T")
+
+WATCH_PATIENCE_S = 1.0
+"""How long a watch waits before it says that nothing has happened."""
+
+
+class InventoryStore(BlockingInventory):
+    """An inventory in one file, without a network: what a command returns is on disk.
+
+    The methods, their arguments, values and errors are the client's; `timeout` is ignored.
+    Methods may be called from several threads; they take turns. One process at a time holds the
+    file (StorageError otherwise), also when it has forked since. After a StorageError, open the
+    file again.
+    """
+
+    def __init__(
+        self,
+        path: str | os.PathLike[str] = MEMORY,
+        *,
+        name: str = "",
+        clock: Callable[[], int] = system_clock_us,
+        limits: Limits | None = None,
+    ) -> None:
+        """`name` is the ledger's actor; `clock` gives microseconds since 1970.
+
+        Raises StorageError when the file is no store, is of another version, or is in use.
+        """
+        check_text("A name", name, LIMITS.name_chars)
+        self.machine = StateMachine(os.fspath(path), limits, durable=True)
+        self._agreement = Agreement(SPEAKS[1], told(limits or LIMITS))
+        self._name = name
+        self._clock = StoreClock(clock)
+        self._changed = Condition()
+        """Guards all of it; whoever watches waits for it."""
+        self._process = os.getpid()
+        self._session: int | None = None
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        self.close()
+
+    def close(self) -> None:
+        if self._is_of_another_process:
+            self.machine.abandon()
+            return
+        with self._changed:
+            self.machine.close()
+
+    @property
+    def seq(self) -> int:
+        """The place of the last command in the total order."""
+        return self.machine.seq
+
+    # --- what it does for the methods ---------------------------------------------------------
+
+    def _turn(self) -> Condition:
+        """What to hold while the store is used. Raises StorageError in a forked process.
+
+        There its memory is a copy that the next command of whoever opened it makes wrong.
+        """
+        if self._is_of_another_process:
+            raise StorageError(
+                f"The store {self.machine.path} belongs to process {self._process}, which opened "
+                "it and then forked: only one of them can have it open."
+            )
+        return self._changed
+
+    @property
+    def _is_of_another_process(self) -> bool:
+        return os.getpid() != self._process and self.machine.path != MEMORY
+
+    def _begin(self, call: Call[T], timeout: float | None) -> tuple[Call[T], Applied]:
+        command = call.encode()
+        with self._turn():
+            self._tick()
+            applied = self._apply(command)
+            self.machine.flush()
+            self._changed.notify_all()
+        return call, applied
+
+    def _end(self, begun: tuple[Call[T], Applied]) -> T:
+        call, applied = begun
+        return call.value(applied.result, session_key(applied.session, applied.number))
+
+    def _run_blocking(self, work: Callable[[], T]) -> T:
+        return work()
+
+    def _ask(self, ask: Ask[T], options: ReadOptions) -> T:
+        read = options.get("read", "linearizable")
+        if read not in ("linearizable", "local"):
+            raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
+        with self._turn():
+            self._tick()
+            answer = self.machine.query(ask.encode())
+        return ask.value(answer)
+
+    def _next_history(self, watch: Watch) -> History:
+        ask = watch.ask()
+        with self._turn():
+            self._tick()
+            if watch.answered and self.machine.has_nothing_new(ask.encode()):
+                self._changed.wait(self._patience_s())
+                self._tick()
+            return ask.value(self.machine.query(ask.encode()))
+
+    def _give_back(self, reservation: Reservation) -> None:
+        with suppress(DistinvError):
+            self.release(reservation)
+
+    # --- the store itself ---------------------------------------------------------------------
+
+    def state_digest(self) -> str:
+        """What servers compare: see `StateMachine.state_digest`."""
+        with self._turn():
+            return self.machine.state_digest()
+
+    def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
+        ask = asks.resolve(key)
+        with self._turn():
+            found = ask.value(self.machine.query(ask.encode()))
+            if found.fate is Fate.UNDECIDED:
+                self._append(CloseSession(found.session))
+                self.machine.flush()
+                found = ask.value(self.machine.query(ask.encode()))
+        return found.conclude()
+
+    # --- how ----------------------------------------------------------------------------------
+
+    def _patience_s(self) -> float:
+        due_us = self.machine.due_us
+        if due_us is None:
+            return WATCH_PATIENCE_S
+        return min(WATCH_PATIENCE_S, max(0, due_us - self._now()) / 1_000_000)
+
+    def _now(self) -> int:
+        return self._clock.now(self.machine.time_us)
+
+    def _tick(self) -> None:
+        """What is due has expired, though nobody has written since."""
+        while (due_us := self.machine.due_us) is not None and due_us <= self._now():
+            self._append()
+            self.machine.flush()
+
+    def _apply(self, command: bytes) -> Applied:
+        """Apply as the next command of this store's session; a new one when that expired."""
+        while True:
+            if self._session is None:
+                nonce = self.machine.position.index + 1
+                (opened,) = self._append(OpenCommand(nonce, self._name))
+                self._session = opened.session
+            number = (self.machine.last_number(self._session) or 0) + 1
+            (applied,) = self._append(SessionCommand(self._session, number, number, command))
+            if applied.kind == "result":
+                return applied
+            self._session = None
+
+    def _append(self, *commands: LogCommand) -> Sequence[Applied]:
+        machine = self.machine
+        if commands and machine.agreement != self._agreement:  # there is nobody else to ask
+            commands = (self._agreement, *commands)
+        payload = encode_batch(list(commands))
+        return machine.apply(
+            make_entry(machine.position, NO_BALLOT, self._now(), EntryKind.COMMANDS, payload)
+        )

@@ -1,0 +1,299 @@
+"""Files in and out of an inventory, over its own methods: what `import_file` and `export` do.
+
+The blocking form is made from this file: after a change here run
+`python tests/inventory/blocking_face.py`.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, suppress
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from distinv.api import asks, calls
+from distinv.errors import (
+    IdempotencyKeyReused,
+    InvalidRequest,
+    ItemDiscontinued,
+    NotFound,
+    OutcomeUnknown,
+    Rejected,
+    TooManyLines,
+    Unavailable,
+)
+from distinv.files.exporting import ConsistentExport
+from distinv.files.import_rows import kind_of
+from distinv.files.importing import Batch, Import, open_import
+from distinv.files.table import ReadingOptions
+from distinv.inventory.protocol.history import decode_effects
+from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.inventory.protocol.rules import LIMITS
+from distinv.model import Count, ExportReport, ImportReport, Location
+
+if TYPE_CHECKING:  # its methods begin what is here
+    from distinv.api.methods import AsyncInventory
+
+T = TypeVar("T")
+
+PAGE_ROWS = LIMITS.page_rows
+ASKED_SINGLY = 200
+"""Items that are asked for one by one; for more of them the whole catalogue is read."""
+UNDER_WAY = 4
+"""Batches that are sent before the first is answered: one is on its way, one is applied."""
+TRIES = 6
+"""Of one batch, each as long as a call may take: an election is over long before."""
+
+ShowProgress = Callable[[int, int], object]
+
+
+async def import_file(
+    inventory: AsyncInventory,
+    path: str | os.PathLike[str],
+    *,
+    kind: str,
+    options: ReadingOptions,
+    import_id: str | None,
+    on_error: str,
+    dry_run: bool,
+    progress: ShowProgress | None,
+    in_units: bool | None,
+    count: int | Count | None,
+    refused_to: str | os.PathLike[str] | None,
+) -> ImportReport:
+    """See `AsyncInventory.import_file`."""
+    if on_error not in ("stop", "skip"):
+        raise InvalidRequest(f"on_error must be 'stop' or 'skip', not {on_error!r:.60}.")
+    resumes = not dry_run and (kind != "set" or import_id is not None)
+    if inventory._is_partitioned and resumes and (on_error == "skip" or refused_to is not None):
+        # A later run reads in the history which lines were left out.
+        raise InvalidRequest(
+            "An import into partitions cannot skip lines: find the wrong ones with a dry run, and "
+            "correct the file."
+        )
+    stocktake = None if count is None else await inventory.get_count(count)
+    job = open_import(
+        path,
+        kind_of(kind, stocktake),
+        options,
+        import_id=import_id,
+        in_units=in_units,
+        keeps_problems=refused_to is not None,
+        claims=inventory._claims,
+    )
+    show = progress or (lambda done, of: None)
+    if refused_to is not None:
+        _check_target(Path(refused_to), Path(path))
+    with closing(job):
+        locations = await inventory.list_locations()
+        steps = job.read(locations)
+        while await inventory._run_blocking(partial(_goes_on, steps)):
+            show(0, job.lines)
+        show(0, job.lines)
+        strict = dry_run or on_error == "stop"
+        await _look_ahead(inventory, job, locations, stocktake, strict=strict, dry_run=dry_run)
+        largest = await inventory._run_blocking(job.preview.largest)
+        top = await inventory._ask(asks.level_rows(largest), {})
+        changes = job.preview.changes(top)
+        if not dry_run and not (job.tally.refused and on_error == "stop"):
+            await _send(inventory, job, show, skip=on_error == "skip")
+        if refused_to is not None:
+            await inventory._run_blocking(partial(job.write_refused, Path(refused_to)))
+        return await inventory._run_blocking(partial(job.report, changes, dry_run=dry_run))
+
+
+def _check_target(target: Path, source: Path) -> None:
+    """Before anything is applied. Raises InvalidRequest."""
+    if target.exists() and source.exists() and target.samefile(source):
+        raise InvalidRequest(f"refused_to is the file itself, {str(target)!r}: name another one.")
+    if not target.name or not target.parent.is_dir() or target.is_dir():
+        raise InvalidRequest(
+            f"Cannot write {str(target)!r}: give a file name in an existing folder."
+        )
+
+
+def _goes_on(steps: Iterator[None]) -> bool:
+    return next(steps, True) is None
+
+
+async def _look_ahead(
+    inventory: AsyncInventory,
+    job: Import,
+    locations: Sequence[Location],
+    stocktake: Count | None,
+    *,
+    strict: bool,
+    dry_run: bool,
+) -> None:
+    """Before anything is sent: which names mean nothing, and what would change? If `strict`, what
+    would be refused now?
+    """
+    names = await inventory._run_blocking(partial(job.names, locations))
+    if len(names.items) > ASKED_SINGLY:
+        await _show_items(inventory, names.note_known)
+    else:
+        for sku in tuple(names.items):
+            found, _ = await inventory._ask(asks.item_rows(sku, None, 1), {})
+            names.note_known(found)
+    if names.has_new:  # what is new may be a slip for any other
+        await _show_items(inventory, names.note_alike)
+    for number in () if dry_run or not job.has_keys else (0, 1):
+        job.again = job.again or await _was_used(inventory, job.key_of(number))
+    counted = () if stocktake is None else [line.sku for line in stocktake.lines]
+    await inventory._run_blocking(partial(job.judge, counted, rehearses=strict))
+    parts = job.parts()
+    while job.has_preview and (part := await inventory._run_blocking(partial(next, parts, None))):
+        for keys in _parts(await inventory._run_blocking(partial(job.unknown_levels, part))):
+            job.preview.learn(await inventory._ask(asks.level_rows(keys), {}))
+        await inventory._run_blocking(partial(job.weigh, part))
+
+
+async def _was_used(inventory: AsyncInventory, key: str) -> bool:
+    try:
+        return await inventory.resolve(key) is not None
+    except OutcomeUnknown:  # it is applied in some partitions, or its result is no longer kept
+        return True
+
+
+async def _show_items(inventory: AsyncInventory, look: Callable[[Sequence[ItemRow]], None]) -> None:
+    """All that there are."""
+    after: str | None = None
+    while True:
+        items, after = await inventory._ask(asks.item_rows("", after, PAGE_ROWS), {})
+        await inventory._run_blocking(partial(look, items))
+        if after is None:
+            return
+
+
+async def _send(inventory: AsyncInventory, job: Import, show: ShowProgress, *, skip: bool) -> None:
+    for part in _parts(await inventory._run_blocking(job.locations_to_create), 1_000):
+        await inventory.execute([calls.put_location(name, sellable=None) for name in part])
+    under_way: deque[tuple[Batch, Any]] = deque()
+    most = 1 if job.again else UNDER_WAY  # where another file turns up, nothing more may be sent
+    has_begun = False
+    parts = job.parts()
+    ready: deque[Batch] = deque()
+    while ready or (ready := deque(await inventory._run_blocking(partial(next, parts, ())))):
+        batch = ready.popleft()
+        if len(under_way) == most:
+            await _settle(inventory, job, *under_way.popleft(), skip=skip)
+            show(job.tally.settled, job.lines)
+        if job.is_other or (job.tally.refused and not skip):
+            break
+        if not has_begun and batch.number > 1:
+            await _use_up(inventory, job, 0)
+        has_begun = True
+        if not batch.rows:
+            await _use_up(inventory, job, batch.number)
+            continue
+        if new := job.new_items(batch):
+            await inventory.execute([calls.put_item(sku) for sku in new])
+        under_way.append((batch, await inventory._begin(job.command(batch), None)))
+    while under_way:
+        await _settle(inventory, job, *under_way.popleft(), skip=skip)
+        show(job.tally.settled, job.lines)
+
+
+async def _use_up(inventory: AsyncInventory, job: Import, number: int) -> None:
+    """See `Import.placeholder`."""
+    call = job.placeholder(number)
+    if call is not None:
+        with suppress(IdempotencyKeyReused):
+            await inventory._end(await inventory._begin(call, None))
+
+
+async def _settle(
+    inventory: AsyncInventory, job: Import, batch: Batch, begun: Any, *, skip: bool
+) -> None:
+    """See a batch through: until it is applied, or what is wrong with it is known."""
+    tries = 1
+    rest: Batch | None = batch
+    while rest is not None:
+        try:
+            job.done(rest, await inventory._end(begun))
+            return
+        except (Unavailable, OutcomeUnknown):  # its key makes it safe to send it again
+            if tries == TRIES:
+                raise
+            tries += 1
+        except IdempotencyKeyReused as used:
+            if inventory._is_partitioned:
+                raise
+            (row,) = (await inventory._ask(asks.command_at(used.original_seq), {})).rows
+            job.settled(batch, decode_effects(row.seq, row.body))
+            return
+        except (Rejected, NotFound, InvalidRequest) as refusal:
+            # Without a seq, a server has refused the command as a whole, such as for its size.
+            whole = type(refusal) is InvalidRequest and refusal.seq is None
+            too_large = whole or isinstance(refusal, TooManyLines)
+            if too_large and job.kind.name == "items" and rest.rows[1:]:
+                for half in rest.halves():
+                    if skip or not job.tally.refused:
+                        begun = await inventory._begin(job.command(half), None)
+                        await _settle(inventory, job, half, begun, skip=skip)
+                return
+            if whole and rest.rows[1:]:
+                raise  # no row is to blame, so none may be skipped
+            if isinstance(refusal, NotFound | ItemDiscontinued):
+                skus = list({row.sku: None for row in rest.rows})
+                places = list({row.location: None for row in rest.rows})
+                job.refuse_unknown(await inventory._ask(asks.unknown(skus, places), {}), rest.rows)
+            rest = job.without_refused(rest, refusal)
+            if not skip:
+                return
+            if rest is None and (job.tally.keeps_problems or batch.number == 1):
+                await _use_up(inventory, job, batch.number if job.tally.keeps_problems else 0)
+        if rest is not None:
+            begun = await inventory._begin(job.command(rest), None)
+
+
+def _parts(names: Sequence[T], most: int = LIMITS.lines_per_command) -> Iterator[Sequence[T]]:
+    for first in range(0, len(names), most):
+        yield names[first : first + most]
+
+
+async def export(
+    inventory: AsyncInventory,
+    path: str | os.PathLike[str],
+    *,
+    what: str,
+    format: str,
+    for_excel: bool,
+    separator: str | None,
+) -> ExportReport:
+    """See `AsyncInventory.export`."""
+    with closing(
+        ConsistentExport(path, what, format, for_excel=for_excel, separator=separator)
+    ) as export:
+        last = await read_into(export, inventory)
+        return await inventory._run_blocking(lambda: export.write(last))
+
+
+async def read_into(export: ConsistentExport, inventory: AsyncInventory) -> int:
+    """Add one consistent cut of an inventory; returns its seq."""
+    export.first_seq = None
+    after = None
+    while export.needs_items:  # first, so that the history brings them to the same moment
+        items = await inventory.list_items(after=after, limit=PAGE_ROWS)
+        export.describe(items, items.as_of)
+        after = items.next
+        if after is None:
+            break
+    while True:
+        if export.what == "levels":
+            page: Any = await inventory.list_levels(after=after, limit=PAGE_ROWS)
+        else:
+            page = await inventory.list_items(after=after, limit=PAGE_ROWS)
+        export.add(page, page.as_of)
+        after = page.next
+        if after is None:
+            break
+    place, last = (export.first_seq or 0, 0), page.as_of
+    while place[0] < last:
+        history = await inventory._ask(asks.history(place, PAGE_ROWS), {})
+        export.correct(row for row in history.rows if row.seq <= last)
+        place = history.end
+    return int(last)

@@ -1,0 +1,206 @@
+"""One consistent cut of an inventory that goes on changing, put together from pages.
+
+Pages of a list are each of one moment, but not of the same. Everything that happened since the
+first page is applied to all of them: the history says what each change left behind, so the result
+is the state at the seq where the history ends. The rows wait in a temporary database, not in
+memory.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import sqlite3
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import groupby
+from operator import itemgetter
+from pathlib import Path
+from typing import Any, Literal, TypeAlias, cast
+
+from distinv.errors import InvalidRequest, StorageError
+from distinv.files.cells import check_separator
+from distinv.files.writing import (
+    EXACT_IN_A_CELL,
+    Numeral,
+    WrittenFormat,
+    replacing,
+    spreadsheet_rows,
+    write_rows,
+)
+from distinv.inventory.protocol.history import Kind, decode_effects
+from distinv.inventory.protocol.outcomes import ItemRow
+from distinv.inventory.protocol.queries import HistoryRow
+from distinv.inventory.state.digest import digest_of
+from distinv.model import ExportReport, Item, Level
+
+ExportKind: TypeAlias = Literal["levels", "items"]
+
+COLUMNS: dict[ExportKind, tuple[str, ...]] = {
+    "levels": ("sku", "location", "on_hand"),
+    "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
+}
+"""What is written: nothing that differs from one cluster to another with the same goods."""
+FOR_PEOPLE = ("sku", "name", "location", "on_hand", "unit")
+"""Of levels, for a spreadsheet: what is weighed is in its unit."""
+
+
+class ConsistentExport:
+    """What was seen so far. To be closed."""
+
+    def __init__(
+        self,
+        path: str | os.PathLike[str],
+        what: str,
+        format: str,
+        *,
+        for_excel: bool = False,
+        separator: str | None = None,
+    ) -> None:
+        """Raises InvalidRequest."""
+        if format not in ("csv", "jsonl", "xlsx"):
+            raise InvalidRequest(f"The format must be csv, jsonl or xlsx, not {format!r:.60}.")
+        check_separator(separator)
+        if format == "jsonl" and (for_excel or separator is not None):
+            raise InvalidRequest("A spreadsheet reads csv: JSON has no separator.")
+        if what not in COLUMNS:
+            raise InvalidRequest(
+                f"What to export must be {' or '.join(COLUMNS)}; not {what!r:.60}."
+            )
+        self.what: ExportKind = "levels" if what == "levels" else "items"
+        self._path = Path(path)
+        if not self._path.name:
+            raise InvalidRequest(f"{os.fspath(path)!r} names no file to write.")
+        self._format = cast(WrittenFormat, format)
+        self._for_excel = for_excel or format == "xlsx"
+        self._separator = separator or ","
+        self._rows = sqlite3.connect("", isolation_level=None, check_same_thread=False)
+        try:
+            self._rows.execute(
+                "CREATE TABLE rows (sku TEXT, location TEXT, row, PRIMARY KEY (sku, location))"
+                " WITHOUT ROWID"
+            )
+            self._rows.execute(
+                "CREATE TABLE items (sku TEXT PRIMARY KEY, name TEXT, unit TEXT, scale INTEGER)"
+                " WITHOUT ROWID"
+            )
+        except BaseException:
+            self._rows.close()
+            raise
+        self.first_seq: int | None = None
+        """At which the first page was read."""
+
+    def close(self) -> None:
+        self._rows.close()
+
+    def add(self, page: Iterable[Level | Item], as_of: int) -> None:
+        """A page of the list."""
+        if self.first_seq is None:
+            self.first_seq = as_of
+        self._put(
+            [
+                (each.sku, each.location, each.on_hand)
+                if isinstance(each, Level)
+                else (each.sku, "", _text_of(each))
+                for each in page
+            ]
+        )
+
+    def correct(self, history: Iterable[HistoryRow]) -> None:
+        """What happened since the first page, in order."""
+        for entry in history:
+            for effect in decode_effects(entry.seq, entry.body):
+                if effect.item is not None and self.needs_items:
+                    self.describe([effect.item], entry.seq)
+                if self.what == "levels":
+                    self._put([(line.sku, line.location, line.on_hand) for line in effect.lines])
+                elif effect.item is not None:
+                    gone = effect.kind == Kind.DELETE_ITEM
+                    self._put([(effect.item.sku, "", None if gone else _text_of(effect.item))])
+
+    def leave_out(self, sku: str) -> None:
+        self._rows.execute("DELETE FROM rows WHERE sku = ?", (sku,))
+
+    def _put(self, rows: Iterable[tuple[str, str, int | str | None]]) -> None:
+        """Units on hand, or an item's columns as JSON; None for an item that is deleted."""
+        self._rows.executemany("REPLACE INTO rows VALUES (?, ?, ?)", rows)
+
+    @property
+    def needs_items(self) -> bool:
+        return self._for_excel and self.what == "levels"
+
+    def describe(self, items: Iterable[ItemRow | Item], as_of: int) -> None:
+        """Record names, units and scales. Like the levels, they are corrected by the history."""
+        if self.first_seq is None:
+            self.first_seq = as_of
+        rows = [(item.sku, item.name, item.unit, item.scale) for item in items]
+        self._rows.executemany("REPLACE INTO items VALUES (?, ?, ?, ?)", rows)
+
+    def write(self, seq: int) -> ExportReport:
+        """Write the file, and a small one beside it with seq and digest.
+
+        Raises StorageError, and InvalidRequest for data that the format cannot hold.
+        """
+        columns = FOR_PEOPLE if self.needs_items else COLUMNS[self.what]
+        rows = self._described() if self.needs_items else self._sorted()
+        if self._for_excel:
+            rows = spreadsheet_rows(columns, rows, is_csv=self._format == "csv")
+        beside = self._path.with_name(f"{self._path.name}.json")
+        try:
+            with replacing(beside) as summary, replacing(self._path) as part:
+                count = write_rows(
+                    *(part, self._format, columns, rows),
+                    separator=self._separator,
+                    mark=self._for_excel,
+                )
+                digest = digest_of(self._stock()) if self.what == "levels" else ""
+                told = {"what": self.what, "rows": count, "seq": seq, "digest": digest}
+                summary.write_text(json.dumps(told) + "\n", "utf-8")
+                # A crash between the two renames must not leave the old summary with new rows.
+                beside.unlink(missing_ok=True)
+        except OSError as error:
+            raise StorageError(
+                f"Cannot write {self._path} and {beside.name}: {error.strerror}."
+            ) from None
+        return ExportReport(os.fspath(self._path), count, seq, digest)
+
+    def _sorted(self) -> Iterator[Sequence[Any]]:
+        rows = self._rows.execute(
+            "SELECT sku, location, row FROM rows WHERE row IS NOT NULL AND row <> 0"
+            " ORDER BY sku, location"
+        )
+        return (
+            (sku, *json.loads(row)) if self.what == "items" else (sku, place, row)
+            for sku, place, row in rows
+        )
+
+    def _described(self) -> Iterator[Sequence[Any]]:
+        rows = self._rows.execute(
+            "SELECT sku, name, location, row, unit, scale FROM rows LEFT JOIN items USING (sku)"
+            " WHERE row <> 0 ORDER BY sku, location"
+        )
+        for sku, name, place, on_hand, unit, scale in rows:
+            yield sku, name, place, self._in_units(on_hand, scale), unit
+
+    def _in_units(self, on_hand: int, scale: int) -> int | float | str:
+        """`1.25`, with the mark that goes with the separator: where ; is used, it is the comma."""
+        if not scale:
+            return on_hand
+        if self._format == "xlsx" and on_hand < EXACT_IN_A_CELL:
+            return float(on_hand / 10**scale)
+        whole, part = divmod(on_hand, 10**scale)
+        decimals = f"{part:0{scale}}".rstrip("0")
+        if len(decimals) == 3:
+            decimals += "0"  # 1.125 might be a thousand and more
+        mark = "," if self._separator == ";" else "."
+        return Numeral(f"{whole}{mark}{decimals}") if decimals else whole
+
+    def _stock(self) -> Iterator[tuple[str, int]]:
+        for sku, group in groupby(self._sorted(), itemgetter(0)):
+            yield sku, sum(on_hand for *_, on_hand in group)
+
+
+def _text_of(item: Item | ItemRow) -> str:
+    """The columns behind the sku. What is as usual is left empty."""
+    return json.dumps(
+        [item.name, item.unit, item.scale, dict(item.attributes) or None, item.discontinued or None]
+    )

@@ -1,0 +1,125 @@
+"""What an import would change, and what the stock would refuse, if nobody else changed it."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Sequence
+from heapq import nlargest
+from operator import itemgetter
+from typing import TypeAlias
+
+from distinv.files.import_rows import ImportKind, ImportRow
+from distinv.inventory.protocol.outcomes import LevelRow
+from distinv.model import LevelChange, Shortage
+
+Key: TypeAlias = tuple[str, str]
+
+LARGEST = 10
+"""Changes that are told."""
+
+
+def key_of(row: ImportRow) -> Key:
+    return row.sku, row.location
+
+
+class Preview:
+    """`rehearses`: whether shortages matter. Then the levels have to be learnt before."""
+
+    def __init__(self, kind: ImportKind, *, rehearses: bool) -> None:
+        self._kind = kind
+        self._sign = -1 if kind == "orders" else 1
+        self.needs_levels = kind == "set" or (rehearses and kind in ("adjust", "orders"))
+        self._rehearses = rehearses
+        self._levels: dict[Key, tuple[int, int]] = {}
+        """What is on hand, and what of it is free; of `set` only for the rows at hand."""
+        self._moved: defaultdict[str, dict[str, int]] = defaultdict(dict)
+        """What the rows come to, by location and sku; but for `set`, where each stands alone."""
+        self._set: list[tuple[int, str, str, int, int]] = []
+        """The largest changes of `set`: how much, of what, where, from what, to what."""
+        self._changed = 0
+
+    def unknown(self, rows: Iterable[ImportRow]) -> list[Key]:
+        """The levels that have to be learnt before these rows are weighed."""
+        if not self.needs_levels:
+            return []
+        if self._kind == "set":
+            self._levels = {}
+        keys = dict.fromkeys(map(key_of, rows))
+        return [key for key in keys if key not in self._levels]
+
+    def learn(self, levels: Iterable[LevelRow]) -> None:
+        for each in levels:
+            free = each.on_hand - each.reserved - each.committed
+            self._levels[each.sku, each.location] = each.on_hand, free
+
+    # --- rows -----------------------------------------------------------------------------------
+
+    def weigh(self, rows: Sequence[ImportRow]) -> list[Shortage]:
+        """The rows of one operation, in their turn. Returns what is short: an order does not take
+        effect then, and of others what is not short.
+        """
+        if self._kind == "set":
+            return self._weigh_levels(rows)
+        taken: dict[Key, int] = {}
+        for row in rows:
+            key = row.sku, row.location
+            taken[key] = taken.get(key, 0) + self._sign * row.quantity
+        short = []
+        if self.needs_levels:
+            for key, change in sorted(taken.items()):
+                free = self._levels.get(key, (0, 0))[1]
+                if change < 0 and -change > free:
+                    short.append(Shortage(*key, -change, free))
+                    del taken[key]
+            if short and self._kind == "orders":
+                return short
+        for key, change in taken.items():
+            sku, location = key
+            moved = self._moved[location]
+            moved[sku] = moved.get(sku, 0) + change
+            if self.needs_levels:
+                on_hand, free = self._levels.get(key, (0, 0))
+                self._levels[key] = on_hand, free + change
+        return short
+
+    def _weigh_levels(self, rows: Sequence[ImportRow]) -> list[Shortage]:
+        short, largest = [], self._set
+        least = largest[-1][0] if len(largest) == LARGEST else 0
+        for row in rows:
+            on_hand, free = self._levels.get((row.sku, row.location), (0, 0))
+            change = row.quantity - on_hand
+            if self._rehearses and -change > free:
+                short.append(Shortage(row.sku, row.location, -change, free))
+            elif change:
+                self._changed += 1
+                if abs(change) > least:
+                    largest.append((abs(change), row.sku, row.location, on_hand, row.quantity))
+        self._set = nlargest(LARGEST, largest, key=itemgetter(0))
+        return short
+
+    # --- what it comes to -----------------------------------------------------------------------
+
+    @property
+    def changed(self) -> int:
+        """How many levels change."""
+        return self._changed or sum(
+            [change != 0 for moved in self._moved.values() for change in moved.values()]
+        )
+
+    def largest(self) -> list[Key]:
+        """The levels that change the most, and have to be learnt to tell it."""
+        keys = ((sku, location) for location, moved in self._moved.items() for sku in moved)
+        return nlargest(LARGEST, keys, key=lambda key: abs(self._moved[key[1]][key[0]]))
+
+    def changes(self, levels: Iterable[LevelRow]) -> tuple[LevelChange, ...]:
+        """The largest, from what to what; `levels` are those of `largest`, as they are now."""
+        if self._kind == "set":
+            return tuple([LevelChange(*change[1:]) for change in self._set])
+        found = [
+            LevelChange(
+                *(each.sku, each.location, each.on_hand),
+                each.on_hand + self._moved[each.location][each.sku],
+            )
+            for each in levels
+        ]
+        return tuple([each for each in found if each.before != each.after])

@@ -1,0 +1,101 @@
+"""The sheets of a workbook as rows. A child process loads them: see `workbook_loader`."""
+
+from __future__ import annotations
+
+import os
+import pickle
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from importlib.util import find_spec
+from io import BytesIO
+from pathlib import Path
+from typing import IO
+
+from distinv.errors import ConfigError, InvalidRequest, StorageError
+from distinv.files import workbook_loader as loader
+from distinv.files.cells import CellRow, Rows
+
+
+def sheets(path: Path, wanted: str | None) -> dict[str, Rows]:
+    """Return the visible sheets by name, or only the `wanted` one.
+
+    Raises InvalidRequest, ConfigError and StorageError.
+    """
+    if find_spec("python_calamine") is None:
+        raise ConfigError(
+            f"{str(path)!r} is a spreadsheet: pip install 'distinv[excel]', or save it as "
+            "CSV UTF-8."
+        )
+    python = _interpreter()
+    chunks: dict[str, list[bytes]] = {}
+    name, is_export = "", False
+    try:
+        with path.open("rb") as file:
+            for kind, value in (
+                _load_in_child(python, file, wanted)
+                if python
+                else loader.load_untrusted(file, wanted)
+            ):
+                if kind == "export":
+                    is_export = True
+                elif kind == "sheet":
+                    name, chunks[value] = value, []
+                elif kind == "rows":
+                    chunks[name].append(value)
+                elif kind == "error":
+                    what = f"sheet {name!r:.60} of" if name else "the spreadsheet"
+                    raise InvalidRequest(f"Cannot read {what} {str(path)!r}: {value}.")
+    except OSError as error:
+        raise StorageError(f"Cannot load {str(path)!r}: {error}.") from None
+    return {name: partial(_rows, each, is_export) for name, each in chunks.items()}
+
+
+def _rows(chunks: Sequence[bytes], is_export: bool, heading: int, width: int) -> Iterator[CellRow]:
+    for chunk in chunks:
+        for line, cells in pickle.loads(chunk):
+            if line > heading:
+                yield CellRow(line, cells, quoted=is_export)
+
+
+def _interpreter() -> str | None:
+    """Find Python. Under uWSGI and in frozen programs, `sys.executable` is another program."""
+    if getattr(sys, "frozen", False):
+        return None
+    if Path(sys.executable or "").name.lower().startswith(("python", "pypy")):
+        return sys.executable
+    installed = Path(sys.exec_prefix, "bin", "python{}.{}".format(*sys.version_info))
+    return str(installed) if installed.is_file() else None
+
+
+def _load_in_child(python: str, file: IO[bytes], wanted: str | None) -> Iterator[loader.Record]:
+    """Raises OSError if the process cannot be started."""
+    # -S starts faster, and keeps `sitecustomize` from writing to the output.
+    paths = [*map(str, sys.path), str(Path(__file__).parents[2])]
+    sheet = None if wanted is None else str(wanted)[:1_000]
+    program = (
+        f"import sys; sys.path[:] = {paths!a}; from {loader.__name__} import main; main({sheet!a})"
+    )
+    # The child limits its own CPU time. This timeout is for systems that cannot.
+    timeout = 10 * loader.cpu_seconds(loader.unpacked_bytes_max(os.fstat(file.fileno()).st_size))
+    try:
+        child = subprocess.run(
+            [python, "-S", "-c", program], stdin=file, capture_output=True, timeout=timeout
+        )
+    except subprocess.TimeoutExpired:
+        yield "error", loader.TOO_LARGE
+        return
+    output = BytesIO(child.stdout)
+    with suppress(EOFError, pickle.UnpicklingError):
+        while (record := pickle.load(output))[0] != "end":
+            yield record
+        return
+    out_of_time = sys.platform != "win32" and child.returncode == -signal.SIGXCPU
+    if out_of_time or b"memory allocation" in child.stderr:
+        yield "error", loader.TOO_LARGE
+    else:
+        detail = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
+        yield "error", f"its reader exited with status {child.returncode} {detail:.200}".strip()
