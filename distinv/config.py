@@ -334,6 +334,16 @@ class Config:
     network: Network = Network()
 
 
+def text_name(what: str, name: object, limits: Limits) -> str:
+    """Check a name that has to fit into an announcement. Raises ConfigError."""
+    longest = limits.cluster_name_bytes
+    if not isinstance(name, str) or not name or not name.isprintable():
+        raise ConfigError(f"{what} is printable text, and {name!r} is not")
+    if len(name.encode("utf-8", "replace")) > longest:
+        raise ConfigError(f"{what} has at most {longest} bytes: {name!r} is longer")
+    return name
+
+
 def lan() -> Config:
     """A switched network, machines shared with other work. The default."""
     return Config()

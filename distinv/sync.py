@@ -32,6 +32,7 @@ from distinv.api.values import Refusal
 from distinv.api.watching import Watch
 from distinv.client import client, live
 from distinv.client.attempts import Attempts
+from distinv.client.loop_thread import LoopThread
 from distinv.client.status import ClusterStatus, KnownServer
 from distinv.config import Config
 from distinv.credentials import Claims, RevokedName
@@ -51,7 +52,6 @@ from distinv.model import (
 )
 from distinv.partitions import client as partitioned
 from distinv.partitions.finishing import FinishReport
-from distinv.runtime.loop_thread import LoopThread
 from distinv.transport.api import Address, TransportFactory
 from distinv.wire.events import Notice
 from distinv.wire.messages import StatusReply

@@ -79,6 +79,7 @@ def test_anyio_is_at_the_edge_only() -> None:
         "client.client",
         "client.driver",
         "client.live",
+        "client.loop_thread",
         "partitions",
         "sync",
         "cli",

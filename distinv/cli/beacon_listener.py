@@ -12,6 +12,7 @@ from random import Random
 import anyio
 from attrs import define, evolve, field, frozen
 
+from distinv._util.entropy import random_id
 from distinv.config import Config, Network
 from distinv.credentials import Credential
 from distinv.discovery.api import DiscoveryContext
@@ -21,7 +22,7 @@ from distinv.errors import BadDatagram, ConfigError, PluginError
 from distinv.plugins.manager import Plugins
 from distinv.runtime.driver import monotonic_us
 from distinv.runtime.resources import blaming
-from distinv.runtime.settings import choose_binding, random_id
+from distinv.transport.addresses import choose_binding
 from distinv.transport.api import Address, Datagram, TransportContext
 from distinv.transport.resolve import NameNotFound, resolve
 from distinv.transport.udp import open_udp

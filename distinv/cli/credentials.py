@@ -80,9 +80,8 @@ def _add_credential(commands: Commands) -> None:
 
 
 def _run_credential(options: argparse.Namespace) -> int:
-    from distinv.client.client import KEY_VARIABLE
     from distinv.credentials import make_claims, write_credential
-    from distinv.credentials.key_file import load_key, load_secret
+    from distinv.credentials.key_file import KEY_VARIABLE, load_key, load_secret
     from distinv.wire.keyring import make_credential
 
     if options.show is not None:

@@ -63,8 +63,7 @@ async def _examine(options: argparse.Namespace, client: InventoryClient) -> list
     from distinv.cli.beacon_listener import BeaconListener
     from distinv.cli.diagnosis import diagnose
     from distinv.cli.this_machine import look_around, names_not_found
-    from distinv.client.client import KEY_VARIABLE
-    from distinv.credentials.key_file import load_secret
+    from distinv.credentials.key_file import KEY_VARIABLE, load_secret
 
     key = load_secret(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
     listener = BeaconListener(config_of(options), key, options.discovery)
@@ -128,7 +127,7 @@ async def _heard(
     options: argparse.Namespace, client: InventoryClient, listener: BeaconListener
 ) -> Heard:
     from distinv.cli.beacon_listener import Heard, refused_of
-    from distinv.runtime.settings import parse_addresses
+    from distinv.transport.addresses import parse_addresses
 
     network = listener.config.network
     asked = parse_addresses(servers_of(options) or (), network)

@@ -230,8 +230,7 @@ async def _with_client(
 
 
 def secret_of(options: argparse.Namespace) -> bytes | Credential | None:
-    from distinv.client.client import KEY_VARIABLE
-    from distinv.credentials.key_file import load_secret
+    from distinv.credentials.key_file import KEY_VARIABLE, load_secret
 
     return load_secret(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
 

@@ -58,8 +58,7 @@ async def _listen_soon(options: argparse.Namespace, listeners: list[BeaconListen
     await anyio.sleep(SOON_S)
     from distinv.cli.beacon_listener import BeaconListener
     from distinv.cli.options import config_of
-    from distinv.client.client import KEY_VARIABLE
-    from distinv.credentials.key_file import load_secret
+    from distinv.credentials.key_file import KEY_VARIABLE, load_secret
 
     key = load_secret(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
     listeners.append(BeaconListener(config_of(options), key, options.discovery))

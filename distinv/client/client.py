@@ -22,6 +22,7 @@ import anyio
 import anyio.to_thread
 from attrs import evolve
 
+from distinv._util.entropy import random_id, randomness
 from distinv._util.eventloop import Detached, close_stack, task_check
 from distinv.api import asks
 from distinv.api.asks import Ask, ReadOptions
@@ -41,7 +42,7 @@ from distinv.client.status import (
     cluster_status,
     known_servers,
 )
-from distinv.config import Config, lan
+from distinv.config import Config, lan, text_name
 from distinv.credentials import (
     SEEN,
     Claims,
@@ -50,7 +51,7 @@ from distinv.credentials import (
     decode_claims,
     revoked_names,
 )
-from distinv.credentials.key_file import fingerprint_of, load_key, load_secret
+from distinv.credentials.key_file import KEY_VARIABLE, fingerprint_of, load_key, load_secret
 from distinv.discovery.api import DiscoveryContext, DiscoveryFactory
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.errors import (
@@ -71,13 +72,7 @@ from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.inventory.protocol.queries import Fate, History
 from distinv.model import Receipt, Reservation
 from distinv.plugins.manager import plugins_with
-from distinv.runtime.settings import (
-    choose_binding,
-    parse_addresses,
-    random_id,
-    randomness,
-    text_name,
-)
+from distinv.transport.addresses import choose_binding, parse_addresses
 from distinv.transport.api import Address, TransportContext, TransportFactory
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.events import Notice
@@ -87,8 +82,6 @@ from distinv.wire.messages import KeyAnswer, StatusReply
 T = TypeVar("T")
 _Begun: TypeAlias = tuple[Call[T], Waiter, Attempt | None, int]
 """A command that was taken in; the last part is its deadline."""
-
-KEY_VARIABLE = "DISTINV_KEY"
 
 _NO_COMMIT = "The cluster did not commit a log entry in time."
 _TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND_US

@@ -18,6 +18,8 @@ from distinv.wire.seal import KEY_BYTES, KeySeal
 
 LOGGER = logging.getLogger("distinv.keys")
 
+KEY_VARIABLE = "DISTINV_KEY"
+"""The environment variable that names the key file."""
 _FILE_BYTES_MAX = 4_096
 _FINGERPRINT = re.compile(r"[0-9a-fA-F]{8}")
 

@@ -21,10 +21,11 @@ from typing import NoReturn
 import anyio
 import anyio.to_thread
 
-from distinv.config import Config, lan
+from distinv._util.entropy import randomness
+from distinv.config import Config, lan, text_name
 from distinv.core.leader import Leader
 from distinv.core.node import Node
-from distinv.credentials.key_file import load_key
+from distinv.credentials.key_file import KEY_VARIABLE, load_key
 from distinv.discovery.api import DiscoveryFactory
 from distinv.election.api import ElectionFactory
 from distinv.entry import NodeId
@@ -41,17 +42,12 @@ from distinv.runtime.driver import Driver
 from distinv.runtime.observers import Audience
 from distinv.runtime.opening import Opened, open_server
 from distinv.runtime.resources import Plan
-from distinv.runtime.settings import (
-    KEY_VARIABLE,
-    parse_addresses,
-    randomness,
-    text_name,
-)
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.sharedlog.api import LogFactory
 from distinv.sharedlog.relay import Relay
 from distinv.storage.api import StorageFactory
+from distinv.transport.addresses import parse_addresses
 from distinv.transport.api import Address, TransportFactory
 from distinv.wire.messages import StatusReply
 

@@ -14,7 +14,8 @@ from typing import TypeVar
 
 from attrs import frozen
 
-from distinv.config import Limits
+from distinv._util.entropy import random_id
+from distinv.config import Limits, text_name
 from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.apply.machine import StateMachine
@@ -24,7 +25,6 @@ from distinv.inventory.database.schema import StoreState, check_copy, read_state
 from distinv.inventory.database.snapshot import write_snapshot
 from distinv.inventory.state.digest import digest_of, stock_by_sku
 from distinv.runtime.set_aside import is_unfinished
-from distinv.runtime.settings import random_id, text_name
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import BaseRecord, IdentityRecord, PromiseRecord, Record, StorageContext
 from distinv.storage.failures import DISK_FULL

@@ -13,12 +13,12 @@ from tempfile import TemporaryDirectory
 import anyio.to_thread
 from attrs import evolve
 
+from distinv._util.entropy import random_id
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.inventory.database.snapshot import Snapshot, write_snapshot
 from distinv.plugins.manager import Plugins
 from distinv.runtime.founding import Rescued, copy_for_cluster, described, name_for, telling
 from distinv.runtime.recovery import copy_everything
-from distinv.runtime.settings import random_id
 from distinv.sharedlog import records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogFactory, SharedLog
 

@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack
 import anyio
 from attrs import define, frozen
 
+from distinv._util.entropy import random_id
 from distinv.discovery.api import Discovery, DiscoveryContext
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.election.api import Election, ElectionContext
@@ -24,12 +25,12 @@ from distinv.runtime.measuring import Measurements
 from distinv.runtime.ownership import inherit_owner
 from distinv.runtime.resources import Plan, Resources, begin_anew, blaming, open_resources
 from distinv.runtime.roll_call import call_the_roll
-from distinv.runtime.settings import EVERYWHERE, Binding, choose_binding, group_of, random_id
 from distinv.server.dissolving import Past
 from distinv.server.engine import Engine
 from distinv.server.roll_call import RollCall
 from distinv.sharedlog.api import SharedLog
 from distinv.sharedlog.relay import LogSettings
+from distinv.transport.addresses import EVERYWHERE, Binding, choose_binding, group_of
 from distinv.transport.api import (
     Address,
     GroupListener,

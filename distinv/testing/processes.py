@@ -38,11 +38,10 @@ import distinv
 from distinv._util.platforms import require_posix
 from distinv.client.status import SERVING
 from distinv.config import Config, FaultSettings, lan
-from distinv.credentials.key_file import new_key
+from distinv.credentials.key_file import KEY_VARIABLE, new_key
 from distinv.discovery.beacon import LOOPBACK_BROADCAST
 from distinv.entry import NodeId
 from distinv.errors import Unavailable
-from distinv.runtime.settings import KEY_VARIABLE
 from distinv.testing.ports import ReservedPorts
 from distinv.testing.server_process import (
     PATIENCE_S,

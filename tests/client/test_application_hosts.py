@@ -24,8 +24,8 @@ from client_shop import Shop
 
 from distinv import Cluster, sync
 from distinv._util.threads import _ThreadSignal
+from distinv.client.loop_thread import LoopThread
 from distinv.errors import ConfigError, NoServer, OutcomeUnknown, WrongEventLoop
-from distinv.runtime.loop_thread import LoopThread
 from distinv.testing.cluster import quick
 from distinv.testing.ports import free_port
 from distinv.transport.api import TransportContext

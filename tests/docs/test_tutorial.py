@@ -128,7 +128,7 @@ def reader(
     config = lan()
     network = evolve(config.network, beacon_port=reader.beacon_port)
     monkeypatch.setattr("distinv.client.client.lan", lambda: evolve(config, network=network))
-    monkeypatch.setattr("distinv.runtime.settings.EVERYWHERE", "127.0.0.1")
+    monkeypatch.setattr("distinv.transport.addresses.EVERYWHERE", "127.0.0.1")
     yield reader
     reader.end()
 

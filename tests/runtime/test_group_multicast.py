@@ -23,11 +23,11 @@ from cluster_kit import (
 from distinv import Cluster, ConfigError, InventoryClient, new_key
 from distinv.config import Network
 from distinv.multicast.group import GroupMulticast
-from distinv.runtime.settings import group_of
 from distinv.testing.cluster import quick
 from distinv.testing.processes import ServerProcesses
 from distinv.testing.torture.namespaces import Namespaces
 from distinv.testing.torture.privileges import NotPermitted
+from distinv.transport.addresses import group_of
 from distinv.transport.api import Address, TransportContext
 from distinv.transport.memory import MemoryNetwork, MemoryTransport
 

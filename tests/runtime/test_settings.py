@@ -6,16 +6,10 @@ import socket
 
 import pytest
 
-from distinv.config import Limits, Network
+from distinv._util.entropy import random_id, randomness
+from distinv.config import Limits, Network, text_name
 from distinv.errors import ConfigError
-from distinv.runtime.settings import (
-    choose_binding,
-    parse_address,
-    parse_addresses,
-    random_id,
-    randomness,
-    text_name,
-)
+from distinv.transport.addresses import choose_binding, parse_address, parse_addresses
 
 
 @pytest.mark.parametrize(

@@ -1,18 +1,15 @@
-"""What a user gave, made into what a server needs: names, addresses, where to listen, chance."""
+"""Addresses as users give them: parsing, and the choice of where to listen."""
 
 from __future__ import annotations
 
-import os
 import socket
 from collections.abc import Iterable, Sequence
 from hashlib import blake2b
 from ipaddress import IPv4Address
-from random import Random
 
 from attrs import evolve, frozen
 
-from distinv.config import Limits, Network
-from distinv.entry import NodeId
+from distinv.config import Network
 from distinv.errors import ConfigError
 from distinv.transport.api import Address
 from distinv.transport.resolve import NameNotFound, is_number, resolve, resolve_all
@@ -21,8 +18,6 @@ from distinv.transport.udp import is_loopback
 EVERYWHERE = "0.0.0.0"
 _PATIENCE_S = 1.0
 """How long names of servers are waited for, to say early what cannot work."""
-KEY_VARIABLE = "DISTINV_KEY"
-"""The environment's variable that names the cluster key's file."""
 
 
 @frozen
@@ -34,26 +29,6 @@ class Binding:
     loopback_only: bool
     advertised: Address | None = None
     """Where clients reach it instead. Port 0 stands for the bound port."""
-
-
-def random_id() -> NodeId:
-    """A random number of 1..2**63-1, for a server, and for one run of it."""
-    return NodeId((int.from_bytes(os.urandom(8), "big") >> 1) or 1)
-
-
-def randomness(seed: int | None) -> Random:
-    """The same chance for the same seed; without one, a different one every time."""
-    return Random(os.urandom(16) if seed is None else seed)
-
-
-def text_name(what: str, name: object, limits: Limits) -> str:
-    """Check a name that has to fit into an announcement. Raises ConfigError."""
-    longest = limits.cluster_name_bytes
-    if not isinstance(name, str) or not name or not name.isprintable():
-        raise ConfigError(f"{what} is printable text, and {name!r} is not")
-    if len(name.encode("utf-8", "replace")) > longest:
-        raise ConfigError(f"{what} has at most {longest} bytes: {name!r} is longer")
-    return name
 
 
 def group_of(cluster_name: str, key: bytes | None, network: Network) -> Address:

@@ -1,0 +1,18 @@
+"""Random ids and generators, which the code that does I/O hands to the code that does not."""
+
+from __future__ import annotations
+
+import os
+from random import Random
+
+from distinv.entry import NodeId
+
+
+def random_id() -> NodeId:
+    """Return a random number in 1..2**63-1, to identify a process or one run of it."""
+    return NodeId((int.from_bytes(os.urandom(8), "big") >> 1) or 1)
+
+
+def randomness(seed: int | None) -> Random:
+    """Return a generator with this seed, or with a random one."""
+    return Random(os.urandom(16) if seed is None else seed)
