@@ -24,12 +24,12 @@ from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import (
     NOTHING,
     About,
-    ArrayStruct,
     LineRow,
     Operation,
     PutItem,
     check_about,
 )
+from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.rules import (
     check_delta,
     check_level,

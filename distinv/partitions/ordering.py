@@ -31,7 +31,6 @@ from distinv.errors import (
     Unavailable,
 )
 from distinv.inventory.protocol.commands import About, Command, Commit, Fulfill, Reserve, Ship
-from distinv.inventory.protocol.history import DEFAULT_REASONS, Kind
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.state.keys import payload_hash
 from distinv.model import Reservation
@@ -69,7 +68,7 @@ class Order:
         self._reference = finishing.order_reference(order_id, self._numbers)
         self._about = replace(
             ship.about,
-            reason=ship.about.reason or DEFAULT_REASONS[Kind.SHIP],
+            reason=ship.about.reason or ship.reason,
             reference=ship.about.reference or self._reference,
         )
 

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping
+
+from msgspec.structs import replace
 
 from distinv.api import asks
 from distinv.api.values import class_of
 from distinv.errors import DistinvError
 from distinv.inventory.protocol import commands as c
+from distinv.inventory.protocol.declarations import ItemEntry, Stock
 from distinv.inventory.protocol.queries import Unknown
 from distinv.inventory.protocol.refusals import Reason, code_of, text_of
 from distinv.inventory.protocol.rules import LIMITS
@@ -22,15 +24,15 @@ _Key = tuple[str, str]
 
 async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operation]) -> None:
     """Raises the usual refusals: unknown names, discontinued items, too little stock."""
-    changes = {index: _changes(operation) for index, operation in share.items()}
-    keys = list({key: None for each in changes.values() for key in each})
+    named = {index: _levels_named(operation) for index, operation in share.items()}
+    keys = list({key: None for each in named.values() for key in each})
     for operation in share.values():
         if isinstance(operation, c.DeleteLocation):
             await _check_empty(requests, number, operation.name)
     # Also without skus: it shows that the partition is there.
     unknown = await requests.ask(number, asks.unknown(list({sku: None for sku, _ in keys})))
     for index, operation in share.items():
-        for sku, _ in changes[index]:
+        for sku, _ in named[index]:
             _check_item(sku, operation, index, unknown)
     available: dict[_Key, int] = {}
     set_aside: dict[_Key, int] = {}
@@ -39,11 +41,12 @@ async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operat
         for level in await requests.ask(number, ask):  # it raises UnknownLocation
             available[level.sku, level.location] = level.available
             set_aside[level.sku, level.location] = level.reserved + level.committed
-    for index, operation in share.items():
+    for index in share:
         shortages = []
-        for key, delta in changes[index].items():
-            if isinstance(operation, c.SetOnHand):
-                delta = operation.quantity - set_aside[key] - available[key]
+        for key, stock in named[index].items():
+            delta = stock.delta
+            if stock.on_hand is not None:
+                delta = stock.on_hand - set_aside[key] - available[key]
             if available[key] + delta < 0:
                 shortages.append(Shortage(*key, -delta, available[key]))
             available[key] += delta
@@ -53,23 +56,17 @@ async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operat
             raise error
 
 
-def _changes(operation: c.Operation) -> Counter[_Key]:
-    """The levels that it names, and what its lines add to each."""
-    changes: Counter[_Key] = Counter()
-    match operation:
-        case c.Receive() | c.Adjust() | c.Ship():
-            sign = -1 if isinstance(operation, c.Ship) else 1
-            for line in operation.lines:
-                changes[line.sku, line.location or operation.location] += sign * line.quantity
-        case c.Transfer():
-            for line in operation.lines:
-                changes[line.sku, operation.source] -= line.quantity
-                changes[line.sku, operation.destination] += line.quantity
-        case c.SetOnHand():
-            changes[operation.sku, operation.location] = 0
-        case c.SetThresholds():
-            changes[operation.sku, MAIN] = 0
-    return changes
+def _levels_named(operation: c.Operation) -> dict[_Key, Stock]:
+    """The levels that must exist, each with the sum of its changes."""
+    levels: dict[_Key, Stock] = {}
+    for target in operation.touches():
+        if isinstance(target, ItemEntry) and not target.may_create:
+            target = Stock(target.sku, MAIN)
+        if isinstance(target, Stock):
+            key = target.sku, target.location
+            before = levels[key].delta if key in levels else 0
+            levels[key] = replace(target, delta=before + target.delta)
+    return levels
 
 
 def _check_item(sku: str, operation: c.Operation, index: int, unknown: Unknown) -> None:

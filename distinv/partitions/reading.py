@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from operator import attrgetter
-from typing import Any
+from typing import Any, TypeAlias
 
 from msgspec.structs import replace
 
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import queries as q
+from distinv.inventory.protocol.declarations import QUERIES, Answered, require_all
 from distinv.inventory.protocol.outcomes import LocationRow
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.digest import digest_of
@@ -25,8 +26,11 @@ from distinv.partitions.routing import (
     with_global_ids,
 )
 
+Parts: TypeAlias = dict[int, q.Query]
+"""What to ask of each partition."""
 
-def split_query(query: q.Query, count: int) -> dict[int, q.Query]:
+
+def split_query(query: q.Query, count: int) -> Parts:
     """What to ask of which partition. Raises InvalidRequest for what has no answer."""
     everywhere = range(1, count + 1)
     match query:
@@ -43,17 +47,17 @@ def split_query(query: q.Query, count: int) -> dict[int, q.Query]:
         case q.AskReservations(id=int(reservation)):
             number, local = local_id(reservation, count)
             return {number: replace(query, id=local)}
-        case q.AskItem() | q.AskAvailable() | q.AskLedger() | q.AskReservations() if query.sku:
-            return {partition_number(query.sku, count): query}
         case q.AskItems() if LAYOUT_SKU.startswith(query.prefix):  # one row may be dropped
             limit = min(query.limit + 1, LIMITS.page_rows)
             return dict.fromkeys(everywhere, replace(query, limit=limit))
-        case q.AskLedger(since_seq=int()):
+        case q.AskLedger(since_seq=int(), sku=None):
             raise InvalidRequest("Each partition has its own seq: give a sku, or a time as since.")
         case q.AskCounts():
             raise InvalidRequest(NO_STOCKTAKES)
-        case q.AskHistory():
-            raise InvalidRequest("Each partition has its own history: use one of .partitions.")
+    if query.answered is Answered.REFUSED:
+        raise InvalidRequest("Each partition has its own history: use one of .partitions.")
+    if only_sku := getattr(query, "sku", None):
+        return {partition_number(only_sku, count): query}
     return dict.fromkeys(everywhere, query)
 
 
@@ -70,32 +74,47 @@ async def answer_of(requests: Requests, number: int, query: q.Query) -> Any:
     return found
 
 
-async def answer(requests: Requests, query: q.Query, parts: dict[int, q.Query]) -> Any:
+async def answer(requests: Requests, query: q.Query, parts: Parts) -> Any:
     """The answer to `query`, of which `split_query` has made `parts`."""
-    if isinstance(query, q.AskDigest):
-        return await _digest(requests)
-    found = list((await gather(parts, lambda n: answer_of(requests, n, parts[n]))).values())
-    match query:
-        case q.AskItems():
-            return q.Items(NO_SEQ, *_page(found, query.limit, "items", "sku"))
-        case q.AskLevelList():
-            return q.Levels(NO_SEQ, *_page(found, query.limit, "levels", "sku", "location"))
-        case q.AskLowStock():
-            return q.LowStocks(NO_SEQ, *_page(found, query.limit, "rows", "sku"))
-        case q.AskLevels() if len(found) != 1:
-            rows = {(row.sku, row.location): row for each in found for row in each.levels}
-            return q.Levels(NO_SEQ, tuple(rows[key] for key in query.keys))
-        case q.AskLocations():
-            return _locations(found)
-        case q.AskUnknown():
-            return q.Unknown(
-                NO_SEQ,
-                tuple(sku for each in found for sku in each.skus),
-                tuple(sku for each in found for sku in each.discontinued),
-                tuple(name for each in found for name in each.locations),
-            )
-    (only,) = found
+    if query.answered is Answered.MERGED:
+        return await _MERGE[type(query)](requests, query, parts)
+    (only,) = await _ask_each(requests, parts)
     return only
+
+
+async def _ask_each(requests: Requests, parts: Parts) -> list[Any]:
+    return list((await gather(parts, lambda n: answer_of(requests, n, parts[n]))).values())
+
+
+async def _items(requests: Requests, query: q.AskItems, parts: Parts) -> q.Items:
+    return q.Items(NO_SEQ, *_page(await _ask_each(requests, parts), query.limit, "items", "sku"))
+
+
+async def _level_list(requests: Requests, query: q.AskLevelList, parts: Parts) -> q.Levels:
+    found = await _ask_each(requests, parts)
+    return q.Levels(NO_SEQ, *_page(found, query.limit, "levels", "sku", "location"))
+
+
+async def _low_stock(requests: Requests, query: q.AskLowStock, parts: Parts) -> q.LowStocks:
+    return q.LowStocks(NO_SEQ, *_page(await _ask_each(requests, parts), query.limit, "rows", "sku"))
+
+
+async def _levels(requests: Requests, query: q.AskLevels, parts: Parts) -> q.Levels:
+    found: list[q.Levels] = await _ask_each(requests, parts)
+    if len(found) == 1:
+        return found[0]
+    rows = {(row.sku, row.location): row for each in found for row in each.levels}
+    return q.Levels(NO_SEQ, tuple(rows[key] for key in query.keys))
+
+
+async def _unknown(requests: Requests, query: q.AskUnknown, parts: Parts) -> q.Unknown:
+    found = await _ask_each(requests, parts)
+    return q.Unknown(
+        NO_SEQ,
+        tuple(sku for each in found for sku in each.skus),
+        tuple(sku for each in found for sku in each.discontinued),
+        tuple(name for each in found for name in each.locations),
+    )
 
 
 def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[Any, Any]:
@@ -107,8 +126,9 @@ def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[An
     return tuple(rows[:limit]), key(rows[limit - 1]) if len(rows) > limit else end
 
 
-def _locations(found: Sequence[q.Locations]) -> q.Locations:
+async def _locations(requests: Requests, query: q.AskLocations, parts: Parts) -> q.Locations:
     """A location exists, and is sellable, when that is so in every partition."""
+    found = await _ask_each(requests, parts)
     sellable: dict[str, list[bool]] = {}
     for each in found:
         for row in each.locations:
@@ -117,15 +137,15 @@ def _locations(found: Sequence[q.Locations]) -> q.Locations:
     return q.Locations(NO_SEQ, tuple(LocationRow(n, all(sellable[n]), NO_SEQ) for n in names))
 
 
-async def _digest(requests: Requests) -> q.DigestValue:
+async def _digest(requests: Requests, query: q.AskDigest, parts: Parts) -> q.DigestValue:
     """Digests cannot be combined, so all levels are read."""
     stock: Counter[str] = Counter()
 
     async def read(number: int) -> None:
         after = None
         while True:
-            query = q.AskLevelList("", None, None, after, LIMITS.page_rows)
-            page = await requests.answer(number, query)
+            listing = q.AskLevelList("", None, None, after, LIMITS.page_rows)
+            page = await requests.answer(number, listing)
             for row in page.levels:
                 stock[row.sku] += row.on_hand
             if (after := page.next) is None:
@@ -133,3 +153,19 @@ async def _digest(requests: Requests) -> q.DigestValue:
 
     await gather(requests.numbers, read)
     return q.DigestValue(NO_SEQ, digest_of(sorted((+stock).items())))
+
+
+_MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = {
+    q.AskItems: _items,
+    q.AskLevelList: _level_list,
+    q.AskLowStock: _low_stock,
+    q.AskLevels: _levels,
+    q.AskLocations: _locations,
+    q.AskUnknown: _unknown,
+    q.AskDigest: _digest,
+}
+require_all(
+    [each for each in QUERIES if each.answered is Answered.MERGED],
+    _MERGE,
+    "add a function to _MERGE in partitions/reading.py",
+)

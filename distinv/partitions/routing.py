@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from functools import lru_cache
 from hashlib import sha256
-from typing import TypeAlias
+from typing import TypeAlias, assert_never
 
 from msgspec.structs import replace
 
 from distinv.errors import InvalidRequest, InvalidSku, UnknownReservation
 from distinv.inventory.protocol import commands as c
+from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol.outcomes import ReservationRow
 
 PARTITIONS_MAX = 64
@@ -63,31 +64,46 @@ def split(operations: Sequence[c.Operation], count: int) -> Parts:
     """Raises InvalidRequest for an operation that belongs to no partition."""
     parts: Parts = {}
     for index, operation in enumerate(operations):
-        for number, share in _shares(operation, count).items():
+        for number, share in _split_operation(operation, count).items():
             parts.setdefault(number, {})[index] = share
     return parts
 
 
-def _shares(operation: c.Operation, count: int) -> dict[int, c.Operation]:
-    match operation:
-        case c.Reserve() if operation.about.reference.startswith(RESERVED):
-            raise InvalidRequest(f"A reservation's reference must not begin with {RESERVED!r}.")
-        case c.Ship() | c.Receive() | c.Adjust() | c.Transfer() | c.Reserve():
-            lines: dict[int, list[c.LineRow]] = {}
-            for line in operation.lines:
-                lines.setdefault(partition_number(line.sku, count), []).append(line)
-            return {number: replace(operation, lines=tuple(own)) for number, own in lines.items()}
-        case c.PutItem() | c.DeleteItem() | c.SetOnHand() | c.SetThresholds():
-            return {partition_number(operation.sku, count): operation}
-        case c.PutLocation() | c.EnsureLocation() | c.DeleteLocation():
-            return dict.fromkeys(range(1, count + 1), operation)
-        case c.Extend() | c.Commit() | c.Release() | c.Fulfill():
-            number, local = local_id(operation.reservation, count)
-            return {number: replace(operation, reservation=local)}
-        case c.Reverse():
+def partitions_of(target: d.Target, count: int) -> Sequence[int]:
+    """Raises InvalidRequest for a target whose number has no meaning across partitions."""
+    match target:
+        case d.Stock() | d.ItemEntry():
+            return (partition_number(target.sku, count),)
+        case d.LocationEntry():
+            return range(1, count + 1)
+        case d.OfReservation():
+            return local_id(target.id, count)[:1]
+        case d.OfStocktake() | d.NewStocktake():
+            raise InvalidRequest(NO_STOCKTAKES)
+        case d.OfCommand():
             raise InvalidRequest(
                 "Each partition has its own seq: use .partition(sku).reverse(seq) "
                 "(--cluster NAME-1), with the seq that the ledger has for the sku."
             )
-        case c.OpenCount() | c.RecordCount() | c.ApplyCount() | c.DiscardCount():
-            raise InvalidRequest(NO_STOCKTAKES)
+        case _:
+            assert_never(target)
+
+
+def _split_operation(operation: c.Operation, count: int) -> dict[int, c.Operation]:
+    if isinstance(operation, c.Reserve) and operation.about.reference.startswith(RESERVED):
+        raise InvalidRequest(f"A reservation's reference must not begin with {RESERVED!r}.")
+    targets = operation.touches()
+    if hasattr(operation, "lines") and all(type(each) is d.Stock for each in targets):
+        lines: dict[int, list[c.LineRow]] = {}
+        for line in operation.lines:
+            lines.setdefault(partition_number(line.sku, count), []).append(line)
+        return {number: replace(operation, lines=tuple(own)) for number, own in lines.items()}
+    numbers, *others = {partitions_of(each, count): None for each in targets}
+    if others:
+        raise InvalidRequest(
+            f"This {operation.kind.name.lower()} concerns several partitions and cannot be split. "
+            "Name only skus of one partition: .split(lines) groups them."
+        )
+    if hasattr(operation, "reservation"):
+        operation = replace(operation, reservation=local_id(operation.reservation, count)[1])
+    return dict.fromkeys(numbers, operation)

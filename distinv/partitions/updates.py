@@ -15,6 +15,7 @@ from secrets import token_hex
 
 from distinv.errors import DistinvError, IdempotencyKeyReused, InvalidRequest, OutcomeUnknown
 from distinv.inventory.protocol import commands as c
+from distinv.inventory.protocol.declarations import Across
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.partitions.precheck import precheck
 from distinv.partitions.requests import Requests, raise_first, try_each
@@ -29,22 +30,17 @@ def check_can_be_split(operations: Sequence[c.Operation]) -> None:
             "A reservation belongs to one partition, and these skus are in several: make one for "
             "each sku, or for each group of .split(lines)."
         )
-    if c.kind_of(operations) == "execute" or not all(map(_is_plain, operations)):
+    if c.kind_of(operations) == "execute" or not all(map(_may_go_in_parts, operations)):
         raise InvalidRequest(
             "These operations concern several partitions, and cannot be all or nothing: send "
             "them one by one, or use .partition(sku).execute(ops) for those of one partition."
         )
 
 
-def _is_plain(operation: c.Operation) -> bool:
-    match operation:
-        case c.PutItem(if_version=None) | c.SetOnHand(force=True) | c.SetThresholds():
-            return True
-        case c.Receive() | c.Adjust() | c.Transfer():
-            return True
-        case c.PutLocation() | c.EnsureLocation() | c.DeleteLocation():
-            return True
-    return False
+def _may_go_in_parts(operation: c.Operation) -> bool:
+    conditions = [name for name in operation.__struct_fields__ if name.startswith("if_")]
+    is_conditional = any(getattr(operation, name) is not None for name in conditions)
+    return operation.across is Across.IN_PARTS and not is_conditional
 
 
 def share_key(key: str) -> str:

@@ -28,7 +28,7 @@ from distinv.inventory.database.snapshot import (
     install_snapshot,
     look_at_snapshot,
 )
-from distinv.inventory.protocol.history import read_last_record
+from distinv.inventory.state.ledger_table import read_last_record
 from distinv.storage.failures import disk_failure
 
 STORE_FILE = "store.sqlite3"

@@ -13,7 +13,6 @@ from distinv.api.calls import Call
 from distinv.credentials import RIGHTS, make_claims
 from distinv.entry import EntryKind, make_entry
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.permissions import RIGHT_FOR
 from distinv.inventory.protocol.commands import (
     OPERATION_SINCE,
     decode_command_untrusted,
@@ -70,8 +69,7 @@ ELSEWHERE: list[Call[Any]] = [
 
 
 def test_every_operation_needs_a_right() -> None:
-    assert RIGHT_FOR.keys() == OPERATION_SINCE.keys()
-    assert set(RIGHT_FOR.values()) == RIGHTS.keys() - {"read", "operate"}
+    assert {each.right for each in OPERATION_SINCE} == RIGHTS.keys() - {"read", "operate"}
 
 
 @pytest.mark.parametrize(("right", "call"), NEEDS)

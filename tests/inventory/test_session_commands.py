@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import get_args
-
 import msgspec
 import pytest
 from inventory_kit import DAY_US, Log, outcome
@@ -13,7 +11,6 @@ from distinv.config import Limits
 from distinv.entry import ORIGIN, EntryKind, make_entry
 from distinv.errors import StorageError, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.outcomes import (
     Accepted,
     Refused,
@@ -146,10 +143,6 @@ def test_a_committed_command_of_a_later_release_stops_the_server(
 def test_a_committed_batch_of_a_later_release_stops_the_server(log: Log) -> None:
     with pytest.raises(UpgradeNeeded, match="entry 1 holds a command that this release"):
         log.append_payload(msgspec.msgpack.encode([[250, 1]]), EntryKind.COMMANDS)
-
-
-def test_every_operation_says_since_when_it_exists() -> None:
-    assert list(commands.OPERATION_SINCE) == list(get_args(commands.Operation))
 
 
 def test_seq_counts_accepted_and_refused_commands_only(log: Log, session: int) -> None:

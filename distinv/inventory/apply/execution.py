@@ -9,23 +9,10 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.errors import NotFound, StorageError
-from distinv.inventory.apply.holds import expire
-from distinv.inventory.apply.operations import APPLY
-from distinv.inventory.apply.transaction import Refusal, Transaction
-from distinv.inventory.protocol.commands import (
-    NOTHING,
-    Adjust,
-    Command,
-    Commit,
-    Extend,
-    Fulfill,
-    Receive,
-    RecordCount,
-    Release,
-    Reserve,
-    Ship,
-    Transfer,
-)
+from distinv.inventory.apply import holds, operations, stocktake  # noqa: F401 (they fill APPLY)
+from distinv.inventory.apply.transaction import APPLY, Refusal, Transaction
+from distinv.inventory.protocol.commands import NOTHING, OPERATION_SINCE, Command
+from distinv.inventory.protocol.declarations import require_all
 from distinv.inventory.protocol.history import KeyUse, Kind, accepted_again, with_subjects
 from distinv.inventory.protocol.outcomes import (
     Accepted,
@@ -41,10 +28,9 @@ from distinv.inventory.protocol.refusals import Reason, Value, code_of, reason_o
 from distinv.inventory.state.keys import KeyRow, KeyTable, payload_hash
 from distinv.inventory.state.tables import Tables
 
+require_all(OPERATION_SINCE, APPLY, "write a function with @applies(...) in inventory/apply/")
+
 _encode = msgspec.msgpack.Encoder().encode
-_ENDINGS = (Extend, Commit, Release, Fulfill)
-"""They do what was done when the reservation was made, and that was not too much."""
-_LISTS = (Receive, Ship, Adjust, Transfer, Reserve, RecordCount)
 _FEW_LINES = 100
 """Whatever they name, what is done to so few fits into every limit."""
 
@@ -95,7 +81,7 @@ class Execution:
         transaction = self._between_commands()
         most = self._limits.reservations_expired
         while transaction.weight < most and (row := self._next_due()) is not None:
-            expire(transaction, row)
+            holds.expire(transaction, row)
         self._add_signals(transaction)
         self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
 
@@ -120,13 +106,12 @@ class Execution:
             payload = payload_hash(command)
             if (outcome := self._look_up(key, payload)) is not None:
                 return outcome
-        operations, limits = command.operations, self._limits
-        first = operations[0]
+        limits, first = self._limits, command.operations[0]
         # One by itself is taken back only if it turns out to be too much.
-        undoable = len(operations) > 1 or not (
-            len(first.lines) <= _FEW_LINES
-            if isinstance(first, _LISTS)
-            else isinstance(first, _ENDINGS)
+        undoable = (
+            len(command.operations) > 1
+            or not first.bounded
+            or len(getattr(first, "lines", ())) > _FEW_LINES
         )
         transaction = Transaction(
             self._tables,
@@ -138,7 +123,7 @@ class Execution:
             protocol=self.protocol,
         )
         try:
-            for transaction.at, operation in enumerate(operations):
+            for transaction.at, operation in enumerate(command.operations):
                 if transaction.weight > 4 * limits.lines_per_command:
                     raise Refusal(Reason.DOES_TOO_MUCH)
                 APPLY[type(operation)](transaction, operation)

@@ -6,7 +6,6 @@ cannot fail for want of stock.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
 import msgspec
@@ -14,6 +13,7 @@ import msgspec
 from distinv.inventory.apply.transaction import (
     Refusal,
     Transaction,
+    applies,
     check_for_sale,
 )
 from distinv.inventory.protocol.commands import (
@@ -31,6 +31,7 @@ from distinv.inventory.protocol.refusals import Reason
 from distinv.inventory.state.tables import Shift
 
 
+@applies(Reserve)
 def _reserve(transaction: Transaction, operation: Reserve) -> None:
     reservations = transaction.tables.reservations
     wanted = transaction.tables.summed(operation.lines, operation.location)
@@ -50,36 +51,40 @@ def _reserve(transaction: Transaction, operation: Reserve) -> None:
     transaction.remember(reservations.restore, row.id, None, reservations.rows.last)
     reservations.put(row)
     shifts = [(cell, 0, quantity, 0) for cell, quantity in wanted]
-    transaction.record(Kind.RESERVE, operation.about, shifts, row)
+    transaction.record(operation.kind, operation.about, shifts, row)
 
 
+@applies(Extend)
 def _extend(transaction: Transaction, operation: Extend) -> None:
     row = _open(transaction, operation.reservation)
     deadline_us = max(row.deadline_us, transaction.time_us + operation.ttl_us)
     if row.state == State.HELD:
         row = _change(transaction, row, deadline_us=deadline_us)
-    transaction.record(Kind.EXTEND, operation.about, subject=row)
+    transaction.record(operation.kind, operation.about, subject=row)
 
 
+@applies(Commit)
 def _commit(transaction: Transaction, operation: Commit) -> None:
     row = _open(transaction, operation.reservation)
     shifts = []
     if row.state == State.HELD:
         row = _change(transaction, row, state=State.COMMITTED, deadline_us=0)
         shifts = _shifts(transaction, row, 0, -1, 1)
-    transaction.record(Kind.COMMIT, operation.about, shifts, row)
+    transaction.record(operation.kind, operation.about, shifts, row)
 
 
+@applies(Release)
 def _release(transaction: Transaction, operation: Release) -> None:
     row = _find(transaction, operation.reservation)
-    if row.state in (State.RELEASED, State.EXPIRED):
-        transaction.record(Kind.RELEASE, operation.about, subject=row)  # the units are back already
+    if row.state in (State.RELEASED, State.EXPIRED):  # the units are back already
+        transaction.record(operation.kind, operation.about, subject=row)
         return
     if row.state == State.FULFILLED:
         row = _open(transaction, operation.reservation)  # which says so
     release(transaction, row, operation.about)
 
 
+@applies(Fulfill)
 def _fulfill(transaction: Transaction, operation: Fulfill) -> None:
     row = _open(transaction, operation.reservation)
     held = row.state == State.HELD
@@ -88,7 +93,7 @@ def _fulfill(transaction: Transaction, operation: Fulfill) -> None:
     about = operation.about
     if row.reference and not about.reference:
         about = msgspec.structs.replace(about, reference=row.reference)
-    transaction.record(Kind.FULFILL, about, shifts, row)
+    transaction.record(operation.kind, about, shifts, row)
 
 
 def release(transaction: Transaction, row: ReservationRow, about: About) -> None:
@@ -141,12 +146,3 @@ def _shifts(
         (level(sku, place), on_hand * many, reserved * many, committed * many)
         for sku, place, many in row.lines
     ]
-
-
-RESERVATIONS: dict[type, Callable[[Transaction, Any], None]] = {
-    Reserve: _reserve,
-    Extend: _extend,
-    Commit: _commit,
-    Release: _release,
-    Fulfill: _fulfill,
-}

@@ -64,7 +64,7 @@ from distinv.inventory.protocol.commands import (
     decode_command_untrusted,
     is_of_later_release,
 )
-from distinv.inventory.protocol.history import Record, read_last_record
+from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import (
     Accepted,
     Executed,
@@ -92,7 +92,7 @@ from distinv.inventory.state import numbering
 from distinv.inventory.state.cells import DIGEST_MODULUS
 from distinv.inventory.state.digest import digest_of, stock_by_sku
 from distinv.inventory.state.keys import KeyTable
-from distinv.inventory.state.ledger_table import Place
+from distinv.inventory.state.ledger_table import Place, read_last_record
 from distinv.inventory.state.reading import Reader
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import Tables

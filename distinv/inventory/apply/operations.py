@@ -5,14 +5,12 @@ Those on reservations are in `holds`, those on stocktakes in `stocktake`.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
-from distinv.inventory.apply.holds import RESERVATIONS
-from distinv.inventory.apply.stocktake import STOCKTAKE
 from distinv.inventory.apply.transaction import (
     Refusal,
     Transaction,
+    applies,
     check_available,
     check_for_sale,
     check_room,
@@ -32,7 +30,7 @@ from distinv.inventory.protocol.commands import (
     Ship,
     Transfer,
 )
-from distinv.inventory.protocol.history import Kind, Reversed
+from distinv.inventory.protocol.history import Reversed
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ThresholdRow
 from distinv.inventory.protocol.refusals import Reason
 from distinv.inventory.state.cells import COUNT_MAX, ItemCell, LevelCell, PlaceCell, ThresholdCell
@@ -42,6 +40,7 @@ from distinv.model import MAIN
 # --- stock ------------------------------------------------------------------------------------
 
 
+@applies(Receive)
 def _receive(transaction: Transaction, operation: Receive) -> None:
     changes = transaction.tables.summed(operation.lines, operation.location)
     for cell, quantity in changes:
@@ -49,28 +48,31 @@ def _receive(transaction: Transaction, operation: Receive) -> None:
             raise Refusal(Reason.DISCONTINUED, cell.item.sku)
         check_room(transaction, cell, quantity)
     transaction.record(
-        Kind.RECEIVE, operation.about, [(cell, delta, 0, 0) for cell, delta in changes]
+        operation.kind, operation.about, [(cell, delta, 0, 0) for cell, delta in changes]
     )
 
 
+@applies(Ship)
 def _ship(transaction: Transaction, operation: Ship) -> None:
     wanted = transaction.tables.summed(operation.lines, operation.location)
     check_for_sale(wanted)
     transaction.record(
-        Kind.SHIP, operation.about, [(cell, -quantity, 0, 0) for cell, quantity in wanted]
+        operation.kind, operation.about, [(cell, -quantity, 0, 0) for cell, quantity in wanted]
     )
 
 
+@applies(Adjust)
 def _adjust(transaction: Transaction, operation: Adjust) -> None:
     changes = transaction.tables.summed(operation.lines, operation.location)
     check_available([(cell, -delta) for cell, delta in changes])
     for cell, delta in changes:
         check_room(transaction, cell, delta)
     transaction.record(
-        Kind.ADJUST, operation.about, [(cell, delta, 0, 0) for cell, delta in changes]
+        operation.kind, operation.about, [(cell, delta, 0, 0) for cell, delta in changes]
     )
 
 
+@applies(SetOnHand)
 def _set_on_hand(transaction: Transaction, operation: SetOnHand) -> None:
     cell = transaction.tables.level(operation.sku, operation.location)
     if operation.if_version is not None and operation.if_version != cell.version:
@@ -79,9 +81,10 @@ def _set_on_hand(transaction: Transaction, operation: SetOnHand) -> None:
         raise _stale(Reason.LEVEL_ON_HAND, cell, cell.on_hand, operation.if_on_hand)
     delta = operation.quantity - cell.on_hand
     check_available([(cell, -delta)])
-    transaction.record(Kind.SET_ON_HAND, operation.about, [(cell, delta, 0, 0)])
+    transaction.record(operation.kind, operation.about, [(cell, delta, 0, 0)])
 
 
+@applies(Transfer)
 def _transfer(transaction: Transaction, operation: Transfer) -> None:
     tables = transaction.tables
     sources = tables.summed(operation.lines, operation.source)
@@ -91,7 +94,7 @@ def _transfer(transaction: Transaction, operation: Transfer) -> None:
         check_room(transaction, target, quantity)
         shifts += ((cell, -quantity, 0, 0), (target, quantity, 0, 0))
     check_available(sources)
-    transaction.record(Kind.TRANSFER, operation.about, shifts)
+    transaction.record(operation.kind, operation.about, shifts)
 
 
 def _stale(reason: Reason, cell: LevelCell, found: int, wanted: int) -> Refusal:
@@ -102,6 +105,7 @@ def _stale(reason: Reason, cell: LevelCell, found: int, wanted: int) -> Refusal:
 # --- catalogue --------------------------------------------------------------------------------
 
 
+@applies(PutItem)
 def _put_item(transaction: Transaction, operation: PutItem) -> None:
     tables = transaction.tables
     cell = tables.find_item(operation.sku)
@@ -117,7 +121,7 @@ def _put_item(transaction: Transaction, operation: PutItem) -> None:
     _fill_item(cell, operation, transaction.seq)
     tables.change_item(cell)
     transaction.items.append(cell)
-    transaction.record(Kind.PUT_ITEM, operation.about, subject=threshold, item=cell.row())
+    transaction.record(operation.kind, operation.about, subject=threshold, item=cell.row())
 
 
 def _change_unit(
@@ -156,6 +160,7 @@ def _restore_item(tables: Tables, cell: ItemCell, row: Any) -> None:
     tables.change_item(cell)
 
 
+@applies(DeleteItem)
 def _delete_item(transaction: Transaction, operation: DeleteItem) -> None:
     cell = transaction.tables.find_item(operation.sku)
     _check_item_version(operation.sku, cell, operation.if_version)
@@ -167,7 +172,7 @@ def _delete_item(transaction: Transaction, operation: DeleteItem) -> None:
     _set_threshold(transaction, cell, None)
     retire_unit(transaction, cell)
     transaction.tables.remove_item(cell)
-    transaction.record(Kind.DELETE_ITEM, operation.about, item=cell.row())
+    transaction.record(operation.kind, operation.about, item=cell.row())
 
 
 def _check_item_version(sku: str, cell: ItemCell | None, wanted: int | None) -> None:
@@ -176,6 +181,7 @@ def _check_item_version(sku: str, cell: ItemCell | None, wanted: int | None) -> 
         raise Refusal(Reason.ITEM_VERSION, sku, current, wanted, detail=CurrentVersion(current))
 
 
+@applies(PutLocation)
 def _put_location(transaction: Transaction, operation: PutLocation) -> None:
     tables = transaction.tables
     cell = tables.find_place(operation.name)
@@ -194,16 +200,17 @@ def _put_location(transaction: Transaction, operation: PutLocation) -> None:
         cell.sellable, cell.version = operation.sellable, transaction.seq
         tables.change_place(cell)
     transaction.locations.append(cell)
-    transaction.record(Kind.PUT_LOCATION, operation.about, place=cell.row())
+    transaction.record(operation.kind, operation.about, place=cell.row())
 
 
+@applies(EnsureLocation)
 def _ensure_location(transaction: Transaction, operation: EnsureLocation) -> None:
     cell = transaction.tables.find_place(operation.name)
     if cell is None:
         _put_location(transaction, PutLocation(operation.name, True, operation.about))
         return
     transaction.locations.append(cell)
-    transaction.record(Kind.PUT_LOCATION, operation.about, place=cell.row())
+    transaction.record(operation.kind, operation.about, place=cell.row())
 
 
 def _restore_place(tables: Tables, cell: PlaceCell, sellable: bool, version: int) -> None:
@@ -211,6 +218,7 @@ def _restore_place(tables: Tables, cell: PlaceCell, sellable: bool, version: int
     tables.change_place(cell)
 
 
+@applies(DeleteLocation)
 def _delete_location(transaction: Transaction, operation: DeleteLocation) -> None:
     if operation.name == MAIN:
         raise Refusal(Reason.LOCATION_STAYS, MAIN)
@@ -221,9 +229,10 @@ def _delete_location(transaction: Transaction, operation: DeleteLocation) -> Non
         raise Refusal(Reason.LOCATION_HAS_STOCK, cell.name)
     transaction.remember(transaction.tables.restore_place, cell)
     transaction.tables.remove_place(cell)
-    transaction.record(Kind.DELETE_LOCATION, operation.about, place=cell.row())
+    transaction.record(operation.kind, operation.about, place=cell.row())
 
 
+@applies(SetThresholds)
 def _set_thresholds(transaction: Transaction, operation: SetThresholds) -> None:
     cell = transaction.tables.item(operation.sku)
     _set_threshold(transaction, cell, operation.reorder_point)
@@ -231,7 +240,7 @@ def _set_thresholds(transaction: Transaction, operation: SetThresholds) -> None:
     free = min(transaction.tables.sellable(cell.sku), COUNT_MAX)
     transaction.weight += transaction.tables.count_places() // 10
     subject = ThresholdRow(cell.sku, point, free)
-    transaction.record(Kind.SET_THRESHOLDS, operation.about, subject=subject)
+    transaction.record(operation.kind, operation.about, subject=subject)
 
 
 def _set_threshold(transaction: Transaction, cell: ItemCell, reorder_point: int | None) -> None:
@@ -248,6 +257,7 @@ def _restore_threshold(cell: ItemCell, before: ThresholdCell | None) -> None:
     cell.threshold = before
 
 
+@applies(Reverse)
 def _reverse(transaction: Transaction, operation: Reverse) -> None:
     ledger = transaction.tables.ledger
     record = ledger.record(operation.seq) if operation.seq < transaction.seq else None
@@ -271,23 +281,4 @@ def _reverse(transaction: Transaction, operation: Reverse) -> None:
     transaction.remember(ledger.unmark_reversed, operation.seq)
     ledger.mark_reversed(operation.seq, transaction.seq)
     shifts = [(cell, delta, 0, 0) for cell, delta in changes]
-    transaction.record(Kind.REVERSE, operation.about, shifts, Reversed(operation.seq))
-
-
-APPLY: dict[type, Callable[[Transaction, Any], None]] = {
-    PutItem: _put_item,
-    DeleteItem: _delete_item,
-    PutLocation: _put_location,
-    EnsureLocation: _ensure_location,
-    DeleteLocation: _delete_location,
-    Receive: _receive,
-    Ship: _ship,
-    Adjust: _adjust,
-    SetOnHand: _set_on_hand,
-    Transfer: _transfer,
-    Reverse: _reverse,
-    SetThresholds: _set_thresholds,
-    **RESERVATIONS,
-    **STOCKTAKE,
-}
-"""Each raises Refusal or NotFound, without any effect of this operation."""
+    transaction.record(operation.kind, operation.about, shifts, Reversed(operation.seq))

@@ -6,16 +6,15 @@ nobody has to close the shop.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from typing import Any
 
 import msgspec
 
 from distinv.inventory.apply.holds import release
-from distinv.inventory.apply.transaction import Refusal, Transaction, check_room, too_few
+from distinv.inventory.apply.transaction import Refusal, Transaction, applies, check_room, too_few
 from distinv.inventory.apply.units import check_counted_unit, measure_of
 from distinv.inventory.protocol.commands import ApplyCount, DiscardCount, OpenCount, RecordCount
-from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import (
     CountLineRow,
     CountRow,
@@ -28,6 +27,7 @@ from distinv.inventory.protocol.refusals import Reason
 from distinv.inventory.state.cells import LevelCell
 
 
+@applies(OpenCount)
 def _open_count(transaction: Transaction, operation: OpenCount) -> None:
     counts = transaction.tables.counts
     place = transaction.tables.place(operation.location)
@@ -45,9 +45,10 @@ def _open_count(transaction: Transaction, operation: OpenCount) -> None:
     )
     transaction.remember(counts.restore, row.id, None, counts.last)
     counts.put(row)
-    transaction.record(Kind.OPEN_COUNT, about, subject=row)
+    transaction.record(operation.kind, about, subject=row)
 
 
+@applies(RecordCount)
 def _record_count(transaction: Transaction, operation: RecordCount) -> None:
     row = _find(transaction, operation.count)
     counted: dict[str, int] = {}
@@ -63,9 +64,10 @@ def _record_count(transaction: Transaction, operation: RecordCount) -> None:
     transaction.weight += len(together)
     _change(transaction, row, lines=tuple([together[sku] for sku in sorted(together)]))
     part = msgspec.structs.replace(row, version=transaction.seq, lines=tuple(lines.values()))
-    transaction.record(Kind.RECORD_COUNT, operation.about, subject=part)
+    transaction.record(operation.kind, operation.about, subject=part)
 
 
+@applies(ApplyCount)
 def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
     row = _find(transaction, operation.count)
     changes = [
@@ -97,7 +99,7 @@ def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
         row, version=transaction.seq, state=CountState.APPLIED, lines=()
     )
     shifts = [(cell, delta, 0, 0) for cell, delta in changes]
-    transaction.record(Kind.APPLY_COUNT, operation.about, shifts, ended)
+    transaction.record(operation.kind, operation.about, shifts, ended)
 
 
 def _check_committed(changes: Iterable[tuple[LevelCell, int]]) -> None:
@@ -128,13 +130,14 @@ def _newest_holds(
     return chosen
 
 
+@applies(DiscardCount)
 def _discard_count(transaction: Transaction, operation: DiscardCount) -> None:
     row = _find(transaction, operation.count)
     _change(transaction, row, state=CountState.DISCARDED)
     ended = msgspec.structs.replace(
         row, version=transaction.seq, state=CountState.DISCARDED, lines=()
     )
-    transaction.record(Kind.DISCARD_COUNT, operation.about, subject=ended)
+    transaction.record(operation.kind, operation.about, subject=ended)
 
 
 def _find(transaction: Transaction, number: int) -> CountRow:
@@ -153,11 +156,3 @@ def _change(transaction: Transaction, row: CountRow, **fields: Any) -> None:
     counts = transaction.tables.counts
     transaction.remember(counts.restore, row.id, row, counts.last)
     counts.put(msgspec.structs.replace(row, version=transaction.seq, **fields))
-
-
-STOCKTAKE: dict[type, Callable[[Transaction, Any], None]] = {
-    OpenCount: _open_count,
-    RecordCount: _record_count,
-    ApplyCount: _apply_count,
-    DiscardCount: _discard_count,
-}

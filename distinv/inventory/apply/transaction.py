@@ -8,12 +8,13 @@ and takes all of them back when one refuses.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
-from typing import Any
+from functools import partial
+from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 
 from distinv.config import Limits
-from distinv.inventory.protocol.commands import About
+from distinv.inventory.protocol.commands import About, Operation
 from distinv.inventory.protocol.history import SET_ASIDE, Kind, Subject
 from distinv.inventory.protocol.outcomes import (
     CountRow,
@@ -107,6 +108,23 @@ class Transaction(msgspec.Struct):
             cell = shift[0]
             was = cell.version, cell.chain
             self.remember(self.tables.restore_level, shift, cell.item, cell.place, *was)
+
+
+OperationT = TypeVar("OperationT", bound=Operation)
+Apply: TypeAlias = Callable[[Transaction, OperationT], None]
+
+APPLY: dict[type[Operation], Apply[Any]] = {}
+
+
+def applies(kind: type[OperationT]) -> Callable[[Apply[OperationT]], Apply[OperationT]]:
+    """Register the function that applies an operation.
+
+    It may use only the transaction and the operation: no clock, no random numbers. To refuse, it
+    raises Refusal or NotFound before it has changed anything.
+    """
+    if kind in APPLY:
+        raise TypeError(f"{kind.__name__} has two functions that apply it.")
+    return partial(APPLY.setdefault, kind)
 
 
 # --- what several operations check ------------------------------------------------------------

@@ -16,7 +16,6 @@ from distinv.config import Limits
 from distinv.core.sessions import SessionTable
 from distinv.inventory.database.replay import Replay
 from distinv.inventory.database.schema import StoreState
-from distinv.inventory.protocol.history import read_record, read_records
 from distinv.inventory.protocol.outcomes import (
     CountRow,
     CountState,
@@ -27,7 +26,7 @@ from distinv.inventory.protocol.outcomes import (
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution_of
 from distinv.inventory.state.keys import keys_forgotten_to
-from distinv.inventory.state.ledger_table import former_unit_key
+from distinv.inventory.state.ledger_table import former_unit_key, read_record, read_records
 from distinv.inventory.state.reading import item_row
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import decode_attributes

@@ -21,7 +21,6 @@ from distinv.inventory.protocol.history import (
     Record,
     Reversed,
     decode_effects,
-    read_records,
 )
 from distinv.inventory.protocol.outcomes import (
     CountLineRow,
@@ -32,6 +31,7 @@ from distinv.inventory.protocol.outcomes import (
     State,
     ThresholdRow,
 )
+from distinv.inventory.state.ledger_table import read_records
 
 Key = tuple[str, str]
 

@@ -1,4 +1,4 @@
-"""Commands as they stand in the log: one class for each operation. Tags are append-only.
+"""Commands as they stand in the log: one declaration for each operation. Tags are append-only.
 
 A command is a list of operations that take effect together or not at all; every method of the
 client but `execute` makes a list of one. It is encoded as a MessagePack array. What becomes of it
@@ -8,13 +8,31 @@ is an `outcomes.Outcome`.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from functools import lru_cache
-from typing import Any, TypeAlias
+from enum import IntEnum
+from functools import lru_cache, reduce
+from operator import or_
+from typing import TYPE_CHECKING, TypeAlias
 
 import msgspec
 
 from distinv.config import Limits
 from distinv.errors import InvalidRequest
+from distinv.inventory.protocol.declarations import OPERATION_SINCE as OPERATION_SINCE
+from distinv.inventory.protocol.declarations import (
+    Across,
+    ArrayStruct,
+    BaseOperation,
+    ItemEntry,
+    LocationEntry,
+    NewStocktake,
+    OfCommand,
+    OfReservation,
+    OfStocktake,
+    Stock,
+    Target,
+    operation,
+    require_all,
+)
 from distinv.inventory.protocol.refusals import Reason, error_of
 from distinv.inventory.protocol.rules import (
     LIMITS,
@@ -28,10 +46,6 @@ from distinv.inventory.protocol.rules import (
     check_version,
 )
 from distinv.model import MAIN, AttributeValue
-
-
-class ArrayStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """An array of known length: what is too long is refused before anything nested is read."""
 
 
 class LineRow(ArrayStruct, frozen=True):
@@ -53,10 +67,43 @@ class About(ArrayStruct, frozen=True):
 NOTHING = About()
 
 
+class Kind(IntEnum):
+    """The kind of an effect in the ledger. Append only: the numbers are on disk."""
+
+    RECEIVE = 1
+    SHIP = 2
+    ADJUST = 3
+    SET_ON_HAND = 4
+    TRANSFER = 5
+    PUT_ITEM = 6
+    DELETE_ITEM = 7
+    PUT_LOCATION = 8
+    DELETE_LOCATION = 9
+    RESERVE = 10
+    EXTEND = 11
+    COMMIT = 12
+    RELEASE = 13
+    FULFILL = 14
+    EXPIRE = 15
+    OPEN_COUNT = 16
+    RECORD_COUNT = 17
+    APPLY_COUNT = 18
+    DISCARD_COUNT = 19
+    REVERSE = 20
+    SET_THRESHOLDS = 21
+    LOW_STOCK = 22
+    """This and the next two: an item crossed a threshold by what stands before in the row."""
+    OUT_OF_STOCK = 23
+    BACK_IN_STOCK = 24
+    KEY = 25
+    """The command had an idempotency key."""
+
+
 # --- operations -------------------------------------------------------------------------------
 
 
-class PutItem(ArrayStruct, frozen=True, tag=1):
+@operation(since=1, right="catalogue", kind=Kind.PUT_ITEM, reason=None, across=Across.IN_PARTS)
+class PutItem(BaseOperation, frozen=True, tag=1):
     """Create or change a catalogue entry; None keeps what is there."""
 
     sku: str
@@ -69,45 +116,135 @@ class PutItem(ArrayStruct, frozen=True, tag=1):
     """0: only when there is no such item."""
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_sku(self.sku, limits)
+        if self.name is not None:
+            check_field(Reason.NAME_TEXT, self.name, limits.name_chars)
+        if self.unit is not None:
+            check_field(Reason.UNIT_TEXT, self.unit, limits.reason_chars)
+            if not self.unit:
+                raise error_of(Reason.NO_UNIT)
+        scale = self.scale
+        if scale is not None and (type(scale) is not int or not 0 <= scale <= limits.scale_max):
+            raise error_of(Reason.SCALE, limits.scale_max)
+        if self.if_version is not None:
+            check_version(self.if_version)
+        if self.attributes is not None:
+            _check_attributes(self.attributes, limits)
 
-class DeleteItem(ArrayStruct, frozen=True, tag=2):
+    def touches(self) -> Sequence[Target]:
+        return [ItemEntry(self.sku, may_create=True)]
+
+
+@operation(since=1, right="catalogue", kind=Kind.DELETE_ITEM, reason=None, across=Across.REFUSED)
+class DeleteItem(BaseOperation, frozen=True, tag=2):
     sku: str
     if_version: int | None = None
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_sku(self.sku, limits)
+        if self.if_version is not None:
+            check_version(self.if_version)
 
-class PutLocation(ArrayStruct, frozen=True, tag=3):
+    def touches(self) -> Sequence[Target]:
+        return [ItemEntry(self.sku)]
+
+
+@operation(since=1, right="catalogue", kind=Kind.PUT_LOCATION, reason=None, across=Across.IN_PARTS)
+class PutLocation(BaseOperation, frozen=True, tag=3):
     name: str
     sellable: bool = True
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_location(self.name, limits)
 
-class DeleteLocation(ArrayStruct, frozen=True, tag=4):
+    def touches(self) -> Sequence[Target]:
+        return [LocationEntry(self.name)]
+
+
+@operation(
+    since=1, right="catalogue", kind=Kind.DELETE_LOCATION, reason=None, across=Across.IN_PARTS
+)
+class DeleteLocation(BaseOperation, frozen=True, tag=4):
     name: str
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_location(self.name, limits)
 
-class Receive(ArrayStruct, frozen=True, tag=5):
+    def touches(self) -> Sequence[Target]:
+        return [LocationEntry(self.name)]
+
+
+@operation(
+    since=1,
+    right="receive",
+    kind=Kind.RECEIVE,
+    reason="received",
+    across=Across.IN_PARTS,
+    bounded=True,
+)
+class Receive(BaseOperation, frozen=True, tag=5):
     lines: tuple[LineRow, ...]
     location: str
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        _check_lines(self.lines, limits, check_quantity)
+        if self.location != MAIN:
+            check_location(self.location, limits)
 
-class Ship(ArrayStruct, frozen=True, tag=6):
+    def touches(self) -> Sequence[Target]:
+        return _stock_of(self.lines, self.location, +1)
+
+
+@operation(
+    since=1, right="sell", kind=Kind.SHIP, reason="other", across=Across.AS_ORDER, bounded=True
+)
+class Ship(BaseOperation, frozen=True, tag=6):
     lines: tuple[LineRow, ...]
     location: str
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        _check_lines(self.lines, limits, check_quantity)
+        if self.location != MAIN:
+            check_location(self.location, limits)
 
-class Adjust(ArrayStruct, frozen=True, tag=7):
+    def touches(self) -> Sequence[Target]:
+        return _stock_of(self.lines, self.location, -1)
+
+
+@operation(
+    since=1,
+    right="count",
+    kind=Kind.ADJUST,
+    reason="correction",
+    across=Across.IN_PARTS,
+    bounded=True,
+)
+class Adjust(BaseOperation, frozen=True, tag=7):
     """The quantities are signed."""
 
     lines: tuple[LineRow, ...]
     location: str
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        _check_lines(self.lines, limits, check_delta)
+        if self.location != MAIN:
+            check_location(self.location, limits)
 
-class SetOnHand(ArrayStruct, frozen=True, tag=8):
+    def touches(self) -> Sequence[Target]:
+        return _stock_of(self.lines, self.location, +1)
+
+
+@operation(
+    since=1, right="count", kind=Kind.SET_ON_HAND, reason="correction", across=Across.IN_PARTS
+)
+class SetOnHand(BaseOperation, frozen=True, tag=8):
     """Exactly one of `if_version`, `if_on_hand` and `force` is given."""
 
     sku: str
@@ -118,8 +255,31 @@ class SetOnHand(ArrayStruct, frozen=True, tag=8):
     force: bool = False
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_sku(self.sku, limits)
+        check_location(self.location, limits)
+        check_level(self.quantity, limits)
+        conditions = (self.if_version is not None) + (self.if_on_hand is not None)
+        if conditions + self.force != 1:
+            raise error_of(Reason.CONDITIONS)
+        if self.if_version is not None:
+            check_version(self.if_version)
+        if self.if_on_hand is not None:
+            check_level(self.if_on_hand, limits)
 
-class Transfer(ArrayStruct, frozen=True, tag=9):
+    def touches(self) -> Sequence[Target]:
+        return [Stock(self.sku, self.location, on_hand=self.quantity)]
+
+
+@operation(
+    since=1,
+    right="receive",
+    kind=Kind.TRANSFER,
+    reason="transfer",
+    across=Across.IN_PARTS,
+    bounded=True,
+)
+class Transfer(BaseOperation, frozen=True, tag=9):
     """The lines name no location of their own."""
 
     lines: tuple[LineRow, ...]
@@ -127,8 +287,25 @@ class Transfer(ArrayStruct, frozen=True, tag=9):
     destination: str
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        _check_lines(self.lines, limits, check_quantity, Reason.TRANSFER_LINE)
+        check_location(self.source, limits)
+        check_location(self.destination, limits)
+        if self.source == self.destination:
+            raise error_of(Reason.SAME_LOCATION)
 
-class Reserve(ArrayStruct, frozen=True, tag=10):
+    def touches(self) -> Sequence[Target]:
+        return [
+            Stock(line.sku, location, sign * line.quantity)
+            for line in self.lines
+            for location, sign in ((self.source, -1), (self.destination, +1))
+        ]
+
+
+@operation(
+    since=1, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REFUSED, bounded=True
+)
+class Reserve(BaseOperation, frozen=True, tag=10):
     """Set units aside until `ttl_us` after the command's time."""
 
     lines: tuple[LineRow, ...]
@@ -136,131 +313,194 @@ class Reserve(ArrayStruct, frozen=True, tag=10):
     ttl_us: int
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        _check_lines(self.lines, limits, check_quantity)
+        check_location(self.location, limits)
+        _check_ttl(self.ttl_us, limits)
 
-class Extend(ArrayStruct, frozen=True, tag=11):
+    def touches(self) -> Sequence[Target]:
+        return _stock_of(self.lines, self.location, -1)
+
+
+@operation(
+    since=1, right="sell", kind=Kind.EXTEND, reason=None, across=Across.REFUSED, bounded=True
+)
+class Extend(BaseOperation, frozen=True, tag=11):
     """Hold at least until `ttl_us` after the command's time."""
 
     reservation: int
     ttl_us: int
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.RESERVATION_NUMBER, self.reservation)
+        _check_ttl(self.ttl_us, limits)
 
-class Commit(ArrayStruct, frozen=True, tag=12):
+    def touches(self) -> Sequence[Target]:
+        return [OfReservation(self.reservation)]
+
+
+@operation(
+    since=1, right="sell", kind=Kind.COMMIT, reason=None, across=Across.REFUSED, bounded=True
+)
+class Commit(BaseOperation, frozen=True, tag=12):
     """From here on it has no deadline."""
 
     reservation: int
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.RESERVATION_NUMBER, self.reservation)
 
-class Release(ArrayStruct, frozen=True, tag=13):
+    def touches(self) -> Sequence[Target]:
+        return [OfReservation(self.reservation)]
+
+
+@operation(
+    since=1, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REFUSED, bounded=True
+)
+class Release(BaseOperation, frozen=True, tag=13):
     reservation: int
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.RESERVATION_NUMBER, self.reservation)
 
-class Fulfill(ArrayStruct, frozen=True, tag=14):
+    def touches(self) -> Sequence[Target]:
+        return [OfReservation(self.reservation)]
+
+
+@operation(
+    since=1, right="sell", kind=Kind.FULFILL, reason="sold", across=Across.REFUSED, bounded=True
+)
+class Fulfill(BaseOperation, frozen=True, tag=14):
     """Take the units out of on_hand."""
 
     reservation: int
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.RESERVATION_NUMBER, self.reservation)
 
-class OpenCount(ArrayStruct, frozen=True, tag=15):
+    def touches(self) -> Sequence[Target]:
+        return [OfReservation(self.reservation)]
+
+
+@operation(since=1, right="count", kind=Kind.OPEN_COUNT, reason=None, across=Across.REFUSED)
+class OpenCount(BaseOperation, frozen=True, tag=15):
     location: str
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_location(self.location, limits)
 
-class RecordCount(ArrayStruct, frozen=True, tag=16):
+    def touches(self) -> Sequence[Target]:
+        return [NewStocktake(self.location)]
+
+
+@operation(
+    since=1, right="count", kind=Kind.RECORD_COUNT, reason=None, across=Across.REFUSED, bounded=True
+)
+class RecordCount(BaseOperation, frozen=True, tag=16):
     """The quantities are what was counted, 0 included; the lines name no location."""
 
     count: int
     lines: tuple[LineRow, ...]
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.COUNT_NUMBER, self.count)
+        _check_lines(self.lines, limits, check_level, Reason.COUNT_LINE)
+        sums: dict[str, int] = {}
+        for line in self.lines:
+            sums[line.sku] = sums.get(line.sku, 0) + line.quantity
+            check_level(sums[line.sku], limits)
 
-class ApplyCount(ArrayStruct, frozen=True, tag=17):
+    def touches(self) -> Sequence[Target]:
+        return [OfStocktake(self.count)]
+
+
+@operation(since=1, right="count", kind=Kind.APPLY_COUNT, reason="count", across=Across.REFUSED)
+class ApplyCount(BaseOperation, frozen=True, tag=17):
     count: int
     release_held: bool = False
     """Where less than is set aside would be left: release held reservations, newest first."""
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.COUNT_NUMBER, self.count)
 
-class DiscardCount(ArrayStruct, frozen=True, tag=18):
+    def touches(self) -> Sequence[Target]:
+        return [OfStocktake(self.count)]
+
+
+@operation(since=1, right="count", kind=Kind.DISCARD_COUNT, reason=None, across=Across.REFUSED)
+class DiscardCount(BaseOperation, frozen=True, tag=18):
     count: int
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.COUNT_NUMBER, self.count)
 
-class Reverse(ArrayStruct, frozen=True, tag=19):
+    def touches(self) -> Sequence[Target]:
+        return [OfStocktake(self.count)]
+
+
+@operation(since=1, right="count", kind=Kind.REVERSE, reason="correction", across=Across.REFUSED)
+class Reverse(BaseOperation, frozen=True, tag=19):
     """The opposite of all that the command at `seq` moved."""
 
     seq: int
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_number(Reason.SEQ_NUMBER, self.seq)
 
-class SetThresholds(ArrayStruct, frozen=True, tag=20):
+    def touches(self) -> Sequence[Target]:
+        return [OfCommand(self.seq)]
+
+
+@operation(
+    since=1, right="catalogue", kind=Kind.SET_THRESHOLDS, reason=None, across=Across.IN_PARTS
+)
+class SetThresholds(BaseOperation, frozen=True, tag=20):
     sku: str
     reorder_point: int | None
     """None: nobody wants to be told any more."""
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_sku(self.sku, limits)
+        if self.reorder_point is not None:
+            check_level(self.reorder_point, limits)
 
-class EnsureLocation(ArrayStruct, frozen=True, tag=21):
+    def touches(self) -> Sequence[Target]:
+        return [ItemEntry(self.sku)]
+
+
+@operation(since=3, right="catalogue", kind=Kind.PUT_LOCATION, reason=None, across=Across.IN_PARTS)
+class EnsureLocation(BaseOperation, frozen=True, tag=21):
     """Create a sellable location unless it exists; an existing one is left as it is."""
 
     name: str
     about: About = NOTHING
 
+    def check(self, limits: Limits) -> None:
+        check_location(self.name, limits)
 
-Operation: TypeAlias = (
-    PutItem
-    | DeleteItem
-    | PutLocation
-    | DeleteLocation
-    | Receive
-    | Ship
-    | Adjust
-    | SetOnHand
-    | Transfer
-    | Reserve
-    | Extend
-    | Commit
-    | Release
-    | Fulfill
-    | OpenCount
-    | RecordCount
-    | ApplyCount
-    | DiscardCount
-    | Reverse
-    | SetThresholds
-    | EnsureLocation
-)
+    def touches(self) -> Sequence[Target]:
+        return [LocationEntry(self.name)]
 
 
-OPERATION_SINCE: dict[type[Operation], int] = {
-    PutItem: 1,
-    DeleteItem: 1,
-    PutLocation: 1,
-    DeleteLocation: 1,
-    Receive: 1,
-    Ship: 1,
-    Adjust: 1,
-    SetOnHand: 1,
-    Transfer: 1,
-    Reserve: 1,
-    Extend: 1,
-    Commit: 1,
-    Release: 1,
-    Fulfill: 1,
-    OpenCount: 1,
-    RecordCount: 1,
-    ApplyCount: 1,
-    DiscardCount: 1,
-    Reverse: 1,
-    SetThresholds: 1,
-    EnsureLocation: 3,
-}
-"""The protocol since which each exists, for ever. A leader takes none before all servers are known
-to speak that; a server that meets one that is not here stops, and has to be upgraded. An operation
-that gets another field, or another meaning, becomes another operation."""
+require_all(BaseOperation.__subclasses__(), OPERATION_SINCE, "declare it with @operation(...)")
+
+if TYPE_CHECKING:
+    Operation: TypeAlias = BaseOperation
+else:  # the decoder needs the union
+    Operation = reduce(or_, OPERATION_SINCE)
+
+
+# --- commands ---------------------------------------------------------------------------------
 
 
 class Command(ArrayStruct, frozen=True):
@@ -305,13 +545,8 @@ def decode_command_untrusted(data: bytes, limits: Limits = LIMITS) -> Command:
 
 def kind_of(operations: Sequence[Operation]) -> str:
     """A command's name for metrics and traces: `ship`, `put_item`, or `execute` for a mix."""
-    kinds = {PutLocation if type(each) is EnsureLocation else type(each) for each in operations}
-    return _snake_case(kinds.pop().__name__) if len(kinds) == 1 else "execute"
-
-
-@lru_cache
-def _snake_case(name: str) -> str:
-    return "".join([f"_{char.lower()}" if char.isupper() else char for char in name]).lstrip("_")
+    kinds = {each.kind for each in operations}
+    return kinds.pop().name.lower() if len(kinds) == 1 else "execute"
 
 
 def is_of_later_release(data: bytes) -> bool:
@@ -360,14 +595,14 @@ def check_command(command: Command, limits: Limits = LIMITS) -> None:
     if len(command.operations) == 1:
         check_operation(command.operations[0], limits)  # and how many lines it has
         return
-    for operation in command.operations:
-        check_operation(operation, limits)
+    for each in command.operations:
+        check_operation(each, limits)
     check_count(command.operations, limits)
 
 
 def check_count(operations: Sequence[Operation], limits: Limits = LIMITS) -> None:
     """Raises TooManyLines when they have too many lines together."""
-    count = sum([max(1, len(getattr(operation, "lines", ()))) for operation in operations])
+    count = sum([max(1, len(getattr(each, "lines", ()))) for each in operations])
     if count > limits.lines_per_command:
         raise error_of(Reason.TOO_MANY_LINES, limits.lines_per_command, count)
 
@@ -376,7 +611,7 @@ def check_operation(operation: Operation, limits: Limits = LIMITS) -> None:
     """Raises what `check_command` does."""
     if operation.about is not NOTHING:
         check_about(operation.about, limits)
-    _CHECKS[type(operation)](operation, limits)
+    operation.check(limits)
 
 
 def check_key(key: object, limits: Limits = LIMITS) -> None:
@@ -417,26 +652,14 @@ def check_about(about: About, limits: Limits = LIMITS) -> None:
         raise error_of(Reason.OCCURRED_AT)
 
 
-def _check_moves(operation: Receive | Ship | Adjust, limits: Limits) -> None:
-    _check_lines(operation, limits, check_delta if type(operation) is Adjust else check_quantity)
-    if operation.location != MAIN:
-        check_location(operation.location, limits)
-
-
-def _check_transfer(operation: Transfer, limits: Limits) -> None:
-    _check_lines(operation, limits, check_quantity)
-    check_location(operation.source, limits)
-    check_location(operation.destination, limits)
-    if operation.source == operation.destination:
-        raise error_of(Reason.SAME_LOCATION)
-
-
 def _check_lines(
-    operation: Receive | Ship | Adjust | Transfer | Reserve | RecordCount,
+    lines: tuple[LineRow, ...],
     limits: Limits,
     check: Callable[[int, Limits], None],
+    with_location: Reason | None = None,
 ) -> None:
-    lines, count = operation.lines, len(operation.lines)
+    """`check` is for a quantity. `with_location` refuses a line that has its own location."""
+    count = len(lines)
     if not count:
         raise error_of(Reason.NO_LINE)
     if count > limits.lines_per_command:
@@ -453,10 +676,8 @@ def _check_lines(
         if type(quantity) is not int or not 1 <= quantity <= most:
             check(quantity, limits)
         if line.location is not None:
-            if isinstance(operation, Transfer):
-                raise error_of(Reason.TRANSFER_LINE)
-            if isinstance(operation, RecordCount):
-                raise error_of(Reason.COUNT_LINE)
+            if with_location is not None:
+                raise error_of(with_location)
             check_location(line.location, limits)
 
 
@@ -477,36 +698,6 @@ def _are_plain(lines: tuple[LineRow, ...], limits: Limits) -> bool:
     )
 
 
-def _check_set_on_hand(operation: SetOnHand, limits: Limits) -> None:
-    check_sku(operation.sku, limits)
-    check_location(operation.location, limits)
-    check_level(operation.quantity, limits)
-    conditions = (operation.if_version is not None) + (operation.if_on_hand is not None)
-    if conditions + operation.force != 1:
-        raise error_of(Reason.CONDITIONS)
-    if operation.if_version is not None:
-        check_version(operation.if_version)
-    if operation.if_on_hand is not None:
-        check_level(operation.if_on_hand, limits)
-
-
-def _check_put_item(operation: PutItem, limits: Limits) -> None:
-    check_sku(operation.sku, limits)
-    if operation.name is not None:
-        check_field(Reason.NAME_TEXT, operation.name, limits.name_chars)
-    if operation.unit is not None:
-        check_field(Reason.UNIT_TEXT, operation.unit, limits.reason_chars)
-        if not operation.unit:
-            raise error_of(Reason.NO_UNIT)
-    scale = operation.scale
-    if scale is not None and (type(scale) is not int or not 0 <= scale <= limits.scale_max):
-        raise error_of(Reason.SCALE, limits.scale_max)
-    if operation.if_version is not None:
-        check_version(operation.if_version)
-    if operation.attributes is not None:
-        _check_attributes(operation.attributes, limits)
-
-
 def _check_attributes(attributes: dict[str, AttributeValue], limits: Limits) -> None:
     for name, value in attributes.items():
         check_field(Reason.ATTRIBUTE_NAME, name, limits.name_chars)
@@ -520,83 +711,10 @@ def _check_attributes(attributes: dict[str, AttributeValue], limits: Limits) -> 
         raise error_of(Reason.ATTRIBUTES_LONG, limits.attributes_bytes)
 
 
-def _check_delete_item(operation: DeleteItem, limits: Limits) -> None:
-    check_sku(operation.sku, limits)
-    if operation.if_version is not None:
-        check_version(operation.if_version)
-
-
-def _check_place(operation: PutLocation | EnsureLocation | DeleteLocation, limits: Limits) -> None:
-    check_location(operation.name, limits)
-
-
-def _check_reserve(operation: Reserve, limits: Limits) -> None:
-    _check_lines(operation, limits, check_quantity)
-    check_location(operation.location, limits)
-    _check_ttl(operation.ttl_us, limits)
-
-
-def _check_extend(operation: Extend, limits: Limits) -> None:
-    check_number(Reason.RESERVATION_NUMBER, operation.reservation)
-    _check_ttl(operation.ttl_us, limits)
-
-
-def _check_reservation(operation: Commit | Release | Fulfill, limits: Limits) -> None:
-    check_number(Reason.RESERVATION_NUMBER, operation.reservation)
-
-
 def _check_ttl(ttl_us: int, limits: Limits) -> None:
     if type(ttl_us) is not int or not 1 <= ttl_us <= limits.reservation_ttl_us:
         raise error_of(Reason.TTL, limits.reservation_ttl_us // 1_000_000)
 
 
-def _check_record_count(operation: RecordCount, limits: Limits) -> None:
-    check_number(Reason.COUNT_NUMBER, operation.count)
-    _check_lines(operation, limits, check_level)
-    sums: dict[str, int] = {}
-    for line in operation.lines:
-        sums[line.sku] = sums.get(line.sku, 0) + line.quantity
-        check_level(sums[line.sku], limits)
-
-
-def _check_count(operation: ApplyCount | DiscardCount, limits: Limits) -> None:
-    check_number(Reason.COUNT_NUMBER, operation.count)
-
-
-def _check_open_count(operation: OpenCount, limits: Limits) -> None:
-    check_location(operation.location, limits)
-
-
-def _check_reverse(operation: Reverse, limits: Limits) -> None:
-    check_number(Reason.SEQ_NUMBER, operation.seq)
-
-
-def _check_thresholds(operation: SetThresholds, limits: Limits) -> None:
-    check_sku(operation.sku, limits)
-    if operation.reorder_point is not None:
-        check_level(operation.reorder_point, limits)
-
-
-_CHECKS: dict[type[Operation], Callable[[Any, Limits], None]] = {
-    PutItem: _check_put_item,
-    DeleteItem: _check_delete_item,
-    PutLocation: _check_place,
-    EnsureLocation: _check_place,
-    DeleteLocation: _check_place,
-    Receive: _check_moves,
-    Ship: _check_moves,
-    Adjust: _check_moves,
-    SetOnHand: _check_set_on_hand,
-    Transfer: _check_transfer,
-    Reserve: _check_reserve,
-    Extend: _check_extend,
-    Commit: _check_reservation,
-    Release: _check_reservation,
-    Fulfill: _check_reservation,
-    OpenCount: _check_open_count,
-    RecordCount: _check_record_count,
-    ApplyCount: _check_count,
-    DiscardCount: _check_count,
-    Reverse: _check_reverse,
-    SetThresholds: _check_thresholds,
-}
+def _stock_of(lines: tuple[LineRow, ...], location: str, sign: int) -> list[Stock]:
+    return [Stock(line.sku, line.location or location, sign * line.quantity) for line in lines]

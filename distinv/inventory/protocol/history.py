@@ -9,15 +9,15 @@ they are the whole history: the stock, the reservations and the keys follow from
 
 from __future__ import annotations
 
-import sqlite3
-from collections.abc import Iterator, Sequence
-from enum import IntEnum
+from collections.abc import Sequence
 from typing import TypeAlias
 
 import msgspec
 
 from distinv.errors import StorageError
-from distinv.inventory.protocol.commands import About, ArrayStruct
+from distinv.inventory.protocol.commands import OPERATION_SINCE, About
+from distinv.inventory.protocol.commands import Kind as Kind
+from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.outcomes import (
     Accepted,
     CountRow,
@@ -29,55 +29,13 @@ from distinv.inventory.protocol.outcomes import (
 )
 from distinv.inventory.protocol.queries import LedgerRow
 
-
-class Kind(IntEnum):
-    """What an operation was. Append only: the numbers are on disk."""
-
-    RECEIVE = 1
-    SHIP = 2
-    ADJUST = 3
-    SET_ON_HAND = 4
-    TRANSFER = 5
-    PUT_ITEM = 6
-    DELETE_ITEM = 7
-    PUT_LOCATION = 8
-    DELETE_LOCATION = 9
-    RESERVE = 10
-    EXTEND = 11
-    COMMIT = 12
-    RELEASE = 13
-    FULFILL = 14
-    EXPIRE = 15
-    OPEN_COUNT = 16
-    RECORD_COUNT = 17
-    APPLY_COUNT = 18
-    DISCARD_COUNT = 19
-    REVERSE = 20
-    SET_THRESHOLDS = 21
-    LOW_STOCK = 22
-    """This and the next two: an item crossed a threshold by what stands before in the row."""
-    OUT_OF_STOCK = 23
-    BACK_IN_STOCK = 24
-    KEY = 25
-    """The command had an idempotency key."""
-
-
 SIGNALS = (Kind.LOW_STOCK, Kind.OUT_OF_STOCK, Kind.BACK_IN_STOCK)
-SET_ASIDE = frozenset({Kind.RESERVE, Kind.COMMIT, Kind.RELEASE, Kind.EXPIRE})
-"""They leave on_hand alone: their lines are in no chain, and the ledger does not list them."""
-
 KIND_NAMES: dict[int, str] = {kind.value: kind.name.lower() for kind in Kind}
-
 DEFAULT_REASONS: dict[int, str] = {
-    Kind.RECEIVE.value: "received",
-    Kind.SHIP.value: "other",
-    Kind.ADJUST.value: "correction",
-    Kind.SET_ON_HAND.value: "correction",
-    Kind.TRANSFER.value: "transfer",
-    Kind.FULFILL.value: "sold",
-    Kind.APPLY_COUNT.value: "count",
-    Kind.REVERSE.value: "correction",
+    each.kind.value: each.reason for each in OPERATION_SINCE if each.reason is not None
 }
+SET_ASIDE = frozenset(kind for kind in Kind if kind not in DEFAULT_REASONS)
+"""The kinds that leave on_hand alone: their lines are in no chain, and not listed by `ledger`."""
 
 
 class LineEffect(ArrayStruct, frozen=True):
@@ -128,34 +86,6 @@ class Record(msgspec.Struct, frozen=True):
 
 
 _decode_effects = msgspec.msgpack.Decoder(tuple[Effect, ...]).decode
-
-_SELECT = "SELECT seq, time_us, actor, body FROM ledger"
-
-
-def read_last_record(database: sqlite3.Connection, up_to: int) -> Record | None:
-    (seq,) = database.execute("SELECT max(seq) FROM ledger WHERE seq <= ?", (up_to,)).fetchone()
-    return None if seq is None else read_record(database, seq)
-
-
-def read_record(database: sqlite3.Connection, seq: int) -> Record | None:
-    row = database.execute(f"{_SELECT} WHERE seq = ?", (seq,)).fetchone()
-    return None if row is None else _record(row)
-
-
-def read_records(
-    database: sqlite3.Connection, first: int, last: int, *, newest_first: bool = False
-) -> Iterator[Record]:
-    """The rows of `first..last`, one after the other."""
-    order = "DESC" if newest_first else "ASC"
-    rows = database.execute(
-        f"{_SELECT} WHERE seq BETWEEN ? AND ? ORDER BY seq {order}", (first, last)
-    )
-    return map(_record, rows)
-
-
-def _record(row: tuple[int, int, str, bytes]) -> Record:
-    seq, time_us, actor, body = row
-    return Record(seq, time_us, actor, decode_effects(seq, body))
 
 
 def decode_effects(seq: int, body: bytes) -> tuple[Effect, ...]:

@@ -12,7 +12,7 @@ from typing import TypeAlias
 import msgspec
 
 from distinv.errors import InvalidRequest
-from distinv.inventory.protocol.commands import ArrayStruct
+from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.refusals import Value, text_of
 from distinv.model import AttributeValue
 

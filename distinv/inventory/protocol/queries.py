@@ -1,4 +1,4 @@
-"""Questions and their answers as they cross the network: one class each, tags append-only.
+"""Queries and their answers as they cross the network: one class each. Tags are append-only.
 
 Every answer says at which `seq` it holds. A question that has no answer is answered by a
 `Failure` with an error's code; nothing a user may ask makes a server raise.
@@ -7,14 +7,23 @@ Every answer says at which `seq` it holds. A question that has no answer is answ
 from __future__ import annotations
 
 from enum import StrEnum
-from typing import TypeAlias
+from functools import reduce
+from operator import or_
+from typing import TYPE_CHECKING, TypeAlias
 from zlib import crc32
 
 import msgspec
 
 from distinv.config import Limits
 from distinv.errors import InvalidRequest, TooManyLines
-from distinv.inventory.protocol.commands import ArrayStruct
+from distinv.inventory.protocol.declarations import (
+    QUERIES,
+    Answered,
+    ArrayStruct,
+    BaseQuery,
+    query,
+    require_all,
+)
 from distinv.inventory.protocol.outcomes import (
     CountRow,
     ItemRow,
@@ -36,30 +45,49 @@ from distinv.inventory.protocol.rules import (
 # --- questions --------------------------------------------------------------------------------
 
 
-class AskLevels(ArrayStruct, frozen=True, tag=1):
+@query(right="read", answered=Answered.MERGED)
+class AskLevels(BaseQuery, frozen=True, tag=1):
     """Levels in one consistent cut, in the order asked."""
 
     keys: tuple[tuple[str, str], ...]
     """(sku, location)"""
 
+    def check(self, limits: Limits) -> None:
+        if len(self.keys) > limits.lines_per_command:
+            raise TooManyLines(f"At most {limits.lines_per_command} levels at a time.")
+        for sku, location in self.keys:
+            check_sku(sku, limits)
+            check_location(location, limits)
 
-class AskItem(ArrayStruct, frozen=True, tag=2):
+
+@query(right="read", answered=Answered.BY_SKU)
+class AskItem(BaseQuery, frozen=True, tag=2):
     sku: str
 
+    def check(self, limits: Limits) -> None:
+        check_sku(self.sku, limits)
 
-class AskItems(ArrayStruct, frozen=True, tag=3):
+
+@query(right="read", answered=Answered.MERGED)
+class AskItems(BaseQuery, frozen=True, tag=3):
     """Items in the order of their skus."""
 
     prefix: str
     after: str | None
     limit: int
 
+    def check(self, limits: Limits) -> None:
+        _check_by_sku(self, limits)
 
-class AskLocations(ArrayStruct, frozen=True, tag=4):
-    pass
+
+@query(right="read", answered=Answered.MERGED)
+class AskLocations(BaseQuery, frozen=True, tag=4):
+    def check(self, limits: Limits) -> None:
+        """It has no fields."""
 
 
-class AskLevelList(ArrayStruct, frozen=True, tag=5):
+@query(right="read", answered=Answered.MERGED)
+class AskLevelList(BaseQuery, frozen=True, tag=5):
     """Levels in the order of sku and location: those that a command has named so far."""
 
     prefix: str
@@ -69,15 +97,35 @@ class AskLevelList(ArrayStruct, frozen=True, tag=5):
     after: tuple[str, str] | None
     limit: int
 
+    def check(self, limits: Limits) -> None:
+        _check_page(self.limit, limits)
+        check_text("A prefix", self.prefix, limits.sku_chars)
+        if self.location is not None:
+            check_location(self.location, limits)
+        if self.below is not None:
+            _check_signed("below", self.below)
+        if self.after is not None:
+            check_text("after", self.after[0], limits.sku_chars)
+            check_text("after", self.after[1], limits.sku_chars)
 
-class AskAvailable(ArrayStruct, frozen=True, tag=6):
+
+@query(right="read", answered=Answered.BY_SKU)
+class AskAvailable(BaseQuery, frozen=True, tag=6):
     """The sum over sellable locations, or over those of `locations` that are sellable."""
 
     sku: str
     locations: tuple[str, ...] | None
 
+    def check(self, limits: Limits) -> None:
+        check_sku(self.sku, limits)
+        if self.locations is not None and len(self.locations) > limits.locations_max:
+            raise TooManyLines(f"At most {limits.locations_max} locations at a time.")
+        for name in self.locations or ():
+            check_location(name, limits)
 
-class AskLedger(ArrayStruct, frozen=True, tag=7):
+
+@query(right="read", answered=Answered.BY_TIME)
+class AskLedger(BaseQuery, frozen=True, tag=7):
     """Ledger entries in the order of (seq, line), or the other way round."""
 
     sku: str | None
@@ -89,18 +137,37 @@ class AskLedger(ArrayStruct, frozen=True, tag=7):
     limit: int
     newest_first: bool
 
+    def check(self, limits: Limits) -> None:
+        _check_page(self.limit, limits)
+        if self.sku is not None:
+            check_sku(self.sku, limits)
+        if self.location is not None:
+            check_location(self.location, limits)
+        if self.reference is not None:
+            check_text("A reference", self.reference, limits.reference_chars)
+        for value in (self.since_seq, self.since_us, *(self.after or ())):
+            if value is not None:
+                _check_signed("A place in the ledger", value)
 
-class AskResolve(ArrayStruct, frozen=True, tag=8):
+
+@query(right="read", answered=Answered.REFUSED)
+class AskResolve(BaseQuery, frozen=True, tag=8):
     """What became of the command with this key?"""
 
     key: str
 
+    def check(self, limits: Limits) -> None:
+        check_text("A key", self.key, limits.key_chars)
 
-class AskDigest(ArrayStruct, frozen=True, tag=9):
-    pass
+
+@query(right="read", answered=Answered.MERGED)
+class AskDigest(BaseQuery, frozen=True, tag=9):
+    def check(self, limits: Limits) -> None:
+        """It has no fields."""
 
 
-class AskReservations(ArrayStruct, frozen=True, tag=10):
+@query(right="read", answered=Answered.BY_TIME)
+class AskReservations(BaseQuery, frozen=True, tag=10):
     """Reservations in the order in which they were made, or the other way round."""
 
     id: int | None = None
@@ -113,54 +180,76 @@ class AskReservations(ArrayStruct, frozen=True, tag=10):
     limit: int = 1
     newest_first: bool = False
 
+    def check(self, limits: Limits) -> None:
+        _check_numbered(self, Reason.RESERVATION_NUMBER, limits)
+        if self.state is not None and self.state not in tuple(State):
+            raise InvalidRequest(f"There is no state {self.state!r:.60} of a reservation.")
+        if self.sku is not None:
+            check_sku(self.sku, limits)
+        if self.reference is not None:
+            check_text("A reference", self.reference, limits.reference_chars)
 
-class AskCounts(ArrayStruct, frozen=True, tag=11):
+
+@query(right="read", answered=Answered.REFUSED)
+class AskCounts(BaseQuery, frozen=True, tag=11):
     """Stocktakes, without their lines unless one is asked for by its number."""
 
     id: int | None = None
     after: int | None = None
     limit: int = 1
 
+    def check(self, limits: Limits) -> None:
+        _check_numbered(self, Reason.COUNT_NUMBER, limits)
 
-class AskLowStock(ArrayStruct, frozen=True, tag=12):
+
+@query(right="read", answered=Answered.MERGED)
+class AskLowStock(BaseQuery, frozen=True, tag=12):
     """Items at or below their reorder point, in the order of their skus."""
 
     prefix: str
     after: str | None
     limit: int
 
+    def check(self, limits: Limits) -> None:
+        _check_by_sku(self, limits)
 
-class AskHistory(ArrayStruct, frozen=True, tag=13):
+
+@query(right="read", answered=Answered.REFUSED)
+class AskHistory(BaseQuery, frozen=True, tag=13):
     """Everything that took effect behind a place, in its order, as the ledger keeps it."""
 
     after: tuple[int, int] | None
     """(seq, number), see `HistoryRow`; None: where does it end now?"""
     limit: int
 
+    def check(self, limits: Limits) -> None:
+        _check_page(self.limit, limits)
+        for place in self.after or ():
+            _check_signed("A place in the history", place)
 
-class AskUnknown(ArrayStruct, frozen=True, tag=14):
+
+@query(right="read", answered=Answered.MERGED)
+class AskUnknown(BaseQuery, frozen=True, tag=14):
     """Which of these are not in the catalogue, or are discontinued?"""
 
     skus: tuple[str, ...]
     locations: tuple[str, ...]
 
+    def check(self, limits: Limits) -> None:
+        if len(self.skus) + len(self.locations) > limits.lines_per_command:
+            raise TooManyLines(f"At most {limits.lines_per_command} names at a time.")
+        for sku in self.skus:
+            check_sku(sku, limits)
+        for name in self.locations:
+            check_location(name, limits)
 
-Query: TypeAlias = (
-    AskLevels
-    | AskItem
-    | AskItems
-    | AskLocations
-    | AskLevelList
-    | AskAvailable
-    | AskLedger
-    | AskResolve
-    | AskDigest
-    | AskReservations
-    | AskCounts
-    | AskLowStock
-    | AskHistory
-    | AskUnknown
-)
+
+require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")
+
+if TYPE_CHECKING:
+    Query: TypeAlias = BaseQuery
+else:  # the decoder needs the union
+    Query = reduce(or_, QUERIES)
 
 # --- answers ----------------------------------------------------------------------------------
 
@@ -354,52 +443,7 @@ def decode_query_untrusted(data: bytes, limits: Limits = LIMITS) -> Query:
 
 def check_query(query: Query, limits: Limits = LIMITS) -> None:
     """Raises InvalidRequest, InvalidSku, InvalidLocation, TooManyLines."""
-    match query:
-        case AskLevels(keys=keys):
-            if len(keys) > limits.lines_per_command:
-                raise TooManyLines(f"At most {limits.lines_per_command} levels at a time.")
-            for sku, location in keys:
-                check_sku(sku, limits)
-                check_location(location, limits)
-        case AskItem(sku=sku):
-            check_sku(sku, limits)
-        case AskAvailable(sku=sku, locations=locations):
-            check_sku(sku, limits)
-            if locations is not None and len(locations) > limits.locations_max:
-                raise TooManyLines(f"At most {limits.locations_max} locations at a time.")
-            for name in locations or ():
-                check_location(name, limits)
-        case AskItems():
-            _check_page(query.limit, limits)
-            check_text("A prefix", query.prefix, limits.sku_chars)
-            if query.after is not None:
-                check_sku(query.after, limits)
-        case AskLevelList():
-            _check_level_list(query, limits)
-        case AskLedger():
-            _check_ledger(query, limits)
-        case AskResolve(key=key):
-            check_text("A key", key, limits.key_chars)
-        case AskReservations() | AskCounts():
-            _check_numbered(query, limits)
-        case AskLowStock():
-            _check_page(query.limit, limits)
-            check_text("A prefix", query.prefix, limits.sku_chars)
-            if query.after is not None:
-                check_sku(query.after, limits)
-        case AskHistory(after=after):
-            _check_page(query.limit, limits)
-            for place in after or ():
-                _check_signed("A place in the history", place)
-        case AskUnknown(skus=skus, locations=locations):
-            if len(skus) + len(locations) > limits.lines_per_command:
-                raise TooManyLines(f"At most {limits.lines_per_command} names at a time.")
-            for sku in skus:
-                check_sku(sku, limits)
-            for name in locations:
-                check_location(name, limits)
-        case AskLocations() | AskDigest():
-            pass
+    query.check(limits)
 
 
 def _check_page(limit: int, limits: Limits) -> None:
@@ -407,45 +451,19 @@ def _check_page(limit: int, limits: Limits) -> None:
         raise InvalidRequest(f"A page has 1 to {limits.page_rows} rows.")
 
 
-def _check_level_list(query: AskLevelList, limits: Limits) -> None:
+def _check_by_sku(query: AskItems | AskLowStock, limits: Limits) -> None:
     _check_page(query.limit, limits)
     check_text("A prefix", query.prefix, limits.sku_chars)
-    if query.location is not None:
-        check_location(query.location, limits)
-    if query.below is not None:
-        _check_signed("below", query.below)
     if query.after is not None:
-        check_text("after", query.after[0], limits.sku_chars)
-        check_text("after", query.after[1], limits.sku_chars)
+        check_sku(query.after, limits)
 
 
-def _check_numbered(query: AskReservations | AskCounts, limits: Limits) -> None:
+def _check_numbered(query: AskReservations | AskCounts, wrong_id: Reason, limits: Limits) -> None:
     _check_page(query.limit, limits)
     if query.id is not None:
-        of_reservation = isinstance(query, AskReservations)
-        check_number(Reason.RESERVATION_NUMBER if of_reservation else Reason.COUNT_NUMBER, query.id)
+        check_number(wrong_id, query.id)
     if query.after is not None:
         _check_signed("after", query.after)
-    if isinstance(query, AskReservations):
-        if query.state is not None and query.state not in tuple(State):
-            raise InvalidRequest(f"There is no state {query.state!r:.60} of a reservation.")
-        if query.sku is not None:
-            check_sku(query.sku, limits)
-        if query.reference is not None:
-            check_text("A reference", query.reference, limits.reference_chars)
-
-
-def _check_ledger(query: AskLedger, limits: Limits) -> None:
-    _check_page(query.limit, limits)
-    if query.sku is not None:
-        check_sku(query.sku, limits)
-    if query.location is not None:
-        check_location(query.location, limits)
-    if query.reference is not None:
-        check_text("A reference", query.reference, limits.reference_chars)
-    for value in (query.since_seq, query.since_us, *(query.after or ())):
-        if value is not None:
-            _check_signed("A place in the ledger", value)
 
 
 def _check_signed(what: str, value: object) -> None:

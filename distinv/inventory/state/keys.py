@@ -46,7 +46,7 @@ def payload_hash(command: Command) -> bytes:
         part: list[object] = [tag, about.reason, about.reference]
         if has_lines:
             place = getattr(operation, home) if home else ""
-            part.append(_sums(operation.lines, place))  # type: ignore[union-attr]
+            part.append(_sums(operation.lines, place))  # type: ignore[attr-defined]
         for name in names:
             value = getattr(operation, name)
             part.append(sorted(value.items()) if isinstance(value, dict) else value)

@@ -10,14 +10,9 @@ from collections.abc import Iterator
 
 from distinv.config import Limits
 from distinv.errors import StorageError
-from distinv.inventory.protocol.history import (
-    SET_ASIDE,
-    Record,
-    ledger_rows,
-    read_record,
-    read_records,
-)
+from distinv.inventory.protocol.history import SET_ASIDE, Record, ledger_rows
 from distinv.inventory.protocol.queries import AskLedger, LedgerPage, LedgerRow
+from distinv.inventory.state.ledger_table import read_record, read_records
 
 _LAST_LINE = 1 << 40
 

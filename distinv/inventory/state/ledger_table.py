@@ -16,7 +16,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from distinv.inventory.protocol.history import Record, decode_effects, read_record
+from distinv.inventory.protocol.history import Record, decode_effects
 from distinv.inventory.protocol.queries import row_checksum
 from distinv.inventory.state.cells import contribution
 
@@ -28,6 +28,7 @@ Line: TypeAlias = tuple[int, int, int, str, bytes]
 _encode = msgspec.msgpack.Encoder().encode
 _COMMAND = itemgetter(0, 2, 3, 4)
 _EXPIRY = itemgetter(0, 1, 2, 4)
+_SELECT = "SELECT seq, time_us, actor, body FROM ledger"
 """What the tables keep of a line."""
 
 
@@ -207,3 +208,29 @@ class LedgerTable:
             self.digest_change += sum(contribution("reversals", *row) for row in rows)
             self._reversed = {}
         self._written, self.new = self.new, []
+
+
+def read_last_record(database: sqlite3.Connection, up_to: int) -> Record | None:
+    (seq,) = database.execute("SELECT max(seq) FROM ledger WHERE seq <= ?", (up_to,)).fetchone()
+    return None if seq is None else read_record(database, seq)
+
+
+def read_record(database: sqlite3.Connection, seq: int) -> Record | None:
+    row = database.execute(f"{_SELECT} WHERE seq = ?", (seq,)).fetchone()
+    return None if row is None else _record(row)
+
+
+def read_records(
+    database: sqlite3.Connection, first: int, last: int, *, newest_first: bool = False
+) -> Iterator[Record]:
+    """The rows of `first..last`, one after the other."""
+    order = "DESC" if newest_first else "ASC"
+    rows = database.execute(
+        f"{_SELECT} WHERE seq BETWEEN ? AND ? ORDER BY seq {order}", (first, last)
+    )
+    return map(_record, rows)
+
+
+def _record(row: tuple[int, int, str, bytes]) -> Record:
+    seq, time_us, actor, body = row
+    return Record(seq, time_us, actor, decode_effects(seq, body))
