@@ -7,306 +7,100 @@
 imported when it is first used, so that a program does not wait for what it does not need.
 """
 
-from __future__ import annotations
+from typing import TYPE_CHECKING
 
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from distinv._util.lazy import export_lazily
 
 if TYPE_CHECKING:
-    from distinv import calls
-    from distinv.api.locations import LocationReopenedWarning
-    from distinv.api.store import InventoryStore
-    from distinv.client.client import InventoryClient
-    from distinv.client.live import LiveStock
-    from distinv.client.status import ClusterStatus, KnownServer, ServerStatus
-    from distinv.config import Config, FaultSettings, Limits, Network, Timing
-    from distinv.credentials.key_file import new_key
-    from distinv.errors import (
-        AlreadyExists,
-        BadDatagram,
-        ConfigError,
-        CorruptLog,
-        CountBelowCommitted,
-        DistinvError,
-        HistoryMismatch,
-        IdempotencyKeyReused,
-        IdentityInUse,
-        InsufficientStock,
-        InvalidLocation,
-        InvalidQuantity,
-        InvalidRequest,
-        InvalidSku,
-        ItemDiscontinued,
-        ItemNotEmpty,
-        LeaderUnreachable,
-        LogLost,
-        LogUnavailable,
-        NoLeader,
-        NoQuorum,
-        NoServer,
-        NotFound,
-        OutcomeUnknown,
-        Overloaded,
-        PermissionDenied,
-        PluginError,
-        Rejected,
-        ReservationClosed,
-        ReservationExpired,
-        StaleVersion,
-        StorageError,
-        TimedOut,
-        TooManyKeys,
-        TooManyLines,
-        Unavailable,
-        UnknownCount,
-        UnknownItem,
-        UnknownLocation,
-        UnknownReservation,
-        UpgradeNeeded,
-        VersionMismatch,
-        WatchCompacted,
-        WrongEventLoop,
-    )
-    from distinv.model import (
-        MAIN,
-        AttributeValue,
-        Change,
-        ChangeLine,
-        Count,
-        CountLine,
-        Cursor,
-        Digest,
-        ExportReport,
-        ImportReport,
-        Item,
-        LedgerEntry,
-        Level,
-        LevelChange,
-        Line,
-        LineError,
-        Lines,
-        Location,
-        LowStock,
-        Page,
-        Progress,
-        Read,
-        Receipt,
-        Reservation,
-        ReservationState,
-        Shortage,
-    )
-    from distinv.partitions.client import PartitionedClient
-    from distinv.partitions.finishing import FinishReport
-    from distinv.plugins.hookspecs import hookimpl
-    from distinv.plugins.manager import Plugins
-    from distinv.runtime.cluster import Cluster
-
-_HOMES = {
-    "InventoryClient": "distinv.client.client",
-    "ClusterStatus": "distinv.client.status",
-    "KnownServer": "distinv.client.status",
-    "ServerStatus": "distinv.client.status",
-    "Config": "distinv.config",
-    "FaultSettings": "distinv.config",
-    "Limits": "distinv.config",
-    "Network": "distinv.config",
-    "Timing": "distinv.config",
-    "AlreadyExists": "distinv.errors",
-    "BadDatagram": "distinv.errors",
-    "ConfigError": "distinv.errors",
-    "CorruptLog": "distinv.errors",
-    "CountBelowCommitted": "distinv.errors",
-    "DistinvError": "distinv.errors",
-    "IdempotencyKeyReused": "distinv.errors",
-    "IdentityInUse": "distinv.errors",
-    "InsufficientStock": "distinv.errors",
-    "InvalidLocation": "distinv.errors",
-    "InvalidQuantity": "distinv.errors",
-    "InvalidRequest": "distinv.errors",
-    "InvalidSku": "distinv.errors",
-    "ItemDiscontinued": "distinv.errors",
-    "ItemNotEmpty": "distinv.errors",
-    "LeaderUnreachable": "distinv.errors",
-    "NoLeader": "distinv.errors",
-    "NoQuorum": "distinv.errors",
-    "NoServer": "distinv.errors",
-    "HistoryMismatch": "distinv.errors",
-    "NotFound": "distinv.errors",
-    "OutcomeUnknown": "distinv.errors",
-    "Overloaded": "distinv.errors",
-    "PermissionDenied": "distinv.errors",
-    "PluginError": "distinv.errors",
-    "Rejected": "distinv.errors",
-    "ReservationClosed": "distinv.errors",
-    "ReservationExpired": "distinv.errors",
-    "StaleVersion": "distinv.errors",
-    "StorageError": "distinv.errors",
-    "TimedOut": "distinv.errors",
-    "TooManyKeys": "distinv.errors",
-    "TooManyLines": "distinv.errors",
-    "Unavailable": "distinv.errors",
-    "UnknownCount": "distinv.errors",
-    "UnknownItem": "distinv.errors",
-    "UnknownLocation": "distinv.errors",
-    "UnknownReservation": "distinv.errors",
-    "UpgradeNeeded": "distinv.errors",
-    "VersionMismatch": "distinv.errors",
-    "WatchCompacted": "distinv.errors",
-    "WrongEventLoop": "distinv.errors",
-    "LiveStock": "distinv.client.live",
-    "LocationReopenedWarning": "distinv.api.locations",
-    "InventoryStore": "distinv.api.store",
-    "MAIN": "distinv.model",
-    "AttributeValue": "distinv.model",
-    "Change": "distinv.model",
-    "ChangeLine": "distinv.model",
-    "Count": "distinv.model",
-    "CountLine": "distinv.model",
-    "Cursor": "distinv.model",
-    "Digest": "distinv.model",
-    "ExportReport": "distinv.model",
-    "ImportReport": "distinv.model",
-    "Item": "distinv.model",
-    "LedgerEntry": "distinv.model",
-    "Level": "distinv.model",
-    "LevelChange": "distinv.model",
-    "Line": "distinv.model",
-    "LineError": "distinv.model",
-    "Lines": "distinv.model",
-    "Location": "distinv.model",
-    "LogLost": "distinv.errors",
-    "LogUnavailable": "distinv.errors",
-    "LowStock": "distinv.model",
-    "Page": "distinv.model",
-    "Progress": "distinv.model",
-    "Read": "distinv.model",
-    "Receipt": "distinv.model",
-    "Reservation": "distinv.model",
-    "ReservationState": "distinv.model",
-    "Shortage": "distinv.model",
-    "PartitionedClient": "distinv.partitions.client",
-    "FinishReport": "distinv.partitions.finishing",
-    "hookimpl": "distinv.plugins.hookspecs",
-    "Plugins": "distinv.plugins.manager",
-    "Cluster": "distinv.runtime.cluster",
-    "new_key": "distinv.credentials.key_file",
-}
-"""Where each public name lives."""
-
-__all__ = [
-    "MAIN",
-    "AlreadyExists",
-    "AttributeValue",
-    "BadDatagram",
-    "Change",
-    "ChangeLine",
-    "Cluster",
-    "ClusterStatus",
-    "Config",
-    "ConfigError",
-    "CorruptLog",
-    "Count",
-    "CountBelowCommitted",
-    "CountLine",
-    "Cursor",
-    "Digest",
-    "DistinvError",
-    "ExportReport",
-    "FaultSettings",
-    "FinishReport",
-    "HistoryMismatch",
-    "IdempotencyKeyReused",
-    "IdentityInUse",
-    "ImportReport",
-    "InsufficientStock",
-    "InvalidLocation",
-    "InvalidQuantity",
-    "InvalidRequest",
-    "InvalidSku",
-    "InventoryClient",
-    "InventoryStore",
-    "Item",
-    "ItemDiscontinued",
-    "ItemNotEmpty",
-    "KnownServer",
-    "LeaderUnreachable",
-    "LedgerEntry",
-    "Level",
-    "LevelChange",
-    "Limits",
-    "Line",
-    "LineError",
-    "Lines",
-    "LiveStock",
-    "Location",
-    "LocationReopenedWarning",
-    "LogLost",
-    "LogUnavailable",
-    "LowStock",
-    "Network",
-    "NoLeader",
-    "NoQuorum",
-    "NoServer",
-    "NotFound",
-    "OutcomeUnknown",
-    "Overloaded",
-    "Page",
-    "PartitionedClient",
-    "PermissionDenied",
-    "PluginError",
-    "Plugins",
-    "Progress",
-    "Read",
-    "Receipt",
-    "Rejected",
-    "Reservation",
-    "ReservationClosed",
-    "ReservationExpired",
-    "ReservationState",
-    "ServerStatus",
-    "Shortage",
-    "StaleVersion",
-    "StorageError",
-    "TimedOut",
-    "Timing",
-    "TooManyKeys",
-    "TooManyLines",
-    "Unavailable",
-    "UnknownCount",
-    "UnknownItem",
-    "UnknownLocation",
-    "UnknownReservation",
-    "UpgradeNeeded",
-    "VersionMismatch",
-    "WatchCompacted",
-    "WrongEventLoop",
-    "calls",
-    "hookimpl",
-    "new_key",
-]
-
-
-def __getattr__(name: str) -> Any:
-    if name == "__version__":
-        value: Any = _version()
-    elif name == "calls":
-        value = import_module("distinv.calls")
-    elif name in _HOMES:
-        value = getattr(import_module(_HOMES[name]), name)
-    else:
-        raise AttributeError(f"module 'distinv' has no attribute {name!r}")
-    globals()[name] = value
-    return value
-
-
-def _version() -> str:
-    from importlib.metadata import PackageNotFoundError, version
-
-    try:
-        return version("distinv")
-    except PackageNotFoundError:  # run from its sources
-        return "0"
-
-
-def __dir__() -> list[str]:
-    return sorted({*globals(), *__all__})
+    from distinv import calls as calls
+    from distinv._util.version import __version__ as __version__
+    from distinv.api.locations import LocationReopenedWarning as LocationReopenedWarning
+    from distinv.api.store import InventoryStore as InventoryStore
+    from distinv.client.client import InventoryClient as InventoryClient
+    from distinv.client.live import LiveStock as LiveStock
+    from distinv.client.status import ClusterStatus as ClusterStatus
+    from distinv.client.status import KnownServer as KnownServer
+    from distinv.client.status import ServerStatus as ServerStatus
+    from distinv.config import Config as Config
+    from distinv.config import FaultSettings as FaultSettings
+    from distinv.config import Limits as Limits
+    from distinv.config import Network as Network
+    from distinv.config import Timing as Timing
+    from distinv.credentials.key_file import new_key as new_key
+    from distinv.errors import AlreadyExists as AlreadyExists
+    from distinv.errors import BadDatagram as BadDatagram
+    from distinv.errors import ConfigError as ConfigError
+    from distinv.errors import CorruptLog as CorruptLog
+    from distinv.errors import CountBelowCommitted as CountBelowCommitted
+    from distinv.errors import DistinvError as DistinvError
+    from distinv.errors import HistoryMismatch as HistoryMismatch
+    from distinv.errors import IdempotencyKeyReused as IdempotencyKeyReused
+    from distinv.errors import IdentityInUse as IdentityInUse
+    from distinv.errors import InsufficientStock as InsufficientStock
+    from distinv.errors import InvalidLocation as InvalidLocation
+    from distinv.errors import InvalidQuantity as InvalidQuantity
+    from distinv.errors import InvalidRequest as InvalidRequest
+    from distinv.errors import InvalidSku as InvalidSku
+    from distinv.errors import ItemDiscontinued as ItemDiscontinued
+    from distinv.errors import ItemNotEmpty as ItemNotEmpty
+    from distinv.errors import LeaderUnreachable as LeaderUnreachable
+    from distinv.errors import LogLost as LogLost
+    from distinv.errors import LogUnavailable as LogUnavailable
+    from distinv.errors import NoLeader as NoLeader
+    from distinv.errors import NoQuorum as NoQuorum
+    from distinv.errors import NoServer as NoServer
+    from distinv.errors import NotFound as NotFound
+    from distinv.errors import OutcomeUnknown as OutcomeUnknown
+    from distinv.errors import Overloaded as Overloaded
+    from distinv.errors import PermissionDenied as PermissionDenied
+    from distinv.errors import PluginError as PluginError
+    from distinv.errors import Rejected as Rejected
+    from distinv.errors import ReservationClosed as ReservationClosed
+    from distinv.errors import ReservationExpired as ReservationExpired
+    from distinv.errors import StaleVersion as StaleVersion
+    from distinv.errors import StorageError as StorageError
+    from distinv.errors import TimedOut as TimedOut
+    from distinv.errors import TooManyKeys as TooManyKeys
+    from distinv.errors import TooManyLines as TooManyLines
+    from distinv.errors import Unavailable as Unavailable
+    from distinv.errors import UnknownCount as UnknownCount
+    from distinv.errors import UnknownItem as UnknownItem
+    from distinv.errors import UnknownLocation as UnknownLocation
+    from distinv.errors import UnknownReservation as UnknownReservation
+    from distinv.errors import UpgradeNeeded as UpgradeNeeded
+    from distinv.errors import VersionMismatch as VersionMismatch
+    from distinv.errors import WatchCompacted as WatchCompacted
+    from distinv.errors import WrongEventLoop as WrongEventLoop
+    from distinv.model import MAIN as MAIN
+    from distinv.model import AttributeValue as AttributeValue
+    from distinv.model import Change as Change
+    from distinv.model import ChangeLine as ChangeLine
+    from distinv.model import Count as Count
+    from distinv.model import CountLine as CountLine
+    from distinv.model import Cursor as Cursor
+    from distinv.model import Digest as Digest
+    from distinv.model import ExportReport as ExportReport
+    from distinv.model import ImportReport as ImportReport
+    from distinv.model import Item as Item
+    from distinv.model import LedgerEntry as LedgerEntry
+    from distinv.model import Level as Level
+    from distinv.model import LevelChange as LevelChange
+    from distinv.model import Line as Line
+    from distinv.model import LineError as LineError
+    from distinv.model import Lines as Lines
+    from distinv.model import Location as Location
+    from distinv.model import LowStock as LowStock
+    from distinv.model import Page as Page
+    from distinv.model import Progress as Progress
+    from distinv.model import Read as Read
+    from distinv.model import Receipt as Receipt
+    from distinv.model import Reservation as Reservation
+    from distinv.model import ReservationState as ReservationState
+    from distinv.model import Shortage as Shortage
+    from distinv.partitions.client import PartitionedClient as PartitionedClient
+    from distinv.partitions.finishing import FinishReport as FinishReport
+    from distinv.plugins.hookspecs import hookimpl as hookimpl
+    from distinv.plugins.manager import Plugins as Plugins
+    from distinv.runtime.cluster import Cluster as Cluster
+else:
+    export_lazily()
