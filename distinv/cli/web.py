@@ -110,7 +110,7 @@ def _listen(bind: str) -> socket.socket:
 
 def _access(options: argparse.Namespace, address: str) -> dict[str, Any]:
     """Return the arguments of `make_app` that say who needs a credential. Raises ConfigError."""
-    from distinv.transport.udp import is_loopback
+    from distinv.transport.resolve import is_loopback
     from distinv.web.app import LOOPBACK_HOSTS
 
     is_local = is_loopback(address)

@@ -26,8 +26,7 @@ from distinv.discovery.reach import Reach
 from distinv.errors import ConfigError
 from distinv.transport import interfaces
 from distinv.transport.api import Address, Datagram
-from distinv.transport.resolve import resolve
-from distinv.transport.udp import is_loopback
+from distinv.transport.resolve import is_loopback, resolve
 
 LOOPBACK_BROADCAST = "127.255.255.255"
 _LOCAL_BROADCAST = "255.255.255.255"

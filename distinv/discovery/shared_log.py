@@ -17,7 +17,7 @@ from distinv.sharedlog.records import decode_envelope_untrusted
 from distinv.sharedlog.urls import ChosenLog
 from distinv.sharedlog.worker import read_range
 from distinv.transport.api import Address, Datagram
-from distinv.transport.udp import is_loopback
+from distinv.transport.resolve import is_loopback
 
 LOGGER = logging.getLogger("distinv.discovery")
 

@@ -18,8 +18,7 @@ from distinv.discovery.api import DiscoveryContext
 from distinv.discovery.reach import Reach
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram
-from distinv.transport.resolve import NameNotFound, is_number, resolve_all
-from distinv.transport.udp import is_loopback
+from distinv.transport.resolve import NameNotFound, is_loopback, is_number, resolve_all
 
 LOGGER = logging.getLogger("distinv.discovery")
 

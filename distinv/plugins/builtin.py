@@ -1,5 +1,8 @@
 """The built-in plugins. They are registered like any others.
 
+Each hook imports its own implementations, so that a client, which needs only a transport and a
+discovery, loads no election and no journal.
+
 The memory transport is not here: it needs a network object that both sides share
 (`distinv.transport.memory.MemoryNetwork`), and is given as a factory.
 """
@@ -9,39 +12,41 @@ from __future__ import annotations
 from collections.abc import Mapping
 from functools import partial
 from importlib import import_module
+from typing import TYPE_CHECKING
 
-from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
-from distinv.discovery.beacon import open_beacon
-from distinv.discovery.static import open_dns, open_static
-from distinv.election.api import ElectionFactory
-from distinv.election.bully import Bully
-from distinv.election.ring import Ring
 from distinv.errors import ConfigError
-from distinv.multicast.api import MulticastFactory
-from distinv.multicast.fanout import fanout
-from distinv.multicast.group import group
 from distinv.plugins.hookspecs import hookimpl
-from distinv.sharedlog.api import LogContext, LogFactory, SharedLog
-from distinv.storage.api import StorageContext, StorageFactory
-from distinv.storage.journal import journal_storage
-from distinv.storage.memory import MemoryStorage
-from distinv.transport.api import TransportFactory
-from distinv.transport.faulty import faulty
-from distinv.transport.udp import open_udp
+
+if TYPE_CHECKING:
+    from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
+    from distinv.election.api import ElectionFactory
+    from distinv.multicast.api import MulticastFactory
+    from distinv.sharedlog.api import LogContext, LogFactory, SharedLog
+    from distinv.storage.api import StorageFactory
+    from distinv.transport.api import TransportFactory
 
 
 @hookimpl
 def distinv_elections() -> Mapping[str, ElectionFactory]:
+    from distinv.election.bully import Bully
+    from distinv.election.ring import Ring
+
     return {"bully": Bully, "ring": Ring}
 
 
 @hookimpl
 def distinv_multicasts() -> Mapping[str, MulticastFactory]:
+    from distinv.multicast.fanout import fanout
+    from distinv.multicast.group import group
+
     return {"fanout": fanout, "group": group}
 
 
 @hookimpl
 def distinv_discoveries() -> Mapping[str, DiscoveryFactory]:
+    from distinv.discovery.beacon import open_beacon
+    from distinv.discovery.static import open_dns, open_static
+
     return {
         "beacon": open_beacon,
         "dns": open_dns,
@@ -52,12 +57,19 @@ def distinv_discoveries() -> Mapping[str, DiscoveryFactory]:
 
 @hookimpl
 def distinv_transports() -> Mapping[str, TransportFactory]:
+    from distinv.transport.faulty import faulty
+    from distinv.transport.udp import open_udp
+
     return {"udp": open_udp, "faulty": faulty(open_udp)}
 
 
 @hookimpl
 def distinv_storages() -> Mapping[str, StorageFactory]:
-    return {"journal": journal_storage, "memory": _memory_storage}
+    from distinv.storage.journal import journal_storage
+    from distinv.storage.memory import MemoryStorage
+
+    # "memory" is for tests: a server that stops has lost its promises, so it needs a new id.
+    return {"journal": journal_storage, "memory": lambda context: MemoryStorage()}
 
 
 @hookimpl
@@ -82,8 +94,3 @@ async def _open_log_discovery(context: DiscoveryContext) -> Discovery:
     discovery = LogDiscovery(plugins_with(()).log(context.argument, context.cluster_name), context)
     await discovery.refresh()
     return discovery
-
-
-def _memory_storage(context: StorageContext) -> MemoryStorage:
-    """For tests and trials: a server that stops has lost its promises, so it needs a new id."""
-    return MemoryStorage()

@@ -17,17 +17,18 @@ and belongs to one plugin only.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from typing import TypeAlias, TypeVar
+from typing import TYPE_CHECKING, TypeAlias, TypeVar
 
 import pluggy
 
-from distinv.discovery.api import DiscoveryFactory
-from distinv.election.api import ElectionFactory
-from distinv.multicast.api import MulticastFactory
-from distinv.plugins.observer import ObserverFactory
-from distinv.sharedlog.api import LogFactory
-from distinv.storage.api import StorageFactory
-from distinv.transport.api import TransportFactory
+if TYPE_CHECKING:
+    from distinv.discovery.api import DiscoveryFactory
+    from distinv.election.api import ElectionFactory
+    from distinv.multicast.api import MulticastFactory
+    from distinv.plugins.observer import ObserverFactory
+    from distinv.sharedlog.api import LogFactory
+    from distinv.storage.api import StorageFactory
+    from distinv.transport.api import TransportFactory
 
 PROJECT = "distinv"
 """The name of the pluggy project, and of the entry-point group."""

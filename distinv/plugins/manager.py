@@ -10,23 +10,26 @@ import re
 import sys
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
-from importlib.metadata import EntryPoint, PackageNotFoundError, entry_points, version
 from types import ModuleType
-from typing import Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 
 import pluggy
 from attrs import evolve, frozen
 
-from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
-from distinv.election.api import ElectionFactory
 from distinv.errors import PluginError
-from distinv.multicast.api import MulticastFactory
 from distinv.plugins import builtin, hookspecs
-from distinv.plugins.observer import ObserverFactory
-from distinv.sharedlog.api import LogContext, LogFactory
-from distinv.sharedlog.urls import ChosenLog, parse_url
-from distinv.storage.api import StorageFactory
-from distinv.transport.api import TransportFactory
+
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoint
+
+    from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
+    from distinv.election.api import ElectionFactory
+    from distinv.multicast.api import MulticastFactory
+    from distinv.plugins.observer import ObserverFactory
+    from distinv.sharedlog.api import LogFactory
+    from distinv.sharedlog.urls import ChosenLog
+    from distinv.storage.api import StorageFactory
+    from distinv.transport.api import TransportFactory
 
 _HOOKS = {
     "election": "distinv_elections",
@@ -72,16 +75,24 @@ class Plugins:
     """
 
     def __init__(self, plugins: Iterable[object] = (), *, installed: bool = True) -> None:
+        from importlib.metadata import entry_points
+
+        from distinv._util.version import __version__
+
         self._manager = pluggy.PluginManager(hookspecs.PROJECT)
         self._manager.add_hookspecs(hookspecs)
         self._origins: dict[str, Origin] = {}
-        self._register(builtin, Origin("distinv", _own_version()))
+        self._register(builtin, Origin("distinv", __version__))
         if installed:
             for entry in entry_points(group=hookspecs.PROJECT):
                 self._register(_load(entry), _origin_of(entry))
         for plugin in plugins:
             self._register(plugin, Origin(_describe(plugin), ""))
-        self._factories = {kind: self._collect(kind) for kind in _HOOKS}
+        self._collected: dict[str, dict[str, tuple[Any, Origin]]] = {}
+        # The mistakes of other plugins are reported now. The built-ins wait until they are needed.
+        for kind in _HOOKS:
+            if any(each.plugin is not builtin for each in self._implementations(kind)):
+                self._factories(kind)
 
     def election(self, choice: str | ElectionFactory) -> ElectionFactory:
         """The factory of this name, or `choice` itself. Raises PluginError for an unknown name."""
@@ -113,6 +124,9 @@ class Plugins:
 
     def log(self, choice: str | LogFactory, cluster_name: str) -> ChosenLog:
         """The log at this URL, or of this factory. Raises ConfigError, PluginError."""
+        from distinv.sharedlog.api import LogContext
+        from distinv.sharedlog.urls import ChosenLog, parse_url
+
         if not isinstance(choice, str):
             return ChosenLog("shared", choice, LogContext("", cluster_name))
         scheme, context = parse_url(choice, cluster_name)
@@ -120,25 +134,25 @@ class Plugins:
 
     def observers(self) -> tuple[tuple[str, ObserverFactory], ...]:
         """All observers with their names, in the order of their names."""
-        found = self._factories["observer"]
+        found = self._factories("observer")
         return tuple((name, found[name][0]) for name in sorted(found))
 
     def names(self, kind: str) -> tuple[str, ...]:
         """What can be chosen for a kind (`election`, `multicast`, …), in alphabetical order."""
-        return tuple(sorted(self._factories[kind]))
+        return tuple(sorted(self._factories(kind)))
 
     def listing(self) -> tuple[Listed, ...]:
         """Everything there is, by kind in the order of the hooks, then by name."""
         return tuple(
-            Listed(kind, name, found[name][1])
-            for kind, found in self._factories.items()
-            for name in sorted(found)
+            Listed(kind, name, self._factories(kind)[name][1])
+            for kind in _HOOKS
+            for name in self.names(kind)
         )
 
     def _choose(self, kind: str, choice: str | _Factory) -> _Factory:
         if not isinstance(choice, str):
             return choice
-        found = self._factories[kind]
+        found = self._factories(kind)
         if choice not in found:
             choices = ", ".join(sorted(found))
             raise PluginError(f"there is no {kind} {choice!r}; choose one of: {choices}")
@@ -159,11 +173,16 @@ class Plugins:
             raise PluginError(f"the plugin {origin} has no function that is marked @hookimpl")
         self._origins[name] = origin
 
-    def _collect(self, kind: str) -> dict[str, tuple[Any, Origin]]:
-        """Ask every plugin by itself, so that a mistake has an author."""
-        found: dict[str, tuple[Any, Origin]] = {}
+    def _implementations(self, kind: str) -> list[pluggy.HookImpl]:
         caller: pluggy.HookCaller = getattr(self._manager.hook, _HOOKS[kind])
-        for implementation in caller.get_hookimpls():
+        return caller.get_hookimpls()
+
+    def _factories(self, kind: str) -> dict[str, tuple[Any, Origin]]:
+        """Return the factories by name. Plugins are called one by one, so an error can name one."""
+        if kind in self._collected:
+            return self._collected[kind]
+        found: dict[str, tuple[Any, Origin]] = {}
+        for implementation in self._implementations(kind):
             origin = self._origins[implementation.plugin_name]
             for name, factory in _ask(implementation, kind, origin):
                 if name in found:
@@ -172,6 +191,7 @@ class Plugins:
                         f"{found[name][1]} and {origin}; remove one"
                     )
                 found[name] = (factory, origin)
+        self._collected[kind] = found
         return found
 
 
@@ -230,13 +250,6 @@ def _origin_of(entry: EntryPoint) -> Origin:
     if entry.dist is None:
         return Origin(entry.value, "")
     return Origin(entry.dist.name, entry.dist.version)
-
-
-def _own_version() -> str:
-    try:
-        return version("distinv")
-    except PackageNotFoundError:  # run from its sources
-        return ""
 
 
 def _describe(plugin: object) -> str:

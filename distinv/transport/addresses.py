@@ -12,8 +12,7 @@ from attrs import evolve, frozen
 from distinv.config import Network
 from distinv.errors import ConfigError
 from distinv.transport.api import Address
-from distinv.transport.resolve import NameNotFound, is_number, resolve, resolve_all
-from distinv.transport.udp import is_loopback
+from distinv.transport.resolve import NameNotFound, is_loopback, is_number, resolve, resolve_all
 
 EVERYWHERE = "0.0.0.0"
 _PATIENCE_S = 1.0

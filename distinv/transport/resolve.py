@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import socket
 from collections.abc import Iterable
+from ipaddress import IPv4Address
 from threading import Thread
 
 import anyio
@@ -115,3 +116,8 @@ def is_number(host: str, family: int = socket.AF_INET) -> bool:
     except OSError:
         return False
     return True
+
+
+def is_loopback(host: str) -> bool:
+    """Whether a numeric IPv4 host never leaves this machine."""
+    return IPv4Address(host).is_loopback

@@ -25,7 +25,7 @@ from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram, TransportContext
 from distinv.transport.group_socket import GroupSocket, join, send_by
 from distinv.transport.reply_source import ANCILLARY_BYTES, Ancillary, reply_sources
-from distinv.transport.resolve import resolve
+from distinv.transport.resolve import is_loopback, resolve
 
 _DATAGRAM_BYTES_MAX = 65_535
 _BATCH = Limits().turn_datagrams
@@ -214,11 +214,6 @@ async def open_udp(context: TransportContext) -> UdpTransport:
         bound.close()
         raise
     return UdpTransport(bound, network)
-
-
-def is_loopback(host: str) -> bool:
-    """Whether a numeric IPv4 host never leaves this machine."""
-    return IPv4Address(host).is_loopback
 
 
 def _is_group(host: object) -> bool:

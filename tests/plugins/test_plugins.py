@@ -384,5 +384,5 @@ def test_what_is_installed_is_looked_up_once_for_all_clients(
     def refuse(**selection: object) -> object:
         raise AssertionError("it is looked up again")
 
-    monkeypatch.setattr("distinv.plugins.manager.entry_points", refuse)
+    monkeypatch.setattr("importlib.metadata.entry_points", refuse)
     InventoryClient("shop")
