@@ -1,12 +1,21 @@
-"""For every test: asyncio and trio, properties that draw the same everywhere, `--regenerate`."""
+"""Settings for all tests: both event loops, seeded properties, `--regenerate`, and speed."""
 
 from __future__ import annotations
+
+import gc
+import os
+import sys
+from collections.abc import Generator
 
 import pytest
 from hypothesis import settings
 
 settings.register_profile("same-every-time", deadline=None, derandomize=True)
 settings.load_profile("same-every-time")
+
+# Without cached byte code, each of several hundred child processes compiles the package again.
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+sys.dont_write_bytecode = False
 
 
 @pytest.fixture(params=["asyncio", "trio"])
@@ -20,3 +29,25 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         action="store_true",
         help="write what the scenes of tests/transcripts say now into their files",
     )
+
+
+@pytest.hookimpl(optionalhook=True, wrapper=True)
+def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
+    """Add one worker to `-n auto`, because many tests wait for their servers."""
+    cores = yield
+    return cores if "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ else cores + 1
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
+    """Hide the collected tests from the garbage collector.
+
+    They live until the end. Scanning them pauses the process for longer than a server in it may
+    stay silent, and slows down every test that allocates many objects.
+    """
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
