@@ -15,6 +15,7 @@ from distinv.core import joining
 from distinv.core.events import ClusterGone, OtherClusterMet
 from distinv.core.leader import Leader
 from distinv.core.replica import Replica
+from distinv.core.sequencer import Sequencer
 from distinv.entry import EntryKind, Successor, decode_successor
 
 
@@ -32,7 +33,7 @@ def on_met(node: Replica, event: OtherClusterMet) -> None:
         role.append_dissolved(Successor(event.cluster_id, event.server_name))
 
 
-def may_give_way(node: Replica) -> bool:
+def may_give_way(node: Sequencer) -> bool:
     """This server leads a cluster without client commands, and nothing else is under way in it."""
     role = node.role
     return (
@@ -53,7 +54,7 @@ def _gives_way(node: Replica, event: OtherClusterMet) -> bool:
     return may_give_way(node) and other not in (0, own) and (event.has_client_data or other < own)
 
 
-def gives_way_to(node: Replica) -> Successor | None:
+def gives_way_to(node: Sequencer) -> Successor | None:
     """Who goes on instead of this cluster, once nobody here needs this server any more."""
     entry = node.log.dissolved
     if entry is None or node.applied < entry.index:

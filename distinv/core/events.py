@@ -1,4 +1,4 @@
-"""What happens to a `Node`, and what it wants done: its whole contact with the world."""
+"""The events that a `Sequencer` takes, and the effects that it returns."""
 
 from __future__ import annotations
 
@@ -236,6 +236,11 @@ class NotAppended(_Value, frozen=True):
     """One of `NotTaken.reason`, optionally followed by ": " and a detail for the caller."""
 
 
+class DropSubmissions(_Value, frozen=True):
+    """Reject the commands that have not been submitted yet: they were admitted before a pause in
+    serving, which may end within this turn."""
+
+
 class RequestAnswered(_Value, frozen=True):
     """What became of a request. Done: a majority of the voters knows that it is committed.
 
@@ -309,6 +314,7 @@ Effect: TypeAlias = (
     | ReadReady
     | ReadFailed
     | NotAppended
+    | DropSubmissions
     | RequestAnswered
     | Probe
     | LeaderChanged

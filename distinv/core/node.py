@@ -80,7 +80,7 @@ from distinv.wire.messages import (
 
 
 class Node(Replica):
-    """A replica with a role. A driver calls `step` and `deadline`."""
+    """The `Sequencer` of a cluster with a leader: a replica with a role."""
 
     def _take_first_role(self) -> None:
         self._deadline: int | None = None
@@ -90,7 +90,6 @@ class Node(Replica):
         self.role = Follower(self)
 
     def step(self, event: Event, now: int) -> list[Effect]:
-        """Take one event in; returns what is to be done, in order."""
         if now > self.now:
             self.now = now
         if type(event) not in _ROUTINE or self.birth is not None:
@@ -111,7 +110,6 @@ class Node(Replica):
         return self._deadline
 
     def is_due(self, now: int) -> bool:
-        """`TimeReached` is due."""
         self._deadline_known = False
         due = self.deadline()
         return due is not None and due <= now
@@ -228,11 +226,13 @@ class Node(Replica):
 
     @property
     def cluster_protocol(self) -> int:
-        """While leading: the newest that every server of the cluster is known to speak."""
         return self.role.gate.protocol if isinstance(self.role, Leader) else SPEAKS[0]
 
+    @property
+    def time_us(self) -> int:
+        return self.role.time_us if isinstance(self.role, Leader) else super().time_us
+
     def check(self) -> None:
-        """Assert what must hold after every step; cheap enough to run after each."""
         log, role, promised = self.log, self.role, self.promised
         last, applied, durable = log.last_index, self.applied, self.durability.durable_index
         assert promised >= log.last.ballot, "an entry above the promise"

@@ -6,7 +6,7 @@ docs/protocol.md. What is to be sent or written is collected here (`emit`, `hold
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
+from abc import abstractmethod
 from collections.abc import Collection
 from random import Random
 from typing import Any, Protocol
@@ -19,9 +19,9 @@ from distinv.core.birth import Birth
 from distinv.core.elector import Elector
 from distinv.core.events import Committed, Effect, InvariantBroken, MembersChanged, Send
 from distinv.core.failure import FailureDetector, LocalHealth
-from distinv.core.local_log import LocalLog
 from distinv.core.quorum import VoterSets, is_quorum
 from distinv.core.reads import ReadQuestions, ReadRounds
+from distinv.core.sequencer import Sequencer
 from distinv.election.api import Election
 from distinv.entry import NO_BALLOT, TERM_JUMP_MAX, Ballot, Entry, EntryKind, NodeId
 from distinv.storage.api import (
@@ -128,7 +128,7 @@ class Role(Protocol):
         ...
 
 
-class Replica(LocalLog, ABC):
+class Replica(Sequencer):
     """The consensus state of one server. Fields are public to the roles and to `check()`."""
 
     role: Role
@@ -175,8 +175,6 @@ class Replica(LocalLog, ABC):
         above this index. Nothing durable: who starts it again wants it back."""
         self.sets: VoterSets = ()
         """The voter sets in play (invariant 5)."""
-        self.voters: tuple[NodeId, ...] = ()
-        """Everybody in one of them, ascending; this server may be among them."""
         self.promised: Ballot = recovered.promised
         """Invariant 2: never decreases, durable before anybody hears of it."""
         self.promise_ticket = 0
@@ -212,8 +210,6 @@ class Replica(LocalLog, ABC):
         self.contradicting: set[NodeId] = set()
         """Servers whose log is another one where this log is committed: see `contradict`."""
         self._contradictions = Throttle(timing.alarm_us, 1)
-        self.voters_heard: dict[NodeId, int] = {}
-        """When each voter last said anything at all."""
         self._take_first_role()
 
     # --- what roles use ---------------------------------------------------------------------------
@@ -244,14 +240,10 @@ class Replica(LocalLog, ABC):
         """Where the last voter set of the log stands, 0 before the first."""
         return self.log.voter_indexes[-1] if self.log.voter_indexes else 0
 
-    def other_voters(self) -> tuple[NodeId, ...]:
-        return tuple(node for node in self.voters if node != self.self_id)
-
     def is_voter(self, node: NodeId) -> bool:
         return node in self.voters
 
     def name_of(self, node: NodeId) -> str:
-        """A name for people: of a voter its own, of another server its id."""
         current = self.membership.current()
         for voter in current.voters if current is not None else ():
             if voter.node == node:

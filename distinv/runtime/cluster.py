@@ -24,7 +24,6 @@ import anyio.to_thread
 from distinv._util.entropy import randomness
 from distinv.config import Config, lan, text_name
 from distinv.core.leader import Leader
-from distinv.core.node import Node
 from distinv.credentials.key_file import KEY_VARIABLE, load_key
 from distinv.discovery.api import DiscoveryFactory
 from distinv.election.api import ElectionFactory
@@ -45,7 +44,6 @@ from distinv.runtime.resources import Plan
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.sharedlog.api import LogFactory
-from distinv.sharedlog.relay import Relay
 from distinv.storage.api import StorageFactory
 from distinv.transport.addresses import parse_addresses
 from distinv.transport.api import Address, TransportFactory
@@ -196,11 +194,8 @@ class Cluster:
             await driver.ended.wait()
             return
         self._stopping = True
-        node = self._engine.node
-        if isinstance(node, Relay):
-            await self._sign_off(node)
-            self._audience.say("stops")
-        elif self.is_leader and node.other_voters() and await self._hand_over(None):
+        await driver.sign_off()
+        if self.is_leader and self._engine.node.other_voters() and await self._hand_over(None):
             self._audience.say("has handed leadership over and stops")
         else:
             self._audience.say("stops")
@@ -261,6 +256,8 @@ class Cluster:
         """
         if not self.is_leader:
             raise NoLeader("This server does not lead: ask the one that does.")
+        if self._plan.log is not None:
+            raise ConfigError("on a shared log nobody votes or leads: every server serves")
         return await self._hand_over(None if target is None else self._voter(target))
 
     # --- what is known --------------------------------------------------------------------------
@@ -341,28 +338,9 @@ class Cluster:
             self._failure_raised = True
             raise failure
 
-    def _require_node(self) -> Node:
-        node = self._engine.node
-        if isinstance(node, Relay):
-            raise ConfigError("on a shared log nobody votes or leads: every server serves")
-        return node
-
-    async def _sign_off(self, relay: Relay) -> None:
-        """Answer what is under way, and leave the server list."""
-        driver, timing = self._require_driver(), self._config.timing
-        if driver.failure is not None or relay.problem:
-            return
-        driver.sign_off()
-        with anyio.move_on_after(timing.log_patience_us / _SECOND_US):
-            while not (relay.signed_off or driver.ended.is_set()):
-                await driver.sleep(timing.link_ack_us)
-            last = relay.commit
-            while relay.applied < last and not driver.ended.is_set():
-                await driver.sleep(timing.link_ack_us)
-
     async def _hand_over(self, target: NodeId | None) -> bool:
         """Wait for the successor's first word: until then it may need this server's promise."""
-        driver, node = self._require_driver(), self._require_node()
+        driver, node = self._require_driver(), self._engine.node
         driver.transfer(target)
 
         def settled() -> bool:
@@ -376,7 +354,7 @@ class Cluster:
         return not isinstance(node.role, Leader)
 
     def _voter(self, target: str | NodeId) -> NodeId:
-        node = self._require_node()
+        node = self._engine.node
         names = {node.name_of(voter): voter for voter in node.other_voters()}
         for name, voter in names.items():
             if target in (name, voter):

@@ -41,7 +41,6 @@ from distinv.server.engine import Engine, Turn
 from distinv.server.snapshot_sender import SnapshotSource
 from distinv.sharedlog.api import SharedLog
 from distinv.sharedlog.events import SignOff, SnapshotDiffers
-from distinv.sharedlog.relay import Relay
 from distinv.sharedlog.worker import LogWorker
 from distinv.storage.api import Storage
 from distinv.transport.api import Address, Datagram, GroupListener, Transport
@@ -116,9 +115,7 @@ class Driver:
         self._snapshots = snapshots
         self._renew = renew
         self._on_applied = on_applied
-        self._log_worker: LogWorker | None = None
-        if log is not None and isinstance(engine.node, Relay):
-            self._log_worker = LogWorker(log, engine.node, snapshots, self)
+        self._log_worker = None if log is None else LogWorker(log, engine.node, snapshots, self)
         self._tasks: TaskGroup | None = None
         self._status_before: StatusReply | None = None
         """The cluster has dissolved, and there is no other engine yet: no turns are taken."""
@@ -232,10 +229,19 @@ class Driver:
         self.engine.transfer(target, monotonic_us())
         self.wake()
 
-    def sign_off(self) -> None:
-        """Begin to tell the other servers of a shared log that this one stops."""
+    async def sign_off(self) -> None:
+        """Leave the server list of a shared log, and answer the commands under way."""
+        worker, node, timing = self._log_worker, self.engine.node, self._timing
+        if worker is None or self.failure is not None or not node.hears_quorum():
+            return
         self.engine.on_log_event(SignOff(), monotonic_us())
         self.wake()
+        with anyio.move_on_after(timing.log_patience_us / _SECOND_US):
+            while not (worker.signed_off or self.ended.is_set()):
+                await self.sleep(timing.link_ack_us)
+            last = node.commit
+            while node.applied < last and not self.ended.is_set():
+                await self.sleep(timing.link_ack_us)
 
     def leave(self, *, give_up: bool = False) -> None:
         """Begin to give the vote up, or stay after all."""

@@ -16,7 +16,6 @@ from distinv.inventory.protocol.commands import decode_command_untrusted, kind_o
 from distinv.inventory.protocol.outcomes import Accepted, Refused, Voided, decode_outcome
 from distinv.runtime.observers import CommandAnswered, LeaderElected, Progress, Synced, Tick
 from distinv.server.engine import Engine
-from distinv.sharedlog.relay import Relay
 from distinv.storage.api import EntryRecord, Record, Storage
 from distinv.wire.messages import DiskSpace, Request
 
@@ -57,11 +56,8 @@ class Measurements:
         """What has happened since the last call."""
         node = engine.node
         events = [self._events.popleft() for _ in range(len(self._events))]
-        if (
-            node.role is not None
-            and node.leader is not None
-            and node.leader_ballot != self._elected
-        ):
+        # The ballot of a relay has no owner: nobody was elected.
+        if node.leader == node.leader_ballot.node and node.leader_ballot != self._elected:
             self._elected = node.leader_ballot
             events.append(LeaderElected(node.leader, node.name_of(node.leader), self._elected.term))
         progress = _progress_of(engine)
@@ -117,7 +113,7 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         clients=len(engine.front.clients),
         queues=engine.queues() | {"datagrams": inbox},
         counters=counters,
-        log=node.status() if isinstance(node, Relay) else None,
+        log=node.log_status(),
         stalled_us=engine.control.commits.stalled_us,
         disk=engine.control.disk,
     )

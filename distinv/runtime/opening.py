@@ -29,6 +29,7 @@ from distinv.server.dissolving import Past
 from distinv.server.engine import Engine
 from distinv.server.roll_call import RollCall
 from distinv.sharedlog.api import SharedLog
+from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.relay import LogSettings
 from distinv.transport.addresses import EVERYWHERE, Binding, choose_binding, group_of
 from distinv.transport.api import (
@@ -268,6 +269,6 @@ def _make_engine(
         joins=joins,
         group=_group_of(plan, transport),
         keyring=resources.keyring,
-        shared_log=shared_log,
+        backend=None if shared_log is None else shared_log_backend(shared_log),
     )
     return resources.engine

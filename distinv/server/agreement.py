@@ -10,10 +10,9 @@ from collections.abc import Callable
 
 from distinv._util.throttle import Throttle
 from distinv.config import Limits, Timing
-from distinv.core.node import Node
+from distinv.core.sequencer import Sequencer
 from distinv.entry import NO_BALLOT, NodeId
 from distinv.server.machine import Machine
-from distinv.sharedlog.relay import Relay
 from distinv.wire.batch import KEY_DROPS_SINCE, Agreement, KeyDrop, LogCommand
 from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.messages import Beacon
@@ -24,7 +23,7 @@ AGREEMENTS_SINCE = 2
 
 
 class AgreementProposer:
-    def __init__(self, node: Node | Relay, limits: Limits) -> None:
+    def __init__(self, node: Sequencer, limits: Limits) -> None:
         self._node = node
         self._limits = told(limits)
         """Of all servers that it reaches: see `other_limits`."""
@@ -50,8 +49,7 @@ class AgreementProposer:
             return commands
         if (node.leader_ballot, wanted) == self._asked:
             return commands
-        agreed = present.protocol >= AGREEMENTS_SINCE
-        if isinstance(node, Relay) and agreed and not node.may_change_agreement:
+        if present.protocol >= AGREEMENTS_SINCE and not node.may_change_agreement:
             if present.protocol >= KEY_DROPS_SINCE:
                 return commands
             # A key drop must follow the agreement that allows it. Its client asks again.

@@ -7,11 +7,9 @@ nobody writes, the leader appends a no-op: it changes no stock, takes no seq and
 from __future__ import annotations
 
 from distinv.core import events
-from distinv.core.leader import Leader
 from distinv.entry import NodeId
 from distinv.server.context import Context
 from distinv.server.front import Front
-from distinv.sharedlog.relay import Relay
 from distinv.wire.messages import Answer, NoopRequest, QueryFailed
 
 NOOP_REQUESTS_SINCE = 3
@@ -71,9 +69,7 @@ class CommitChecks:
         context, node = self._context, self._context.node
         if node.leader is None:
             return False
-        if isinstance(node, Relay):
-            context.step(events.Tick(0), now)
-        elif isinstance(node.role, Leader):
+        if node.leader == node.self_id:
             context.step(events.AppendNoop(), now)
         elif context.endpoint.protocol_of(node.leader) >= NOOP_REQUESTS_SINCE:
             context.send(node.leader, NoopRequest(), now)

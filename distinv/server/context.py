@@ -9,11 +9,12 @@ from typing import Any
 import msgspec
 from attrs import define, frozen
 
-from distinv.config import Limits, Timing
+from distinv.config import Config, Limits, Timing
 from distinv.core import events
-from distinv.core.node import Node
+from distinv.core.sequencer import Sequencer
 from distinv.entry import NodeId
-from distinv.sharedlog.relay import Relay
+from distinv.server.machine import Machine
+from distinv.storage.api import Recovered
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.frame import SPEAKS
 
@@ -32,10 +33,29 @@ class Settings:
 
 
 @frozen
+class Startup:
+    """The arguments from which a `Sequencer` is made."""
+
+    self_id: NodeId
+    settings: Settings
+    config: Config
+    recovered: Recovered
+    machine: Machine
+    endpoint: Endpoint
+    random: Random
+    now: int
+
+
+def plugin_random(random: Random) -> Random:
+    """Return a separate generator, so that a plugin cannot influence the core's random numbers."""
+    return Random(random.getrandbits(64))
+
+
+@frozen
 class Context:
     """An engine gives this to its parts."""
 
-    node: Node | Relay
+    node: Sequencer
     endpoint: Endpoint
     settings: Settings
     timing: Timing

@@ -14,7 +14,6 @@ from distinv.server.context import Context
 from distinv.server.front import Front
 from distinv.server.machine import StoreDigest
 from distinv.server.presence import Presence
-from distinv.sharedlog.relay import Relay
 from distinv.wire.batch import KeyDrop, Revocation
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import (
@@ -99,22 +98,16 @@ class Control:
             self._update_situation()
             if not self.admin.denies(client, message, self._front.situation):
                 self.commits.on_request(client, message.number)
-        elif isinstance(self._node, Relay) and message.what != "whoami":
-            # Another server may just have revoked a name, or allowed it again.
-            relay, term = self._node, self._node.term
-
-            def decide() -> None:
-                if relay.term != term:  # its client may have gone on at another server
-                    self.admin.ask_again(client, message, self._front.situation)
-                elif client == relay.self_id or client in self._front.clients:
-                    # The rights of a client that has gone are not known any more.
-                    self._decide_admin_request(client, message, relay.now, term)
-
-            self._front.reads.after_barrier(client, message.number, decide)
+        elif message.what == "whoami":
+            self._decide(client, message, now)
         else:
-            self._decide_admin_request(client, message, now)
+            self._on_cluster_request(client, message, now)
 
-    def _decide_admin_request(
+    def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
+        """A serving leader has applied every earlier request, so it decides at once."""
+        self._decide(client, message, now)
+
+    def _decide(
         self, client: NodeId, message: AdminRequest, now: int, term: int | None = None
     ) -> None:
         self._update_situation()

@@ -22,7 +22,6 @@ from distinv.core.events import ClusterGone, OtherClusterMet
 from distinv.entry import NodeId
 from distinv.server.context import Context
 from distinv.server.machine import Machine
-from distinv.sharedlog.relay import Relay
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Incoming
 from distinv.wire.messages import Beacon, ClusterDissolved, Encounter, Encountered
@@ -110,7 +109,7 @@ class Dissolving:
 
     def _maybe_ask(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         """The first time a cluster is heard says little; ask it when it is heard again."""
-        if isinstance(self._node, Relay) or not may_give_way(self._node):
+        if not may_give_way(self._node):
             return
         timing, other = self._timing, self._others.pop(beacon.cluster_id, None)
         if other is None or now - other.last_heard > 4 * timing.beacon_us:
@@ -150,7 +149,7 @@ class Dissolving:
         """Somebody who is no member says that a cluster is dissolved."""
         own, node = self._endpoint.cluster_id, self._node
         named = message.cluster_name == self._settings.cluster_name and message.cluster_id
-        if isinstance(node, Relay) or not named or incoming.cluster_id == message.cluster_id:
+        if not named or incoming.cluster_id == message.cluster_id:
             return None
         if node.birth is not None:
             return ClusterGone(message.cluster_id)
@@ -161,7 +160,7 @@ class Dissolving:
     def verdict(self, machine: Machine, now: int) -> Dissolved | None:
         """This server's cluster is no more, and nobody needs what it has."""
         own = self._endpoint.cluster_id
-        successor = None if isinstance(self._node, Relay) else gives_way_to(self._node)
+        successor = gives_way_to(self._node)
         if successor is not None:
             found = Dissolved(own, successor.cluster_id)
         elif self.told is not None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Any
+from typing import Any, cast
 
 import msgspec
 
@@ -23,29 +23,28 @@ from distinv.core import events
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
 from distinv.core.node import Node
-from distinv.election.api import ElectionContext, ElectionFactory
+from distinv.election.api import ElectionFactory
 from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
 from distinv.errors import BadDatagram
 from distinv.multicast.api import MulticastContext, MulticastFactory
 from distinv.server.agreement import AgreementProposer
+from distinv.server.backend import Backend, consensus_backend
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
-from distinv.server.context import Context, Settings, Situation
-from distinv.server.control import CONTROL_MESSAGES, Control
+from distinv.server.context import Context, Settings, Situation, Startup, plugin_random
+from distinv.server.control import CONTROL_MESSAGES
 from distinv.server.dissolving import Dissolved, Outdated, Past
-from distinv.server.front import CheckCommand, EarlierClients, Front
+from distinv.server.front import CheckCommand, EarlierClients
 from distinv.server.leaving import TICKET as LEAVING
 from distinv.server.leaving import Leaving
 from distinv.server.machine import Machine, StoreDigest
 from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import WRAPPING_BYTES, Multicaster
-from distinv.server.neighbours import NEIGHBOUR_MESSAGES, Neighbours
+from distinv.server.neighbours import NEIGHBOUR_MESSAGES
 from distinv.server.permissions import Permissions
 from distinv.server.snapshot_fetch import Pieces
 from distinv.server.snapshot_sender import SnapshotSource
 from distinv.server.ticks import Ticks
 from distinv.server.watchers import Watchers
-from distinv.sharedlog.events import LOG_REQUESTS
-from distinv.sharedlog.relay import LogSettings, Relay
 from distinv.storage.api import BaseRecord, Recovered
 from distinv.transport.api import Address
 from distinv.wire import messages
@@ -100,14 +99,15 @@ class Engine:
         joins: int = 0,
         group: Address | None = None,
         keyring: Keyring | None = None,
-        shared_log: LogSettings | None = None,
+        backend: Backend | None = None,
     ) -> None:
         """`make_snapshot`, called on the loop, returns what copies the store in a thread;
         `pieces` is where another server's is put together. `remembered`: the clusters this server
         has belonged to that are dissolved; `joins`: the one that it is going to belong to.
         `group`: where one datagram reaches all servers, if the transport has such an address.
-        `keyring`: the cluster keys; without it they cannot be changed here. `shared_log`: a
-        service orders the commands, and a relay takes the place of the node."""
+        `keyring`: the cluster keys; without it they cannot be changed here. `backend`: by default
+        consensus, with `election` and `joins`."""
+        backend = backend or consensus_backend(election, joins)
         self.self_id = self_id
         self.settings = settings
         self._timing = config.timing
@@ -119,7 +119,7 @@ class Engine:
         group_bytes = 0 if group is None else endpoint.unordered_bytes - WRAPPING_BYTES
         self.multicaster = Multicaster(
             multicast(
-                MulticastContext(self_id, _plugin_random(random), timing, limits, group_bytes)
+                MulticastContext(self_id, plugin_random(random), timing, limits, group_bytes)
             ),
             endpoint=endpoint,
             group=group,
@@ -130,14 +130,10 @@ class Engine:
             tell=lambda line: self._lines.append(line),
         )
         self._jobs = BackgroundJobs(limits.pending_reads)
-        permissions = Permissions(machine, self._log_time_us, endpoint.protocol_of)
-        self.front = Front(
-            machine, check_command, limits, self._jobs, permissions, shared_log=bool(shared_log)
-        )
-        self.node: Node | Relay = (
-            self._make_node(config, recovered, election, random, now, joins)
-            if shared_log is None
-            else self._make_relay(config, recovered, shared_log, random, now)
+        permissions = Permissions(machine, lambda: self.node.time_us, endpoint.protocol_of)
+        self.front = backend.front(machine, check_command, limits, self._jobs, permissions)
+        self.node = backend.make_node(
+            Startup(self_id, settings, config, recovered, machine, endpoint, random, now)
         )
         self.log_requests: list[events.LogRequest] = []
         """For the shared log: the driver takes them at the end of each turn."""
@@ -168,9 +164,11 @@ class Engine:
         self._ticks = Ticks(self.node, timing)
         self._watchers = Watchers(timing, limits)
         self.leaving = Leaving(self.node, timing)
-        self.neighbours = Neighbours(context, self.front, targets, remembered, now)
+        self.neighbours = backend.neighbours(context, self.front, targets, remembered, now)
         self._presence = self.neighbours.presence
-        self.control = Control(context, self.front, self._presence, keyring, self._update_situation)
+        self.control = backend.control(
+            context, self.front, self._presence, keyring, self._update_situation
+        )
         self._admin = self.control.admin
         self._situation_current = False
         """The node has had no event since `front.situation` was set."""
@@ -180,52 +178,6 @@ class Engine:
         self._lines: list[events.Tell] = []
         self._malformed = Throttle(timing.notice_us, 1)
         """Of the lines about malformed messages: a datagram holds thousands."""
-
-    def _make_node(
-        self,
-        config: Config,
-        recovered: Recovered,
-        election: ElectionFactory,
-        random: Random,
-        now: int,
-        joins: int,
-    ) -> Node:
-        settings = self.settings
-        return Node(
-            self_id=self.self_id,
-            server_name=settings.server_name,
-            cluster_name=settings.cluster_name,
-            expect=settings.expect,
-            recovered=recovered,
-            applied=self.machine.position.index,
-            election_label=settings.election_label,
-            election=election(ElectionContext(self.self_id, _plugin_random(random), config.timing)),
-            timing=config.timing,
-            limits=config.limits,
-            random=random,
-            now=now,
-            preempt=settings.preempt,
-            protocol=self.endpoint.speaks[1],
-            has_client_data=self.machine.has_client_data,
-            joins=joins,
-        )
-
-    def _make_relay(
-        self, config: Config, recovered: Recovered, log: LogSettings, random: Random, now: int
-    ) -> Relay:
-        return Relay(
-            self_id=self.self_id,
-            server_name=self.settings.server_name,
-            cluster_name=self.settings.cluster_name,
-            settings=log,
-            recovered=recovered,
-            applied=self.machine.position.index,
-            config=config,
-            boot=self.endpoint.boot,
-            speaks=self.endpoint.speaks,
-            random=random,
-            now=now,
-        )
 
     # --- events -------------------------------------------------------------------------------
 
@@ -259,8 +211,7 @@ class Engine:
     @property
     def consensus(self) -> Node:
         """`node`, for callers that know that this server has no shared log."""
-        assert isinstance(self.node, Node), "it has a shared log"
-        return self.node
+        return cast("Node", self.node)
 
     @property
     def uses_group(self) -> bool:
@@ -590,8 +541,6 @@ class Engine:
         """As after a restart: what was under way between this server and the others is gone, and
         both sides know it."""
         endpoint, node = self.endpoint, self.node
-        if isinstance(node, Relay):
-            return
         for peer in getattr(node.role, "peers", node.other_voters()):
             address = endpoint.address_of(peer)
             endpoint.forget(peer)
@@ -643,13 +592,6 @@ class Engine:
     def _on_control_message(self, client: NodeId, message: Any, now: int) -> None:
         self.control.on_message(client, message, now)
 
-    def _log_time_us(self) -> int:
-        """What the time in the log has come to."""
-        node = self.node
-        if isinstance(node.role, Leader):
-            return node.role.time_us
-        return max(node.log.last_time_us, node.log_time.at(node.now))
-
     def _update_situation(self) -> None:
         """Once for all the requests that a datagram brings."""
         if self._situation_current:
@@ -683,10 +625,10 @@ class Engine:
                 self._had_effects or len(effects) > 1 or type(effects[0]) is not events.Committed
             )
             for effect in effects:
-                _EFFECTS[type(effect)](self, effect, now)
+                _EFFECTS.get(type(effect), Engine._do_log_request)(self, effect, now)
 
     def _do(self, effect: events.Effect, now: int) -> None:
-        _EFFECTS[type(effect)](self, effect, now)
+        _EFFECTS.get(type(effect), Engine._do_log_request)(self, effect, now)
 
     def _send(self, to: NodeId, message: Any, now: int) -> None:
         endpoint = self.endpoint
@@ -748,6 +690,11 @@ class Engine:
         if names:
             self._admin.on_not_appended(names, self.front.situation)
 
+    def _do_drop_submissions(self, effect: events.DropSubmissions, now: int) -> None:
+        self._update_situation()
+        self.front.on_not_appended(self.front.take_submissions(), "no_leader")
+        self._proposer.forget()
+
     def _do_request_answered(self, effect: events.RequestAnswered, now: int) -> None:
         self._update_situation()
         if effect.ticket == LEAVING and not effect.done:
@@ -761,10 +708,6 @@ class Engine:
 
     def _do_leader_changed(self, effect: events.LeaderChanged, now: int) -> None:
         self._update_situation()
-        if isinstance(self.node, Relay):
-            # It may serve again within this turn: these must not be appended then.
-            self.front.on_not_appended(self.front.take_submissions(), "no_leader")
-            self._proposer.forget()
         self.front.on_leadership(effect.serving)
         self._admin.on_leadership(self.front.situation)
         self._presence.server_list.leaderless.on_leader(
@@ -794,11 +737,6 @@ class Engine:
 
 
 _END_TURN = events.EndTurn()
-
-
-def _plugin_random(random: Random) -> Random:
-    """A generator of its own, so that a plugin cannot influence the core's random numbers."""
-    return Random(random.getrandbits(64))
 
 
 _CLIENT_MESSAGES: dict[type, Any] = {
@@ -845,5 +783,5 @@ _EFFECTS: dict[type, Any] = {
     events.MembersChanged: Engine._do_members_changed,
     events.Born: Engine._do_born,
     events.Tell: Engine._do_tell,
-    **dict.fromkeys(LOG_REQUESTS, Engine._do_log_request),
+    events.DropSubmissions: Engine._do_drop_submissions,
 }

@@ -8,7 +8,6 @@ holds, so that a session's commands enter it once and in order.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
 from typing import Any, Protocol
 
 from attrs import define
@@ -24,7 +23,6 @@ from distinv.server.context import Situation
 from distinv.server.forwarding import Forwarder, Passed
 from distinv.server.machine import CommandResult, Machine
 from distinv.server.permissions import Permissions
-from distinv.sharedlog.records import COMMAND_BYTES_MAX
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand
 from distinv.wire.mark import MARKS_SINCE
 from distinv.wire.messages import (
@@ -76,15 +74,9 @@ class Front:
         limits: Limits,
         jobs: BackgroundJobs,
         permissions: Permissions,
-        *,
-        shared_log: bool = False,
     ) -> None:
-        """`shared_log`: other servers take commands as well, and may have applied more."""
-        self._shared_log = shared_log
-        self._denied: dict[NodeId, tuple[int, int]] = {}
-        """On a shared log: each client's last denied command, once a barrier has passed."""
         self._machine = machine
-        self._check_command = partial(_check_size, check_command) if shared_log else check_command
+        self._check_command = check_command
         self._limits = limits
         self.jobs = jobs
         self.permissions = permissions
@@ -162,7 +154,6 @@ class Front:
         self.permissions.keep(self._clients)
         self.reads.keep(self._clients)
         self._forwarder.keep(self._clients)
-        self._denied = {peer: key for peer, key in self._denied.items() if peer in self._clients}
 
     def push(self, servers: Servers, clients: Sequence[NodeId]) -> None:
         """The server list changed, or these have none yet: they learn it at once."""
@@ -305,7 +296,7 @@ class Front:
             if not self._passes_on(client, message):
                 self._not_taken(client, key, message.copy, refusal)
             return
-        if applied is None and self._shared_log and permissions.is_ahead(session):
+        if applied is None and self._may_be_opened_later(session):
             # It might meet a gap, and a late copy of its record might take effect after all.
             self._not_taken(client, key, message.copy, "overloaded")
             return
@@ -325,6 +316,14 @@ class Front:
             self._waiting[key] = _Waiter(client, message.copy, message, now)
             self.submitted.append(SessionCommand(session, number, message.lowest, message.command))
 
+    def _may_be_opened_later(self, session: int) -> bool:
+        """Whether an entry that is not applied yet may open this unknown session."""
+        return False  # a serving leader has applied everything that a client can know of
+
+    def _deny(self, client: NodeId, message: Request, claims: Claims, why: str) -> None:
+        key = (message.session, message.number)
+        self._not_taken(client, key, message.copy, "permission_denied", why)
+
     def _acceptable(self, client: NodeId, message: Request, claims: Claims | None) -> bool:
         if not message.command:
             return True  # a void
@@ -335,12 +334,7 @@ class Front:
             self._not_taken(client, key, message.copy, "invalid_request", str(problem))
             return False
         if claims is not None and (denied := self._machine.why_not(command, claims)):
-            if self._shared_log and claims.locations and self._denied.get(client) != key:
-                # It may name a reservation that another server has just made.
-                self.reads.after_barrier(client, 0, lambda: self._denied.update({client: key}))
-                self._not_taken(client, key, message.copy, "overloaded")
-            else:
-                self._not_taken(client, key, message.copy, "permission_denied", denied)
+            self._deny(client, message, claims, denied)
             return False
         needed = command.protocol
         # A new leader does not know yet what the others speak, but the log may have settled it.
@@ -435,15 +429,7 @@ class Front:
             if session is not None:
                 del self._opening[nonce]
                 self.outbox.append((waiter.client, SessionOpened(nonce, session)))
-        if self._shared_log:
-            self._waiting.clear()  # their sessions may have ended since: nobody knows
         self.reads.on_installed(machine)
-
-
-def _check_size(check_command: CheckCommand, command: bytes) -> Checked:
-    if len(command) > COMMAND_BYTES_MAX:
-        raise InvalidRequest(f"On a shared log a command has at most {COMMAND_BYTES_MAX} bytes.")
-    return check_command(command)
 
 
 # --- clients of earlier releases ----------------------------------------------------------------

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from distinv.config import Timing
 from distinv.core import events
-from distinv.core.node import Node
+from distinv.core.sequencer import Sequencer
 from distinv.entry import NodeId
 from distinv.server.admin import ASK_AGAIN, UNKNOWN
-from distinv.sharedlog.relay import Relay
 from distinv.wire.messages import AdminRequest
 
 TICKET = -1
@@ -21,7 +20,7 @@ TICKET = -1
 class Leaving:
     """From the request to the leader's `Dismissed`."""
 
-    def __init__(self, node: Node | Relay, timing: Timing) -> None:
+    def __init__(self, node: Sequencer, timing: Timing) -> None:
         self._node = node
         self._timing = timing
         self.look_at: int | None = None

@@ -15,7 +15,6 @@ from distinv.server.dissolving import Dissolved, Dissolving
 from distinv.server.duplicate_identity import DuplicateIdentity
 from distinv.server.front import Front
 from distinv.server.presence import Presence
-from distinv.sharedlog.relay import Relay
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import DuplicateHeard, Incoming, Notice, PeerSeen
@@ -47,7 +46,7 @@ class Neighbours:
         self._endpoint = context.endpoint
         self._step = context.step
         self.dissolving = Dissolving(context, remembered)
-        self.presence = Presence(context, front, self.dissolving, targets, now)
+        self.presence = Presence(context, front, self.dissolving, targets, self._beacon_mark, now)
         self.other_limits = OtherLimits(context.endpoint, limits, timing, context.tell)
         self.duplicates = DuplicateIdentity(
             node=context.node.self_id,
@@ -63,13 +62,19 @@ class Neighbours:
         """One of the `NEIGHBOUR_MESSAGES`."""
         match message:
             case Beacon():
-                self._on_beacon(incoming, message, now)
+                if self.presence.on_beacon(incoming, message, now):
+                    self._on_peer_beacon(incoming, message, now)
             case Seek():
                 self.presence.answer_seek(incoming, message.cluster_name, now)
             case Claim() | Claimed():
                 self._on_claim(incoming, message, now)
-            case _:
-                self._on_other_cluster(incoming, message, now)
+            case Encounter():
+                self.dissolving.on_encounter(incoming, message, now)
+            case Encountered():
+                if (met := self.dissolving.on_encountered(message, now)) is not None:
+                    self._step(met, now)
+            case ClusterDissolved():
+                self._on_dissolved(incoming, message, now)
 
     def on_event(self, event: object, now: int) -> None:
         """Something that the endpoint has noticed."""
@@ -82,23 +87,18 @@ class Neighbours:
         elif isinstance(event, Notice):
             self.presence.on_notice(event, now)
 
-    def _on_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
-        if self.presence.on_beacon(incoming, message, now):
-            if isinstance(self._node, Relay):
-                return  # all apply the limits that the log holds, however they are configured
-            self.other_limits.on_beacon(incoming, message, now)
-            self._step(events.BeaconSeen(incoming.peer, message, incoming.address), now)
+    def _beacon_mark(self) -> bytes:
+        """Servers with a leader need no mark: they compare their logs entry by entry."""
+        return b""
 
-    def _on_other_cluster(self, incoming: Incoming, message: Any, now: int) -> None:
-        event: events.Event | None = None
-        if type(message) is Encounter:
-            self.dissolving.on_encounter(incoming, message, now)
-        elif type(message) is Encountered:
-            event = self.dissolving.on_encountered(message, now)
-        else:
-            event = self.dissolving.on_told(incoming, message)
-        if event is not None:
-            self._step(event, now)
+    def _on_peer_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
+        """Handle the beacon of a server of this cluster, or of a blank one."""
+        self.other_limits.on_beacon(incoming, message, now)
+        self._step(events.BeaconSeen(incoming.peer, message, incoming.address), now)
+
+    def _on_dissolved(self, incoming: Incoming, message: ClusterDissolved, now: int) -> None:
+        if (gone := self.dissolving.on_told(incoming, message)) is not None:
+            self._step(gone, now)
 
     def _on_claim(self, incoming: Incoming, message: Claim | Claimed, now: int) -> None:
         address = incoming.address

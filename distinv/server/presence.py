@@ -16,7 +16,6 @@ from distinv.server.histories import Histories
 from distinv.server.key_users import KeyUsers
 from distinv.server.machine import Machine, StoreDigest
 from distinv.server.server_list import ServerList
-from distinv.sharedlog.relay import Relay
 from distinv.transport.api import Address
 from distinv.wire import messages
 from distinv.wire.codec import encode
@@ -34,6 +33,7 @@ class Presence:
         front: Front,
         dissolving: Dissolving,
         targets: Callable[[], Sequence[Address]],
+        mark: Callable[[], bytes],
         now: int,
     ) -> None:
         timing, limits = context.timing, context.limits
@@ -43,6 +43,7 @@ class Presence:
         self._settings = context.settings
         self._dissolving = dissolving
         self._targets = targets
+        self._mark = mark
         self._timing = timing
         self._limits = told(limits)
         self._random = context.random
@@ -75,17 +76,12 @@ class Presence:
         interval = self._timing.beacon_us if settled else self._timing.beacon_unjoined_us
         self.announce_at = now + interval * 3 // 4 + self._random.randrange(interval // 2)
         body = encode(self._beacon(now))
-        for target in (*self._targets(), *self._announced()):
+        # A beacon shows the servers that the log names which of our addresses they can reach.
+        for target in (*self._targets(), *self._node.announced_addresses()):
             self._endpoint.send_to(target, body, now)
         self._key_users.look(now)
         self._front.forget_silent(now - self._timing.link_idle_us)
         self.server_list.refresh(now)
-
-    def _announced(self) -> list[Address]:
-        """The addresses in a shared log. A beacon shows the others which of ours they can reach."""
-        node = self._node
-        others = node.members.alive(node.time_us) if isinstance(node, Relay) else ()
-        return [address for each in others for address in each.addresses]
 
     def answer_seek(self, incoming: Incoming, cluster_name: str, now: int) -> None:
         """Also a client of another cluster of this name: this one may have replaced it."""
@@ -115,7 +111,7 @@ class Presence:
             commit=node.commit,
             no_quorum_us=self.server_list.leaderless.lasts_us(now),
             limits=self._limits,
-            mark=self.histories.mark() if isinstance(node, Relay) else b"",
+            mark=self._mark(),
             forked=forked,
         )
 
@@ -209,6 +205,6 @@ class Presence:
             self._limits,
             settings.put_back_us,
             self._key_users.told(node.now, machine.revoked),
-            node.status() if isinstance(node, Relay) else None,
+            node.log_status(),
             forks=self.histories.forks(),
         )

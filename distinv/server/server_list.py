@@ -14,13 +14,9 @@ from msgspec.structs import replace
 
 from distinv.core.events import ServerState
 from distinv.core.leader import Leader
-from distinv.core.node import Node
 from distinv.entry import NodeId
 from distinv.server.context import Context
 from distinv.server.front import Front
-from distinv.sharedlog.records import Sender
-from distinv.sharedlog.relay import Relay
-from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.messages import Beacon, ServerInfo, Servers
 
@@ -165,10 +161,9 @@ class ServerList:
     def servers(self) -> tuple[ServerInfo, ...]:
         """Every server of the cluster as far as this one knows, by id."""
         node = self._node
-        if isinstance(node, Relay):
-            found = self._as_announced(node)
-        else:
-            found = self._as_leader(node.role) if isinstance(node.role, Leader) else self._as_told()
+        found = self._as_leader(node.role) if isinstance(node.role, Leader) else self._as_told()
+        announced = node.announced(self._endpoint.address_of)
+        found |= {info.node: info for info in announced if info.node not in self.forked}
         found[self._node.self_id] = self._own()
         return tuple([found[server] for server in sorted(found)])
 
@@ -194,27 +189,6 @@ class ServerList:
     def _told_of(self, server: int) -> ServerInfo | None:
         told = self._told.servers if self._told is not None else ()
         return next((info for info in told if info.node == server), None)
-
-    def _as_announced(self, relay: Relay) -> dict[int, ServerInfo]:
-        """Return the servers that the shared log names."""
-        members, time_us = relay.members, relay.time_us
-        return {
-            each.sender.node: ServerInfo(
-                each.sender.node,
-                each.sender.name,
-                self._address_of(each.sender),
-                "relay" if members.is_alive(each, time_us) else "unreachable",
-                each.read_index,
-                False,
-            )
-            for each in members.known(time_us)
-            if each.sender.node not in self.forked
-        }
-
-    def _address_of(self, sender: Sender) -> Address | None:
-        """The advertised address, else the one it was heard from, else its first interface."""
-        heard = None if sender.advertised else self._endpoint.address_of(NodeId(sender.node))
-        return heard or next(iter(sender.addresses), None)
 
     def _as_leader(self, role: Leader) -> dict[int, ServerInfo]:
         """What the acknowledgements say."""
@@ -277,7 +251,6 @@ class ServerList:
     def _hears(self, server: int) -> bool:
         """Without a leader: whether it spoke lately, as a voter or to whoever listens."""
         node, beacon = self._node, self._heard.get(NodeId(server))
-        assert isinstance(node, Node), "a relay is told by no leader"
         since = self._node.now - self._timing.suspect_ceiling_us
         spoke_at = node.voters_heard.get(NodeId(server), since)
         return spoke_at > since or (beacon is not None and beacon.at > since)

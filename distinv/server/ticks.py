@@ -9,12 +9,11 @@ from __future__ import annotations
 
 from distinv.config import Timing
 from distinv.core.events import Tick
-from distinv.core.node import Node
-from distinv.sharedlog.relay import Relay
+from distinv.core.sequencer import Sequencer
 
 
 class Ticks:
-    def __init__(self, node: Node | Relay, timing: Timing) -> None:
+    def __init__(self, node: Sequencer, timing: Timing) -> None:
         self._node = node
         self._retry_us = timing.retry_us
         self._asked_us = 0

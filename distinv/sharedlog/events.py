@@ -31,9 +31,6 @@ class SaveSnapshot(LogRequest, frozen=True):
     """Nothing is saved if another server has saved one since this."""
 
 
-LOG_REQUESTS = (FollowLog, WatchSettings, AppendRecord, SaveSnapshot)
-
-
 class Connected(LogEvent, frozen=True):
     header: Header | None
     """None: there is no log."""

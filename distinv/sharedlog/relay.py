@@ -1,4 +1,4 @@
-"""What takes the place of `core.node.Node` when a service keeps the log. No I/O.
+"""The `Sequencer` of a server whose log is kept by a service. No I/O.
 
 There is no leader. Every server takes commands, appends them in batches, and applies what it reads.
 To the rest of the server a relay that serves looks like a leader.
@@ -26,7 +26,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Sequence
-from random import Random
 from typing import Any, NoReturn
 
 import msgspec
@@ -34,17 +33,17 @@ from attrs import define, frozen
 
 from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv._util.throttle import Throttle
-from distinv.config import Config
 from distinv.core import events
-from distinv.core.local_log import LocalLog
+from distinv.core.sequencer import Sequencer
 from distinv.entry import Ballot, Entry, NodeId, SnapshotHead
 from distinv.errors import ConfigError, LogLost
+from distinv.server.context import Startup
 from distinv.sharedlog import events as log_events
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogRecord
 from distinv.sharedlog.members import Members
 from distinv.sharedlog.records import Envelope, Header, Sender
-from distinv.storage.api import EntryRecord, Recovered
+from distinv.storage.api import EntryRecord
 from distinv.transport.api import Address
 from distinv.wire.batch import (
     Agreement,
@@ -54,7 +53,7 @@ from distinv.wire.batch import (
     SessionCommand,
     encode_batch,
 )
-from distinv.wire.messages import Join, LogStatus
+from distinv.wire.messages import Join, LogStatus, ServerInfo
 from distinv.wire.shared_limits import told
 
 _BALLOT = Ballot(1, 0)
@@ -98,33 +97,16 @@ class _Pending:
     reads: tuple[int, ...] = ()
 
 
-class Relay(LocalLog):
-    """See the module. A driver calls `step` and `deadline`."""
-
-    role = None
-
-    def __init__(
-        self,
-        *,
-        self_id: NodeId,
-        server_name: str,
-        cluster_name: str,
-        settings: LogSettings,
-        recovered: Recovered,
-        applied: int,
-        config: Config,
-        boot: int,
-        speaks: tuple[int, int],
-        random: Random,
-        now: int,
-    ) -> None:
-        timing, limits = config.timing, config.limits
+class Relay(Sequencer):
+    def __init__(self, settings: LogSettings, startup: Startup) -> None:
+        timing, limits, now = startup.config.timing, startup.config.limits, startup.now
+        boot, speaks = startup.endpoint.boot, startup.endpoint.speaks
         super().__init__(
-            self_id=self_id,
-            server_name=server_name,
-            cluster_name=cluster_name,
-            recovered=recovered,
-            applied=applied,
+            self_id=startup.self_id,
+            server_name=startup.settings.server_name,
+            cluster_name=startup.settings.cluster_name,
+            recovered=startup.recovered,
+            applied=startup.machine.position.index,
             timing=timing,
             limits=limits,
             now=now,
@@ -144,7 +126,7 @@ class Relay(LocalLog):
         current = self.membership.current()
         self.cluster_id = 0 if current is None else current.cluster_id
         self._sender = Sender(
-            self_id, boot, server_name, (), *speaks, told(limits), settings.advertised
+            self.self_id, boot, self.server_name, (), *speaks, told(limits), settings.advertised
         )
         self._addresses_at = now
         self._complaints = Throttle(timing.alarm_us, limits.notices_max)
@@ -174,7 +156,7 @@ class Relay(LocalLog):
         self._saving = False
         self._snapshot: SnapshotHead | None = None
         self._bytes_since_snapshot = 0
-        self._snapshot_at = now + timing.compact_us + random.randrange(timing.compact_us)
+        self._snapshot_at = now + timing.compact_us + startup.random.randrange(timing.compact_us)
 
     def step(self, event: events.Event, now: int) -> list[events.Effect]:
         """Raises LogLost, ConfigError for another cluster's log, and UpgradeNeeded."""
@@ -199,7 +181,6 @@ class Relay(LocalLog):
         return True  # looking costs no more than asking
 
     def check(self) -> None:
-        """Assert what must hold after every step."""
         assert self.applied <= self.durability.durable_index <= self.commit == self.log.last_index
         assert self.serving or not (self._queue or self._reads), "waits, and nobody serves"
 
@@ -208,11 +189,6 @@ class Relay(LocalLog):
     @property
     def standing(self) -> events.ServerState:
         return events.ServerState.RELAY if self.serving else events.ServerState.WAITING
-
-    @property
-    def time_us(self) -> int:
-        """What the log's time has come to, at least."""
-        return max(self.log.last_time_us, self.log_time.at(self.now))
 
     @property
     def cluster_protocol(self) -> int:
@@ -228,9 +204,27 @@ class Relay(LocalLog):
             return False
         return all(each.limits == self._sender.limits for each in others)
 
-    def status(self) -> LogStatus:
+    def announced(self, heard_at: Callable[[NodeId], Address | None]) -> list[ServerInfo]:
+        time_us, found = self.time_us, []
+        for member in self.members.known(time_us):
+            sender = member.sender
+            heard = None if sender.advertised else heard_at(NodeId(sender.node))
+            address = heard or next(iter(sender.addresses), None)
+            role = "relay" if self.members.is_alive(member, time_us) else "unreachable"
+            found.append(
+                ServerInfo(sender.node, sender.name, address, role, member.read_index, False)
+            )
+        return found
+
+    def announced_addresses(self) -> list[Address]:
+        return [address for each in self.members.alive(self.time_us) for address in each.addresses]
+
+    def log_status(self) -> LogStatus:
         warnings = tuple([line[:TEXT_CHARS_MAX] for line in self.warnings])
         return LogStatus(self.settings.label, self.problem[:TEXT_CHARS_MAX], warnings)
+
+    def hears_leader(self) -> bool:
+        return self.serving
 
     def hears_quorum(self) -> bool:
         """The service stands for the quorum."""
@@ -266,6 +260,7 @@ class Relay(LocalLog):
         if self.applied >= self._serve_from and not (self._pending and self._pending.batch):
             self.serving, self.leader = True, self.self_id
             self.tell(f"serves from entry {self.applied} of {self.settings.label}")
+            self.emit(events.DropSubmissions())
             self.emit(events.LeaderChanged(self.self_id, _BALLOT, True))
 
     def _stop_serving(self) -> None:
@@ -273,6 +268,7 @@ class Relay(LocalLog):
             return
         self.serving, self.leader = False, None
         reason = "no_quorum" if self.problem else "no_leader"
+        self.emit(events.DropSubmissions())
         self.emit(events.LeaderChanged(None, _BALLOT, False))
         self.emit(events.NotAppended(tuple(self._queue), reason))
         self.emit(events.ReadFailed(tuple(self._reads), reason))
@@ -327,6 +323,9 @@ class Relay(LocalLog):
         """Due by this server's clock. By the service's it may not be, for a long time."""
         if self.time_us >= event.due_us or self._ticks.allows(event.due_us, self.now):
             self._announce_at = self.now
+
+    def _on_append_noop(self, event: events.AppendNoop) -> None:
+        self._announce_at = self.now
 
     @property
     def _may_append(self) -> bool:
@@ -673,6 +672,7 @@ _EVENTS: dict[type, Callable[[Relay, Any], None]] = {
     events.Submit: Relay._on_submit,
     events.Read: Relay._on_read,
     events.Tick: Relay._on_tick,
+    events.AppendNoop: Relay._on_append_noop,
     events.TimeReached: Relay._on_time,
     events.EndTurn: Relay._on_end_turn,
     events.Persisted: Relay._on_persisted,

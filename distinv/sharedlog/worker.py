@@ -12,6 +12,7 @@ from functools import partial
 from typing import Protocol, TypeVar
 
 from distinv.core.events import LogEvent, LogRequest
+from distinv.core.sequencer import Sequencer
 from distinv.entry import SnapshotHead
 from distinv.errors import LogUnavailable, StorageError
 from distinv.server.snapshot_fetch import Pieces
@@ -63,13 +64,19 @@ async def read_range(log: SharedLog, first: int, last: int) -> Sequence[LogRecor
 
 
 class LogWorker:
-    def __init__(self, log: SharedLog, relay: Relay, pieces: Pieces, host: WorkerHost) -> None:
+    def __init__(self, log: SharedLog, relay: Sequencer, pieces: Pieces, host: WorkerHost) -> None:
+        assert isinstance(relay, Relay), "the engine was made without `shared_log_backend`"
         self._log = log
         self._relay = relay
         self._pieces = pieces
         self._host = host
         self._timing = relay.timing
         self._limits = relay.limits
+
+    @property
+    def signed_off(self) -> bool:
+        """Whether the log holds the record that says that this server stops."""
+        return self._relay.signed_off
 
     async def run(self, request: LogRequest) -> None:
         """Each request in a task of its own. What it raises stops the server."""

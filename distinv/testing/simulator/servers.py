@@ -22,12 +22,12 @@ from distinv.multicast.group import GroupMulticast
 from distinv.runtime.founding import first_records
 from distinv.runtime.reconcile import reconcile
 from distinv.runtime.snapshots import MemorySnapshots
+from distinv.server.backend import Backend
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Settings
 from distinv.server.engine import Engine, Turn
 from distinv.server.roll_call import RollCall
 from distinv.sharedlog.events import SnapshotDiffers
-from distinv.sharedlog.relay import LogSettings, Relay
 from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.disk import Disk
@@ -224,12 +224,12 @@ class SimServer(Process):
             pieces=self._snapshots,
             group=BROADCAST,
             keyring=self._keyring,
-            shared_log=self.log_settings(),
+            backend=self._backend(),
         )
         world.note(self.name, f"starts, log ends at {self.engine.node.log.last_index}")
         self.wake(world.now + 10)
 
-    def log_settings(self) -> LogSettings | None:
+    def _backend(self) -> Backend | None:
         return None
 
     def crash(self, kept: int | None = None) -> None:
@@ -559,10 +559,8 @@ class SimServer(Process):
         self.wake(self.world.now)
 
     def _check(self, engine: Engine, now: int) -> None:
-        node = engine.node
+        node = engine.consensus
         node.check()
-        if isinstance(node, Relay):
-            return
         if node.contradicting:  # it goes on without them; but nothing here has made disks forget
             others = ", ".join(sorted(node.name_of(each) for each in node.contradicting))
             raise SafetyViolation(f"{self.name} has committed what {others} has not")

@@ -19,12 +19,14 @@ from distinv.core.events import LogEvent
 from distinv.entry import SnapshotHead
 from distinv.errors import LogLost, LogUnavailable
 from distinv.inventory.apply.machine import StateMachine
+from distinv.server.backend import Backend
 from distinv.server.engine import Engine, Turn
 from distinv.server.snapshot_sender import SnapshotSource
 from distinv.sharedlog.api import LogRecord
+from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.events import SignOff
 from distinv.sharedlog.memory import MemoryLog, MemoryLogService
-from distinv.sharedlog.relay import LogSettings, Relay
+from distinv.sharedlog.relay import LogSettings
 from distinv.sharedlog.worker import LogWorker
 from distinv.testing.simulator import faults
 from distinv.testing.simulator.at_stake import AtStake
@@ -106,11 +108,13 @@ class RelayServer(SimServer):
     service: SimService
     clogged_until = 0
 
-    def log_settings(self) -> LogSettings:
-        return LogSettings("the log", lambda: [self.address])
+    def _backend(self) -> Backend:
+        return shared_log_backend(LogSettings("the log", lambda: [self.address]))
+
+    def _check(self, engine: Engine, now: int) -> None:
+        engine.node.check()
 
     def _carry_out(self, engine: Engine, turn: Turn) -> None:
-        assert isinstance(engine.node, Relay)
         while engine.log_requests:
             worker = LogWorker(SimLog(self), engine.node, self._snapshots, self)
             self._go_on(engine, worker.run(engine.log_requests.pop(0)))

@@ -1,27 +1,39 @@
-"""What every server keeps, whoever orders the commands: its log, what is durable, its clocks.
+"""`Sequencer`: the interface between a server and whatever puts its commands in order.
 
-`Replica` adds consensus to it, and `distinv.sharedlog.relay.Relay` a shared log.
+`core.node.Node` implements it by consensus, `sharedlog.relay.Relay` by a log in a service. The base
+class holds what both keep: the local log, how much of it is durable, and the clocks.
 """
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from distinv.config import Limits, Timing
 from distinv.core.birth import Birth
 from distinv.core.clocks import SETTLED_US, Clocks, LogTime
 from distinv.core.durability import Durability
-from distinv.core.events import Effect, InvariantBroken, Tell
+from distinv.core.events import Effect, Event, InvariantBroken, ServerState, Tell
 from distinv.core.log import Log
 from distinv.core.quorum import Membership
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.storage.api import IdentityRecord, Recovered
+from distinv.transport.api import Address
+from distinv.wire.messages import LogStatus, ServerInfo
 
 _DEAD_DISK = 10
 """Times `disk_stall_us`: an SD card and a RAID that rebuilds take seconds, not ten."""
 
 
-class LocalLog:
+class Sequencer(ABC):
+    """Takes events and returns effects (`core/events.py`). No I/O."""
+
+    role: object = None
+    """The `Follower`, `Candidate` or `Leader`, if servers have roles."""
+    voters: tuple[NodeId, ...] = ()
+    """The members of all voter sets in play, ascending; this server may be among them."""
+
     def __init__(
         self,
         *,
@@ -62,6 +74,8 @@ class LocalLog:
         """The ballot of the leader followed last; it answers no Prepare of that ballot again."""
         self.serving = False
         """This node may take commands from clients."""
+        self.voters_heard: dict[NodeId, int] = {}
+        """When each voter last sent any message."""
         self.birth: Birth | None = None
         self.outdated = False
         """Invariant 12: what it acknowledged under its id is not here. It takes part in nothing."""
@@ -72,6 +86,73 @@ class LocalLog:
         if recovered.node is None:
             self.record(IdentityRecord(self_id, cluster_name))
             self.identity_ticket = self.durability.open_ticket
+
+    # --- the interface ----------------------------------------------------------------------------
+
+    @abstractmethod
+    def step(self, event: Event, now: int) -> list[Effect]:
+        """Handle one event, and return the effects to carry out, in order."""
+
+    @abstractmethod
+    def deadline(self) -> int | None:
+        """Return when to call `is_due`."""
+
+    @abstractmethod
+    def is_due(self, now: int) -> bool:
+        """Whether to step `TimeReached`."""
+
+    @abstractmethod
+    def check(self) -> None:
+        """Assert what must hold after every step."""
+
+    @property
+    @abstractmethod
+    def standing(self) -> ServerState:
+        """The state that `distinv status` shows."""
+
+    @property
+    @abstractmethod
+    def cluster_protocol(self) -> int:
+        """While serving: the newest protocol that every server is known to speak."""
+
+    @abstractmethod
+    def hears_leader(self) -> bool:
+        """Whether a server, perhaps this one, is known to take commands."""
+
+    @abstractmethod
+    def hears_quorum(self) -> bool:
+        """Whether everything that a commit needs is reachable, with or without a leader."""
+
+    @abstractmethod
+    def name_of(self, node: NodeId) -> str:
+        """Return the name of a server if the log holds it, else its id."""
+
+    @property
+    def time_us(self) -> int:
+        """A lower bound of the log's current time."""
+        return max(self.log.last_time_us, self.log_time.at(self.now))
+
+    @property
+    def may_change_agreement(self) -> bool:
+        """While serving: whether it knows enough of the other servers to replace an `Agreement`."""
+        return True
+
+    def other_voters(self) -> tuple[NodeId, ...]:
+        return tuple(node for node in self.voters if node != self.self_id)
+
+    def announced(self, heard_at: Callable[[NodeId], Address | None]) -> Sequence[ServerInfo]:
+        """Return the other servers that announce themselves in the log."""
+        return ()
+
+    def announced_addresses(self) -> Sequence[Address]:
+        """Return every address of the running servers among them."""
+        return ()
+
+    def log_status(self) -> LogStatus | None:
+        """Return the state of the service that keeps the log, if there is one."""
+        return None
+
+    # --- the local log ----------------------------------------------------------------------------
 
     def _check_applied(self) -> None:
         """Raises InvariantBroken."""

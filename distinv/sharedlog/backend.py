@@ -1,0 +1,98 @@
+"""How a server on a shared log differs from one with a leader, apart from its `Relay`.
+
+Other servers append at the same time, so a serving relay may not have applied everything that
+they have answered. It waits for a read barrier wherever a leader can trust its own store.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from distinv.config import Limits
+from distinv.credentials import Claims
+from distinv.entry import NodeId
+from distinv.errors import InvalidRequest
+from distinv.server.backend import Backend
+from distinv.server.background_jobs import BackgroundJobs
+from distinv.server.control import Control
+from distinv.server.front import CheckCommand, Checked, Front
+from distinv.server.machine import Machine
+from distinv.server.neighbours import Neighbours
+from distinv.server.permissions import Permissions
+from distinv.sharedlog.records import COMMAND_BYTES_MAX
+from distinv.sharedlog.relay import LogSettings, Relay
+from distinv.wire.endpoint import Incoming
+from distinv.wire.messages import AdminRequest, Beacon, ClusterDissolved, Request
+
+
+def shared_log_backend(settings: LogSettings) -> Backend:
+    return Backend(partial(Relay, settings), _RelayFront, _RelayControl, _RelayNeighbours)
+
+
+class _RelayFront(Front):
+    def __init__(
+        self,
+        machine: Machine,
+        check_command: CheckCommand,
+        limits: Limits,
+        jobs: BackgroundJobs,
+        permissions: Permissions,
+    ) -> None:
+        super().__init__(machine, partial(_check_size, check_command), limits, jobs, permissions)
+        self._denied: dict[NodeId, tuple[int, int]] = {}
+        """Each client's last denied command, once a barrier has passed."""
+
+    def forget_silent(self, before: int) -> None:
+        super().forget_silent(before)
+        self._denied = {peer: key for peer, key in self._denied.items() if peer in self._clients}
+
+    def _may_be_opened_later(self, session: int) -> bool:
+        return self.permissions.is_ahead(session)
+
+    def _deny(self, client: NodeId, message: Request, claims: Claims, why: str) -> None:
+        key = (message.session, message.number)
+        if claims.locations and self._denied.get(client) != key:
+            # The command may name a reservation that another server has just made.
+            self.reads.after_barrier(client, 0, lambda: self._denied.update({client: key}))
+            self._not_taken(client, key, message.copy, "overloaded")
+        else:
+            super()._deny(client, message, claims, why)
+
+    def on_installed(self, machine: Machine) -> None:
+        super().on_installed(machine)
+        self._waiting.clear()  # the outcome is unknown: their sessions may have ended since
+
+
+def _check_size(check_command: CheckCommand, command: bytes) -> Checked:
+    if len(command) > COMMAND_BYTES_MAX:
+        raise InvalidRequest(f"On a shared log a command has at most {COMMAND_BYTES_MAX} bytes.")
+    return check_command(command)
+
+
+class _RelayControl(Control):
+    _node: Relay
+
+    def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
+        """Wait for a barrier: another server may just have revoked a name, or allowed it again."""
+        relay, term = self._node, self._node.term
+
+        def decide() -> None:
+            if relay.term != term:  # the client may have continued at another server
+                self.admin.ask_again(client, message, self._front.situation)
+            elif client == relay.self_id or client in self._front.clients:
+                # The rights of a client that has gone are not known any more.
+                self._decide(client, message, relay.now, term)
+
+        self._front.reads.after_barrier(client, message.number, decide)
+
+
+class _RelayNeighbours(Neighbours):
+    def _beacon_mark(self) -> bytes:
+        """Other relays compare it with their history, to notice a copy of the log."""
+        return self.presence.histories.mark()
+
+    def _on_peer_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
+        """Do nothing: the log names the servers, and holds the limits that all of them apply."""
+
+    def _on_dissolved(self, incoming: Incoming, message: ClusterDissolved, now: int) -> None:
+        """Do nothing: a cluster on a shared log never dissolves."""

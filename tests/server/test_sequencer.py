@@ -1,0 +1,113 @@
+"""A server works with any `Sequencer`, and never asks which one it has."""
+
+from __future__ import annotations
+
+import ast
+from collections.abc import Iterator
+from pathlib import Path
+from random import Random
+
+import pytest
+
+import distinv
+from distinv import config
+from distinv.core import events
+from distinv.core.sequencer import Sequencer
+from distinv.entry import NodeId
+from distinv.inventory.apply.machine import StateMachine
+from distinv.server.backend import Backend, consensus_backend
+from distinv.server.context import Settings, Startup
+from distinv.sharedlog.backend import shared_log_backend
+from distinv.sharedlog.relay import LogSettings
+from distinv.storage.memory import MemoryStorage
+from distinv.testing.simulator.hostile import Silent
+from distinv.wire.batch import OpenCommand
+from distinv.wire.endpoint import Endpoint
+from distinv.wire.seal import PlainSeal
+
+BACKENDS = {
+    "consensus": consensus_backend(Silent, joins=0),
+    "shared log": shared_log_backend(LogSettings("the log", lambda: ())),
+}
+
+
+def syntax_of(package: str) -> Iterator[tuple[str, ast.AST]]:
+    """Yield every syntax node of a package, with its file and line."""
+    paths = sorted((Path(distinv.__file__).parent / package).rglob("*.py"))
+    assert paths
+    for path in paths:
+        for node in ast.walk(ast.parse(path.read_text("utf-8"))):
+            yield f"{path.name}:{getattr(node, 'lineno', 0)}", node
+
+
+def test_the_server_imports_nothing_of_the_shared_log() -> None:
+    imports = [
+        (where, ast.unparse(node))
+        for where, node in syntax_of("server")
+        if isinstance(node, ast.Import | ast.ImportFrom)
+    ]
+    assert [where for where, text in imports if "sharedlog" in text] == []
+
+
+@pytest.mark.parametrize("package", ["server", "runtime"])
+def test_nothing_depends_on_the_class_of_the_sequencer(package: str) -> None:
+    """No `isinstance`, comparison, `case` or union type names an implementation."""
+    found = []
+    for where, node in syntax_of(package):
+        is_check = isinstance(node, ast.Call) and ast.unparse(node.func) == "isinstance"
+        if is_check or isinstance(node, ast.Compare | ast.MatchClass | ast.BinOp):
+            names = {each.id for each in ast.walk(node) if isinstance(each, ast.Name)}
+            if names & {"Node", "Replica", "Relay"}:
+                found.append(where)
+    assert found == []
+
+
+@pytest.fixture(params=BACKENDS.values(), ids=BACKENDS.keys())
+def blank(request: pytest.FixtureRequest) -> Iterator[Sequencer]:
+    """The sequencer of a server that has just started with an empty disk."""
+    backend: Backend = request.param
+    own, preset, random = NodeId(1), config.test(), Random(1)
+    endpoint = Endpoint(
+        self_id=own,
+        boot=1,
+        seal=PlainSeal(),
+        random=random,
+        timing=preset.timing,
+        limits=preset.limits,
+        payload_bytes=1_200,
+    )
+    settings, recovered = Settings("shop", "one", 3, "silent"), MemoryStorage().recover()
+    machine = StateMachine(":memory:", preset.limits)
+    node = backend.make_node(
+        Startup(own, settings, preset, recovered, machine, endpoint, random, now=0)
+    )
+    yield node
+    node.check()
+    machine.close()
+
+
+def test_a_blank_sequencer_knows_no_other_server(blank: Sequencer) -> None:
+    assert (blank.serving, blank.leader, blank.hears_leader()) == (False, None, False)
+    assert blank.other_voters() == ()
+    assert not blank.announced(lambda server: None)
+    assert not blank.announced_addresses()
+    assert blank.name_of(NodeId(2)) == "0000000000000002"
+    assert blank.time_us == 0
+
+
+def test_a_sequencer_that_does_not_serve_rejects_requests(blank: Sequencer) -> None:
+    commands = (OpenCommand(5, "till"),)
+    (rejected,) = blank.step(events.Submit(commands), 1)
+    assert isinstance(rejected, events.NotAppended)
+    assert rejected.commands == commands
+    (answer,) = blank.step(events.VoteChange(7, NodeId(2), votes=True), 1)
+    assert isinstance(answer, events.RequestAnswered)
+    assert (answer.ticket, answer.done) == (7, False)
+    assert blank.step(events.AppendNoop(), 1) == []
+
+
+def test_a_sequencer_is_identified_once_its_first_write_is_durable(blank: Sequencer) -> None:
+    (write,) = [each for each in blank.step(events.EndTurn(), 1) if isinstance(each, events.Write)]
+    assert not blank.identified
+    blank.step(events.Persisted(write.ticket), 2)
+    assert blank.identified
