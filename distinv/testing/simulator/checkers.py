@@ -7,7 +7,7 @@ answer once when it arrives.
 from __future__ import annotations
 
 from bisect import bisect
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
 
 from attrs import define, evolve
@@ -40,6 +40,10 @@ class Pledge:
     """The client's calls are counted as it makes them."""
     floor: Place
     """The last place in the history that anybody had been told of when the call began."""
+    protocol: int
+    """The protocol that the command needs."""
+    agreed: int
+    """`History.agreed` when the call began."""
 
 
 class History:
@@ -60,6 +64,8 @@ class History:
         """Per client: (issue, seq) of every answer, ascending in both."""
         self._digests: dict[int, str] = {}
         self._denied: list[tuple[int, int]] = []
+        self.leaders_protocols: Callable[[], Iterable[int]] = tuple
+        """Returns the agreed protocol as each serving leader knows it, even a deposed one."""
         self.answers = 0
         self.reads = 0
 
@@ -67,6 +73,11 @@ class History:
     def time_us(self) -> int:
         """Of the last entry."""
         return self.model.time_us
+
+    @property
+    def agreed(self) -> int:
+        """The newest protocol that no server may reject any more."""
+        return min([self.model.protocol, *self.leaders_protocols()])
 
     def on_leader(self, node: NodeId, boot: int, ballot: Ballot) -> None:
         """A process leads in `ballot`: nobody else ever does, not even its own next life."""
@@ -182,6 +193,14 @@ class History:
         if at < len(seqs) and seqs[at][1] <= seq:
             raise SafetyViolation(f"{pledge.client}: ({pledge.issue}, {seq}) before {seqs[at]}")
         seqs.insert(at, (pledge.issue, seq))
+
+    def on_version_mismatch(self, pledge: Pledge) -> None:
+        """Check that the cluster had not agreed on the protocol of a rejected command."""
+        if pledge.protocol <= pledge.agreed:
+            raise SafetyViolation(
+                f"{pledge.client} got VersionMismatch for a command of protocol {pledge.protocol}, "
+                f"but the cluster had agreed on protocol {pledge.agreed}"
+            )
 
     def on_unavailable(self, session: int, number: int) -> None:
         """A client was told that a command certainly had no effect, nor ever will."""

@@ -13,8 +13,15 @@ from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.client.stream import PendingCommand
 from distinv.credentials import Credential, make_claims
-from distinv.errors import HistoryMismatch, OutcomeUnknown, PermissionDenied, Unavailable
+from distinv.errors import (
+    HistoryMismatch,
+    OutcomeUnknown,
+    PermissionDenied,
+    Unavailable,
+    VersionMismatch,
+)
 from distinv.inventory.protocol import queries
+from distinv.inventory.protocol.commands import Command
 from distinv.inventory.protocol.outcomes import State
 from distinv.testing.simulator.blackboard import Level
 from distinv.testing.simulator.checkers import Pledge, SafetyViolation
@@ -184,7 +191,8 @@ class SimClient(Process):
         deadline = now + (patience_us or self._patience_us)
         self.issued += 1
         number = self.session.submit(call.encode(), now, deadline, call.idempotency_key)
-        self._calls[number] = Pledge(self.who, self.issued, world.history.told)
+        history, protocol = world.history, Command(call.operations).protocol
+        self._calls[number] = Pledge(self.who, self.issued, history.told, protocol, history.agreed)
         command = self.session._calls.get(number)
         assert isinstance(command, PendingCommand)
         self._commands[number] = command
@@ -257,6 +265,8 @@ class SimClient(Process):
         self.predates_restore = True
         for call in self._calls.values():
             call.floor = min(call.floor, self.world.history.told)
+            if isinstance(call, Pledge):
+                call.agreed = min(call.agreed, self.world.history.agreed)
         if self._watch is not None:
             self._watch.on_restore()
 
@@ -317,10 +327,13 @@ class SimClient(Process):
                 raise SafetyViolation(f"{self.who} has a false alarm: {completion.error}")
             if isinstance(completion.error, PermissionDenied) and self.denied:
                 self._begin_anew()
+            elif isinstance(completion.error, VersionMismatch) and isinstance(call, Pledge):
+                self.world.history.on_version_mismatch(call)
             elif not isinstance(completion.error, (Unavailable, OutcomeUnknown)):
                 raise SafetyViolation(f"{self.who}: {completion.error!r}")
             self.world.note(self.who, f"{type(completion.error).__name__}: {completion.error}")
-            if isinstance(completion.error, Unavailable | PermissionDenied) and command is not None:
+            not_applied = Unavailable | PermissionDenied | VersionMismatch
+            if isinstance(completion.error, not_applied) and command is not None:
                 self.world.history.on_unavailable(command.stream.session, command.number)
             return
         assert isinstance(completion.value, bytes)

@@ -166,6 +166,11 @@ class Simulation:
         """The cluster key of before, once it was changed."""
         self.copies: list[SimServer] = []
         """Of servers, started from a copy of their disks."""
+        self.world.history.leaders_protocols = lambda: [
+            server.engine.machine.agreement.protocol
+            for server in (*self.servers, *self.copies)
+            if server.engine is not None and server.leads
+        ]
         if recording is not None:
             recording.begin(self.world, self.servers, self.copies)
         self.processes: list[Process] = [*self.servers, *self.clients]

@@ -1,0 +1,54 @@
+"""The simulator accepts `VersionMismatch` only before the cluster has agreed on the protocol."""
+
+import pytest
+from attrs import evolve
+
+from distinv.inventory.protocol import commands
+from distinv.server.front import Front
+from distinv.testing.simulator.plan import draw_plan
+from distinv.testing.simulator.simulation import Outcome, simulate
+
+
+@pytest.fixture(autouse=True)
+def ship_needs_protocol_2(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 2)
+
+
+def run(seed: int) -> Outcome:
+    """Run three servers without faults, briefly."""
+    plan = draw_plan(seed, hostile=False)
+    plan = evolve(
+        plan, faults=(), servers=3, late=(), think_us=5_000, duration_us=10**6, events=1_500
+    )
+    return simulate(seed, plan=plan, trace=True)
+
+
+def first_failure() -> str:
+    return next(failure for seed in range(20) if (failure := run(seed).failure))
+
+
+def test_version_mismatch_before_the_agreement_passes(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 99)
+    outcome = run(0)
+    assert outcome.failure == ""
+    assert any("VersionMismatch" in line for line in outcome.lines)
+
+
+def test_version_mismatch_after_the_agreement_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    def acceptable(front, client, message, claims):
+        if not message.command or front._check_command(message.command).protocol == 1:
+            return True
+        front._not_taken(
+            client, (message.session, message.number), message.copy, "version_mismatch"
+        )
+        return False
+
+    monkeypatch.setattr(Front, "_acceptable", acceptable)
+    assert "but the cluster had agreed on protocol 3" in first_failure()
+
+
+def test_version_mismatch_of_an_applied_command_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    acceptable = Front._acceptable
+    monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 99)
+    monkeypatch.setattr(Front, "_acceptable", lambda *arguments: acceptable(*arguments) or True)
+    assert "was denied, but took effect" in first_failure()
