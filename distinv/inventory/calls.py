@@ -1,13 +1,10 @@
-"""The former name of `distinv.api.calls`. Programs should import `distinv.calls`."""
+"""The deprecated name of `distinv.calls`."""
 
-from typing import Any
+from typing import TYPE_CHECKING
 
-from distinv.api import calls
+from distinv._util.deprecation import deprecated_aliases
 
+if TYPE_CHECKING:
+    from distinv.api.calls import *  # noqa: F403
 
-def __getattr__(name: str) -> Any:
-    return getattr(calls, name)
-
-
-def __dir__() -> list[str]:
-    return dir(calls)
+deprecated_aliases(__name__, moved_to=["distinv.calls", "distinv.api.calls"])
