@@ -12,7 +12,6 @@ from distinv.cli.options import Commands, add_json, run_on
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE
 from distinv.errors import ConfigError
-from distinv.model import datetime_of
 
 if TYPE_CHECKING:
     from distinv.runtime.founding import Rescued
@@ -155,6 +154,8 @@ def _recover(options: argparse.Namespace) -> int:
 
 
 def _tell(options: argparse.Namespace, found: Rescued, done: str) -> int:
+    from distinv.model import datetime_of
+
     found_at = datetime_of(found.time_us)
     if found.warning:
         say(f"distinv: warning: {found.warning}", to=sys.stderr)
