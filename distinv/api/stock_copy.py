@@ -12,7 +12,8 @@ from heapq import nsmallest
 from typing import Literal, TypeAlias
 
 from distinv.api.values import item_of, location_of
-from distinv.api.watching import changes_of, effects_of
+from distinv.api.watching import changes_of
+from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import Effect, Kind
 from distinv.inventory.protocol.outcomes import CountRow, ThresholdRow
 from distinv.inventory.protocol.queries import History, HistoryRow

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Literal, TypeVar
+from typing import Literal
 
 from attrs import evolve, frozen
 
@@ -69,7 +69,7 @@ def _error_of(refused: Refused) -> Refusal:
         case outcomes.ClosedState(state=state):
             if kind is errors.ReservationExpired:
                 return errors.ReservationExpired(message, state="expired", seq=seq)
-            return errors.ReservationClosed(message, state=_name_of(state, _STATES), seq=seq)
+            return errors.ReservationClosed(message, state=_STATES.get(state, ""), seq=seq)
         case outcomes.CurrentLevel(level=row):
             return errors.StaleVersion(message, current=level_of(row, seq), seq=seq)
         case outcomes.CurrentVersion(version=version):
@@ -150,18 +150,6 @@ _COUNT_STATES: dict[int, Literal["open", "applied", "discarded"]] = {
 }
 
 
-_Name = TypeVar("_Name", bound=str)
-
-
-def _name_of(state: int, names: dict[int, _Name]) -> _Name:
-    """Raises VersionMismatch for a state of a later release."""
-    if state not in names:
-        raise errors.VersionMismatch(
-            f"The servers know a state {state} that this release does not: upgrade this client."
-        )
-    return names[state]
-
-
 def state_number(name: str) -> int:
     """Raises InvalidRequest."""
     for number, known in _STATES.items():
@@ -173,10 +161,12 @@ def state_number(name: str) -> int:
 
 
 def reservation_of(row: outcomes.ReservationRow, as_of: int) -> Reservation:
+    """A state of a later release is presented as an open one that sets nothing aside."""
+    lines = row.lines if row.state in _STATES else ()
     return Reservation(
         row.id,
-        _name_of(row.state, _STATES),
-        tuple(Line(sku, quantity, location) for sku, location, quantity in row.lines),
+        _STATES.get(row.state, "held"),
+        tuple(Line(sku, quantity, location) for sku, location, quantity in lines),
         datetime_of(row.deadline_us) if row.deadline_us else None,
         datetime_of(row.created_us),
         row.reference or None,
@@ -194,7 +184,7 @@ def count_of(row: outcomes.CountRow, as_of: int) -> Count:
     return Count(
         row.id,
         row.location,
-        _name_of(row.state, _COUNT_STATES),
+        _COUNT_STATES.get(row.state, "open"),
         tuple(map(count_line_of, row.lines)),
         datetime_of(row.created_us),
         row.reference or None,

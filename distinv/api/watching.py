@@ -23,7 +23,8 @@ from distinv.api.values import (
     low_stock_of,
     reservation_of,
 )
-from distinv.errors import InvalidRequest, StorageError, VersionMismatch, WatchCompacted
+from distinv.errors import InvalidRequest, WatchCompacted
+from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import (
     DEFAULT_REASONS,
     KIND_NAMES,
@@ -32,7 +33,6 @@ from distinv.inventory.protocol.history import (
     Kind,
     LineEffect,
     Record,
-    decode_effects,
     ledger_rows,
 )
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow, ThresholdRow
@@ -260,18 +260,6 @@ def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> 
     if not answer.rows:  # the token's own row should have come again
         return linearizable
     return row_checksum(answer.rows[0].time_us, answer.rows[0].body) != token.checksum
-
-
-def effects_of(row: HistoryRow) -> tuple[Effect, ...]:
-    """Raises VersionMismatch."""
-    try:
-        return decode_effects(row.seq, row.body)
-    except StorageError:
-        raise VersionMismatch(
-            f"What happened at seq {row.seq} cannot be read: the servers run a later release; "
-            "upgrade this client.",
-            seq=row.seq,
-        ) from None
 
 
 def changes_of(

@@ -28,7 +28,7 @@ from distinv.files.exporting import ConsistentExport
 from distinv.files.import_rows import kind_of
 from distinv.files.importing import Batch, Import, open_import
 from distinv.files.table import ReadingOptions
-from distinv.inventory.protocol.history import decode_effects
+from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Count, ExportReport, ImportReport, Location
@@ -222,7 +222,7 @@ def _settle(
             if inventory._is_partitioned:
                 raise
             (row,) = (inventory._ask(asks.command_at(used.original_seq), {})).rows
-            job.settled(batch, decode_effects(row.seq, row.body))
+            job.settled(batch, effects_of(row))
             return
         except (Rejected, NotFound, InvalidRequest) as refusal:
             # Without a seq, a server has refused the command as a whole, such as for its size.

@@ -27,7 +27,8 @@ from distinv.files.writing import (
     spreadsheet_rows,
     write_rows,
 )
-from distinv.inventory.protocol.history import Kind, decode_effects
+from distinv.inventory.protocol.compatibility import effects_of
+from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import HistoryRow
 from distinv.inventory.state.digest import digest_of
@@ -108,7 +109,7 @@ class ConsistentExport:
     def correct(self, history: Iterable[HistoryRow]) -> None:
         """What happened since the first page, in order."""
         for entry in history:
-            for effect in decode_effects(entry.seq, entry.body):
+            for effect in effects_of(entry):
                 if effect.item is not None and self.needs_items:
                     self.describe([effect.item], entry.seq)
                 if self.what == "levels":

@@ -26,7 +26,6 @@ from attrs import frozen
 from msgspec.structs import replace
 
 from distinv.api import asks
-from distinv.api.watching import effects_of
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
@@ -38,6 +37,7 @@ from distinv.errors import (
     UnknownReservation,
 )
 from distinv.inventory.protocol.commands import About, Fulfill, Release
+from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import KeyUse, Record, accepted_again
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS

@@ -438,8 +438,8 @@ class Front:
 # replicated state is the same whoever asks.
 
 
-REASONS_SINCE = 2
-"""The protocol since which a refusal has a reason and values, and the client makes the words."""
+PERMISSIONS_SINCE = 2
+"""The protocol since which clients know the reason `permission_denied`."""
 
 
 class EarlierClients:
@@ -451,13 +451,9 @@ class EarlierClients:
         """The message, or what says the same to this client."""
         kind = type(message)
         if kind is NotTaken and message.reason == "permission_denied":
-            earlier = self._protocol_of(client) < REASONS_SINCE
+            earlier = self._protocol_of(client) < PERMISSIONS_SINCE
             return replace(message, reason="invalid_request") if earlier else message
         if (kind is not Reply and kind is not Answer) or self._protocol_of(client) >= MARKS_SINCE:
             return message
-        result = message.result
-        if self._protocol_of(client) < REASONS_SINCE:
-            result = (machine.result_in_words if kind is Reply else machine.answer_in_words)(result)
-        if kind is Answer:
-            result = machine.answer_for_protocol_2(result)
-        return message if result is message.result else replace(message, result=result)
+        convert = machine.result_for_protocol_2 if kind is Reply else machine.answer_for_protocol_2
+        return replace(message, result=convert(message.result))

@@ -105,16 +105,12 @@ class Machine(Protocol):
     def result(self, session: int, number: int) -> bytes | None: ...
     def session_of_nonce(self, nonce: int) -> int | None: ...
     def query(self, data: bytes) -> bytes: ...
-    def result_in_words(self, result: bytes) -> bytes:
-        """A result as clients read it that speak protocol 1."""
-        ...
-
-    def answer_in_words(self, answer: bytes) -> bytes:
-        """The same of what `query` has answered."""
+    def result_for_protocol_2(self, result: bytes) -> bytes:
+        """Re-encode a result for a client of protocol 1 or 2."""
         ...
 
     def answer_for_protocol_2(self, answer: bytes) -> bytes:
-        """An answer of `query` without the fields that protocol 3 has added."""
+        """Re-encode an answer of `query` for a client of protocol 1 or 2."""
         ...
 
     @property

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from distinv import config
-from distinv.api import asks, calls
+from distinv.api import asks
 from distinv.api.watching import Watch
 from distinv.config import Limits
 from distinv.core.events import ServerState
@@ -25,14 +25,12 @@ from distinv.entry import (
     VoterSet,
     make_entry,
 )
-from distinv.errors import InvalidRequest, StorageError, VersionMismatch
+from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.check import every_problem
 from distinv.inventory.database.schema import read_state
 from distinv.inventory.protocol import queries
-from distinv.inventory.protocol.commands import NOTHING
 from distinv.inventory.protocol.history import Effect
-from distinv.inventory.protocol.outcomes import Accepted, ReservationRow, encode_outcome
 from distinv.model import Change, Progress
 from distinv.testing.fuzzing.bounds import endpoint_sizes
 from distinv.testing.fuzzing.copies import forged, head_of, opened, worked_copy
@@ -387,19 +385,6 @@ def test_an_answer_to_another_question_is_refused(answer: queries.Answer) -> Non
     """AttributeError and IndexError reached the caller."""
     with pytest.raises(InvalidRequest):
         asks.level("apple").value(queries.encode_answer(answer))
-
-
-def test_a_state_of_a_later_release_is_said_to_be_one() -> None:
-    """KeyError reached the caller, and so it did with the next two."""
-    row = ReservationRow(1, 9, (("apple", "main", 1),), 1, 1, "", "till", 1)
-    with pytest.raises(VersionMismatch, match="upgrade this client"):
-        calls.commit(1).value(encode_outcome(Accepted(1, 1, reservations=(row,))))
-
-
-def test_a_change_of_a_later_release_ends_a_watch_in_words() -> None:
-    effect = Effect(99, NOTHING, (), None, None)
-    with pytest.raises(VersionMismatch, match="upgrade this client"):
-        watched(effect)
 
 
 def test_a_command_without_effects_is_no_change() -> None:

@@ -18,6 +18,7 @@ from distinv.errors import InsufficientStock, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import SCHEMA_VERSION, TABLES_VERSION
 from distinv.inventory.protocol import refusals
+from distinv.inventory.protocol.compatibility import outcome_for_protocol_2
 from distinv.inventory.protocol.outcomes import (
     Accepted,
     Declined,
@@ -25,7 +26,6 @@ from distinv.inventory.protocol.outcomes import (
     Trimmed,
     decode_outcome,
     encode_within,
-    for_protocol_1,
 )
 from distinv.inventory.protocol.refusals import Reason, reason_of, text_of
 from distinv.wire.batch import Agreement
@@ -89,8 +89,8 @@ def test_other_words_change_nothing_in_the_state(monkeypatch: pytest.MonkeyPatch
 def test_clients_of_the_first_release_are_told_the_same() -> None:
     """Their results are the very bytes that it gave them."""
     (_, before), (_, now) = play("é", 1), play("é", 2)
-    assert [for_protocol_1(result) for result in now] == before
-    assert [for_protocol_1(result) for result in before] == before
+    assert [outcome_for_protocol_2(result) for result in now] == before
+    assert [outcome_for_protocol_2(result) for result in before] == before
 
 
 def test_a_reason_of_a_later_release_is_told_by_the_class_of_the_error() -> None:

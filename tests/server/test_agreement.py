@@ -152,7 +152,7 @@ EARLIER, PRESENT = NodeId(1), NodeId(2)
 
 
 def test_only_clients_of_earlier_releases_are_told_in_words(machine: StateMachine) -> None:
-    clients = EarlierClients({EARLIER: 1, PRESENT: 2}.__getitem__)
+    clients = EarlierClients({EARLIER: 2, PRESENT: 3}.__getitem__)
     result, key = refused(machine)
     resolved = machine.query(asks.resolve(key).encode())
     level = machine.query(asks.list_levels().encode())

@@ -59,6 +59,7 @@ from distinv.inventory.database.snapshot import (
     write_snapshot,
 )
 from distinv.inventory.permissions import why_not, why_not_read, why_not_there
+from distinv.inventory.protocol import compatibility
 from distinv.inventory.protocol.commands import (
     Command,
     decode_command_untrusted,
@@ -72,16 +73,12 @@ from distinv.inventory.protocol.outcomes import (
     Trimmed,
     Voided,
     encode_within,
-    for_protocol_1,
 )
 from distinv.inventory.protocol.queries import (
     AskDigest,
     AskHistory,
     DigestValue,
     Failure,
-    History,
-    Resolved,
-    decode_answer,
     decode_query_untrusted,
     encode_answer,
     encode_query,
@@ -514,24 +511,13 @@ class StateMachine:
             return encode_answer(Failure(self.seq, TooManyLines.code, message))
         return answer
 
-    def result_in_words(self, result: bytes) -> bytes:
-        """A result as clients read it that speak protocol 1."""
-        return for_protocol_1(result)
-
-    def answer_in_words(self, answer: bytes) -> bytes:
-        """The same of an answer of `query`: what became of a key may be a refusal."""
-        found = decode_answer(answer)
-        if not isinstance(found, Resolved):
-            return answer
-        return encode_answer(msgspec.structs.replace(found, outcome=for_protocol_1(found.outcome)))
+    def result_for_protocol_2(self, result: bytes) -> bytes:
+        """Re-encode a result for a client of protocol 1 or 2."""
+        return compatibility.outcome_for_protocol_2(result)
 
     def answer_for_protocol_2(self, answer: bytes) -> bytes:
-        """Older clients reject an answer with fields that they do not know."""
-        found = decode_answer(answer)
-        if not isinstance(found, History):
-            return answer
-        tag = History.__struct_config__.tag
-        return _encode((tag, found.seq, found.cluster, found.oldest, found.end, found.rows))
+        """Re-encode an answer of `query` for a client of protocol 1 or 2."""
+        return compatibility.answer_for_protocol_2(answer)
 
     def _at_now(self) -> Reader:
         self._reader.seq = self.seq

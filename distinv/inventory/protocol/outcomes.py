@@ -11,9 +11,10 @@ from typing import TypeAlias
 
 import msgspec
 
-from distinv.errors import InvalidRequest
+from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.refusals import Value, text_of
+from distinv.inventory.protocol.tolerant import decode_tolerantly
 from distinv.model import AttributeValue
 
 
@@ -201,9 +202,7 @@ Executed: TypeAlias = Accepted | Refused | Declined
 Recorded: TypeAlias = Outcome | Declined
 
 _encode = msgspec.msgpack.Encoder().encode
-_DECLINED = bytes([5])
-"""Its tag, the second byte of the array."""
-_decode = msgspec.msgpack.Decoder(Recorded).decode
+_decoder = msgspec.msgpack.Decoder(Recorded)
 
 
 def encode_outcome(outcome: Outcome) -> bytes:
@@ -224,14 +223,23 @@ def encode_within(outcome: Recorded, most_bytes: int) -> bytes:
     return _encode(Trimmed(outcome.seq, outcome.time_us, "", outcome.replayed))
 
 
+def decode_recorded(data: bytes) -> Recorded:
+    """Decode an outcome that the store has kept. Raises StorageError."""
+    try:
+        outcome: Recorded = _decoder.decode(data)
+    except (msgspec.MsgspecError, ValueError) as error:
+        raise StorageError(f"The store is damaged: invalid result of a session: {error}.") from None
+    return outcome
+
+
 def decode_outcome(data: bytes) -> Outcome:
-    """Decode what a server answered, or recorded; a refusal gets its words here.
+    """Decode a server's reply, which may be of a later release; a refusal gets its text here.
 
     Raises InvalidRequest when it is not an outcome.
     """
     try:
-        outcome: Recorded = _decode(data)
-    except (msgspec.MsgspecError, ValueError):
+        outcome: Recorded = decode_tolerantly(_decoder, data)
+    except ValueError:
         raise InvalidRequest("The answer is not an outcome.") from None
     return in_words(outcome) if isinstance(outcome, Declined) else outcome
 
@@ -245,8 +253,3 @@ def in_words(declined: Declined) -> Refused:
         declined.detail,
         declined.operation,
     )
-
-
-def for_protocol_1(data: bytes) -> bytes:
-    """An encoded outcome as clients read it that speak no later protocol."""
-    return encode_outcome(decode_outcome(data)) if data[1:2] == _DECLINED else data

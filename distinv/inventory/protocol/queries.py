@@ -41,6 +41,7 @@ from distinv.inventory.protocol.rules import (
     check_sku,
     check_text,
 )
+from distinv.inventory.protocol.tolerant import decode_tolerantly
 
 # --- questions --------------------------------------------------------------------------------
 
@@ -425,8 +426,8 @@ def encode_answer(answer: Answer) -> bytes:
 def decode_answer(data: bytes) -> Answer:
     """Decode what a server answered. Raises InvalidRequest when it is not an answer."""
     try:
-        answer: Answer = _answer_decoder.decode(data)
-    except (msgspec.MsgspecError, ValueError):
+        answer: Answer = decode_tolerantly(_answer_decoder, data)
+    except ValueError:
         raise InvalidRequest("The answer cannot be read.") from None
     return answer
 

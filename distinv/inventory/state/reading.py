@@ -27,7 +27,7 @@ from distinv.inventory.protocol.outcomes import (
     State,
     ThresholdRow,
     Trimmed,
-    decode_outcome,
+    decode_recorded,
     encode_within,
 )
 from distinv.inventory.protocol.queries import (
@@ -130,7 +130,7 @@ class Reader:
         Of an accepted one only the place is recorded: the ledger tells the rest again.
         """
         result = self._sessions.result(session, number)
-        outcome = None if result is None else decode_outcome(result)
+        outcome = None if result is None else decode_recorded(result)
         if not isinstance(outcome, Trimmed) or outcome.code:
             return result
         record = self._tables.ledger.record(outcome.seq)

@@ -1,0 +1,46 @@
+"""Decoding of what a server of a later release sends.
+
+A later release may append fields to a struct, and add members to an optional union. The structs
+reject both, as the store needs them to; a client ignores them.
+"""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import Any
+
+import msgspec
+from msgspec.inspect import StructType, Type, UnionType, VarTupleType, type_info
+
+
+def decode_tolerantly(decoder: msgspec.msgpack.Decoder[Any], data: bytes) -> Any:
+    """Decode `data` without its unknown parts. Raises ValueError if the rest is invalid."""
+    try:
+        try:
+            return decoder.decode(data)
+        except msgspec.ValidationError:
+            known = _known_part(msgspec.msgpack.decode(data), _type_of(decoder))
+            return decoder.decode(msgspec.msgpack.encode(known))
+    except (msgspec.MsgspecError, RecursionError, TypeError) as error:
+        raise ValueError(str(error)) from error
+
+
+@cache
+def _type_of(decoder: msgspec.msgpack.Decoder[Any]) -> Type:
+    return type_info(decoder.type)
+
+
+def _known_part(value: Any, expected: Type) -> Any:
+    """Return `value` without trailing fields, and with None for a struct of an unknown tag."""
+    if not isinstance(value, list) or not value:
+        return value
+    if isinstance(expected, VarTupleType):
+        return [_known_part(each, expected.item_type) for each in value]
+    choices = expected.types if isinstance(expected, UnionType) else (expected,)
+    structs = [each for each in choices if isinstance(each, StructType)]
+    for struct in structs:
+        if struct.tag in (None, value[0]):
+            start = 0 if struct.tag is None else 1
+            fields = zip(value[start:], struct.fields, strict=False)
+            return value[:start] + [_known_part(each, field.type) for each, field in fields]
+    return None if structs else value

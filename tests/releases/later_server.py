@@ -1,0 +1,70 @@
+"""`distinv serve` as a later release might be: today's code, with formats that have grown.
+
+Every struct of outcomes, answers and the history has one more field. Every effect that may have a
+new kind has one, and a subject of a new type if it had none. A reservation with the reference
+"waiting" is reported in a new state.
+"""
+
+from __future__ import annotations
+
+import ast
+import runpy
+import sys
+from importlib.machinery import PathFinder, SourceFileLoader
+
+from msgspec.structs import replace
+
+GROWN = [f"distinv.inventory.protocol.{name}" for name in ("outcomes", "queries", "history")]
+SUBJECT = "\nSubject: TypeAlias = "
+NEW_SUBJECT = f"\nclass NewSubject(ArrayStruct, frozen=True, tag=99): pass{SUBJECT}NewSubject | "
+NEW = 100
+"""Added to the number of a kind or of a state."""
+
+
+class GrowingLoader(SourceFileLoader):
+    @classmethod
+    def find_spec(cls, name, path, target=None):
+        if name not in GROWN:
+            return None
+        spec = PathFinder.find_spec(name, path)
+        spec.loader = cls(name, spec.origin)
+        return spec
+
+    def get_code(self, fullname):
+        tree = ast.parse(self.get_source(fullname).replace(SUBJECT, NEW_SUBJECT))
+        for node in tree.body:
+            bases = map(ast.unparse, getattr(node, "bases", ()))
+            if "ArrayStruct" in bases:
+                node.body += ast.parse("new_field: int = 7").body
+        return compile(tree, self.path, "exec")
+
+
+def record_new_kinds() -> None:
+    from distinv.inventory.apply.transaction import Transaction
+    from distinv.inventory.protocol import history
+    from distinv.inventory.protocol.history import Kind
+
+    kept = {Kind.DELETE_ITEM, Kind.DELETE_LOCATION, Kind.KEY, *history.SIGNALS}
+    for kind in set(Kind) - kept:
+        history.KIND_NAMES[kind + NEW] = f"new_{kind.name.lower()}"
+    history.DEFAULT_REASONS[Kind.SHIP + NEW] = "damaged"
+    record = Transaction.record
+
+    def record_as_new(transaction, *arguments, **keywords) -> None:
+        record(transaction, *arguments, **keywords)
+        kind, about, lines, item, place, subject = (*transaction.effects.pop(), None)[:6]
+        if getattr(subject, "reference", "") == "waiting":
+            subject = transaction.subjects[-1] = replace(subject, state=NEW)
+        kind = kind if kind in kept else kind + NEW
+        lines = [(*line, 7) for line in lines]
+        transaction.effects.append(
+            (kind, about, lines, item, place, subject or history.NewSubject(), 7)
+        )
+
+    Transaction.record = record_as_new
+
+
+if __name__ == "__main__":
+    sys.meta_path.insert(0, GrowingLoader)
+    record_new_kinds()
+    runpy.run_module("distinv", run_name="__main__")

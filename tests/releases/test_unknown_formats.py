@@ -1,0 +1,192 @@
+"""Kinds, states, subjects and fields that are newer than the client which meets them."""
+
+from __future__ import annotations
+
+from zlib import crc32
+
+import pytest
+from msgspec.msgpack import decode, encode
+
+from distinv.api import asks, calls
+from distinv.api.stock_copy import StockCopy
+from distinv.errors import (
+    InvalidRequest,
+    Rejected,
+    ReservationClosed,
+    StorageError,
+    VersionMismatch,
+)
+from distinv.inventory.protocol import history
+from distinv.inventory.protocol.commands import NOTHING, About
+from distinv.inventory.protocol.compatibility import (
+    PROTOCOL_2_FIELDS,
+    answer_for_protocol_2,
+    effects_of,
+    outcome_for_protocol_2,
+)
+from distinv.inventory.protocol.history import Effect, Kind, LineEffect, decode_effects
+from distinv.inventory.protocol.outcomes import (
+    Accepted,
+    ClosedState,
+    CountRow,
+    CountState,
+    Declined,
+    ItemRow,
+    LocationRow,
+    Refused,
+    ReservationRow,
+    State,
+    ThresholdRow,
+    decode_outcome,
+    decode_recorded,
+)
+from distinv.inventory.protocol.queries import Counts, History, HistoryRow, decode_answer
+from distinv.inventory.protocol.refusals import Reason
+
+NEW = 99
+"""The number of a kind, a state or a tag that no release has."""
+MOVED = (LineEffect("A", "main", -2, 8, 1, 3, 0),)
+UNMOVED = (LineEffect("A", "main", 0, 8, 1, 3, 0),)
+ITEM = ItemRow("A", "Apple", "each", 0, {}, False, 1)
+
+
+def reservation(state: int) -> ReservationRow:
+    return ReservationRow(1, state, (("A", "main", 1),), 0, 1, "", "till", 1)
+
+
+def count(state: int) -> CountRow:
+    return CountRow(1, "main", state, (), 1, "", 1)
+
+
+def history_of(*effects: object) -> History:
+    return History(1, 7, 0, (1, 0), (HistoryRow(1, 0, 1, "till", encode(effects)),))
+
+
+def in_the_client(effect: Effect) -> tuple[Effect, ...]:
+    return effects_of(history_of(effect).rows[0])
+
+
+def for_protocol_2(effect: Effect) -> tuple[Effect, ...]:
+    """Return what a server sends that knows the new kind, and its default reason."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(history.KIND_NAMES, NEW, "write_off")
+        patch.setitem(history.DEFAULT_REASONS, NEW, "damaged")
+        answer = decode_answer(answer_for_protocol_2(encode(history_of(effect))))
+    return decode_effects(1, answer.rows[0].body)
+
+
+both_ways = pytest.mark.parametrize("seen", [in_the_client, for_protocol_2])
+
+
+@both_ways
+@pytest.mark.parametrize(
+    ("lines", "subject", "kinds"),
+    [
+        (MOVED, None, [Kind.ADJUST]),
+        (MOVED, reservation(State.COMMITTED), [Kind.ADJUST]),
+        (UNMOVED, reservation(State.HELD), [Kind.RESERVE]),
+        (UNMOVED, reservation(State.COMMITTED), [Kind.COMMIT]),
+        (UNMOVED, reservation(State.RELEASED), [Kind.RELEASE]),
+        (UNMOVED, reservation(NEW), [Kind.RESERVE]),
+        (UNMOVED, None, [Kind.RESERVE]),
+        ((), count(CountState.OPEN), [Kind.RECORD_COUNT]),
+        ((), ThresholdRow("A", 1, 2), [Kind.SET_THRESHOLDS]),
+        ((), reservation(NEW), []),
+        ((), None, []),
+    ],
+)
+def test_new_kind_is_replaced_by_the_closest_and_keeps_its_lines(seen, lines, subject, kinds):
+    effects = seen(Effect(NEW, About(reference="order"), lines, None, None, subject))
+    assert [effect.kind for effect in effects] == kinds
+    assert all((each.lines, each.about.reference) == (lines, "order") for each in effects)
+
+
+@both_ways
+def test_new_kind_that_moves_stock_and_changes_the_catalogue_does_both_in_a_copy(seen) -> None:
+    copy = StockCopy()
+    copy.apply(history_of(*seen(Effect(NEW, NOTHING, MOVED, ITEM, LocationRow("main", True, 1)))))
+    assert (copy.items["A"].name, copy.available("A")) == ("Apple", 4)
+
+
+@pytest.mark.parametrize(
+    ("seen", "given", "reason"),
+    [(in_the_client, "", "other"), (for_protocol_2, "", "damaged"), (for_protocol_2, "x", "x")],
+)
+def test_substitute_kind_does_not_bring_its_default_reason(seen, given: str, reason: str) -> None:
+    (effect,) = seen(Effect(NEW, About(given), MOVED, None, None))
+    assert effect.about.reason == reason
+
+
+@pytest.mark.parametrize(
+    "grown",
+    [
+        (NEW, ("other",), MOVED, None, None),
+        (Kind.ADJUST, ("other",), MOVED, None, None, (NEW, "subject")),
+        (Kind.ADJUST, ("other",), MOVED, None, None, None, "field"),
+        (Kind.ADJUST, ("other", "", "", None, "field"), MOVED, None, None),
+        (Kind.ADJUST, ("other",), [[*decode(encode(MOVED[0])), *["field"] * 9]], None, None),
+    ],
+)
+def test_store_rejects_a_row_that_a_client_tolerates(grown: tuple[object, ...]) -> None:
+    (row,) = history_of(grown).rows
+    assert effects_of(row) == (Effect(Kind.ADJUST, About("other"), MOVED, None, None),)
+    with pytest.raises(StorageError):
+        decode_effects(row.seq, row.body)
+
+
+def test_store_rejects_an_outcome_that_a_client_tolerates() -> None:
+    grown = encode([*decode(encode(Accepted(1, 1))), *["field"] * 9])
+    assert decode_outcome(grown) == Accepted(1, 1)
+    with pytest.raises(StorageError):
+        decode_recorded(grown)
+
+
+@pytest.mark.parametrize("body", [b"\xc1", encode([[1]]), encode([[1, [], [[1]], None, None]])])
+def test_damaged_row_is_reported_by_the_client_and_does_not_stop_the_server(body: bytes) -> None:
+    damaged = History(1, 7, 0, (1, 0), (HistoryRow(1, 0, 1, "till", body),))
+    (row,) = decode_answer(answer_for_protocol_2(encode(damaged))).rows
+    with pytest.raises(VersionMismatch, match="upgrade this client"):
+        effects_of(row)
+
+
+@pytest.mark.parametrize("data", [encode([NEW, 1]), encode([1, "seq"]), b"\x91" * 100_000])
+def test_tolerant_decoding_still_rejects_what_is_no_outcome(data: bytes) -> None:
+    with pytest.raises(InvalidRequest):
+        decode_outcome(data)
+
+
+def test_rejection_of_a_later_release_is_raised_without_its_detail() -> None:
+    outcome = encode(Declined(5, 1, "new_code", NEW, (), (NEW, "detail")))
+    with pytest.raises(Rejected) as raised:
+        calls.ship({"A": 1}).value(outcome)
+    assert raised.value.seq == 5
+
+
+def test_new_states_are_open_ones_that_set_nothing_aside() -> None:
+    outcome = encode(Accepted(1, 1, reservations=(reservation(NEW),)))
+    (row,) = decode_recorded(outcome_for_protocol_2(outcome)).reservations
+    found = calls.commit(1).value(outcome)
+    assert (row.state, row.lines, found.state, found.lines) == (State.HELD, (), "held", ())
+
+    answer = encode(Counts(1, (count(NEW),)))
+    assert decode_answer(answer_for_protocol_2(answer)).counts == (count(CountState.OPEN),)
+    assert asks.get_count(1).value(answer).state == "open"
+
+    closed = encode(Refused(1, 1, ReservationClosed.code, "Closed.", ClosedState(NEW)))
+    assert decode_recorded(outcome_for_protocol_2(closed)).detail is None
+    with pytest.raises(ReservationClosed):
+        calls.commit(1).value(closed)
+
+
+def test_protocol_2_gets_the_text_of_a_newer_reason() -> None:
+    declined = Declined(1, 1, "stale_version", Reason.UNIT_CHANGED, ("A",))
+    assert "another unit" in decode_recorded(outcome_for_protocol_2(encode(declined))).message
+
+
+def test_fields_of_protocol_2_never_change() -> None:
+    """A struct may grow at its end only. Compute the checksum again only after a rename."""
+    layout = sorted(
+        (cls.__name__, cls.__struct_config__.tag, cls.__struct_fields__[:number])
+        for cls, number in PROTOCOL_2_FIELDS.items()
+    )
+    assert crc32(encode(layout)) == 4076221017
