@@ -1,10 +1,9 @@
 """The oldest dependencies that pyproject.toml promises, as constraints for pip.
 
-    python tests/lower_bounds.py pyproject.toml > oldest.txt
+    python tools/lower_bounds.py pyproject.toml > oldest.txt
     python -m pip install --constraint oldest.txt '.[test]'
 
-Used by the test beside this file and by `.ci/run`, before anything is installed: so this file knows
-the standard library only.
+`.ci/run` uses this before anything is installed, so it needs only the standard library.
 """
 
 from __future__ import annotations
