@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
-from heapq import heappop, heappush
 from random import Random
 
 from attrs import define, field
 
 from distinv.client.open_calls import Completion
-from distinv.client.session import ClientSession
-from distinv.config import MILLISECOND, SECOND, Limits, Timing
+from distinv.config import MILLISECOND, SECOND, Config, Limits, Timing
 from distinv.entry import Ballot, NodeId
+from distinv.testing.virtual_hosts import CLUSTER, Client
+from distinv.testing.virtual_network import EndpointHost, Faults, VirtualNetwork
 from distinv.transport.api import Address
 from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.endpoint import Endpoint, LinkReset
+from distinv.wire.endpoint import EndpointEvent, Incoming, LinkReset
 from distinv.wire.messages import (
     Answer,
     Beacon,
@@ -42,7 +42,6 @@ from distinv.wire.messages import (
 )
 from distinv.wire.seal import KeySeal, PlainSeal
 
-CLUSTER = "shop"
 CLUSTER_ID = 77
 CLIENT_ADDRESS: Address = ("10.0.0.100", 5000)
 VOID = b"void"
@@ -100,16 +99,17 @@ Intercept = Callable[["FakeServer", NodeId, Message], bool]
 """Sees every message first; True: nothing else is to be done with it."""
 
 
-class FakeServer:
+class FakeServer(EndpointHost):
     """Takes commands only while it is the world's leader, and applies them at once."""
+
+    alive = True
+    """Tests set this. A server that is down keeps its address."""
 
     def __init__(self, world: World, number: int, key: bytes | None = None) -> None:
         self.world = world
         self.node = NodeId(number)
         self.name = f"server-{number}"
-        self.address: Address = (f"10.0.0.{number}", 4747)
         self.cluster_id = CLUSTER_ID
-        self.alive = True
         self.gone = ClusterDissolved(CLUSTER, -1, 0)
         """What is said to those who still belong to that cluster."""
         self.intercept: Intercept | None = None
@@ -118,19 +118,16 @@ class FakeServer:
         self._boots = 0
         self._key = key
         self.start()
+        super().__init__(world, (f"10.0.0.{number}", 4747), self.endpoint)
 
     def start(self) -> None:
         self._boots += 1
-        world = self.world
         self.clients.clear()
-        self.endpoint = Endpoint(
-            self_id=self.node,
+        self.endpoint = self.world.endpoint(
+            self.node,
             boot=self.node * 1_000 + self._boots,
             seal=PlainSeal() if self._key is None else KeySeal(self._key),
-            random=Random(world.seed * 31 + self.node),
-            timing=world.timing,
-            limits=world.limits,
-            payload_bytes=1_200,
+            random=Random(self.world.seed * 31 + self.node),
             cluster_id=self.cluster_id,
         )
 
@@ -142,6 +139,7 @@ class FakeServer:
             self.endpoint.send_now(peer, encode(message), self.world.now)
         else:
             self.endpoint.send(peer, encode(message), self.world.now)
+        self.wake()
 
     def push_servers(self, term: int) -> None:
         world = self.world
@@ -154,26 +152,29 @@ class FakeServer:
             self.send(client, Servers(world.leader or 0, ballot, infos))
 
     def receive(self, data: bytes, source: Address) -> None:
-        now = self.world.now
-        incoming = self.endpoint.receive_untrusted(data, source, now)
-        self.take_events()
-        for item in incoming:
-            message = decode_untrusted(item.body)
-            if isinstance(message, Seek):
-                if message.cluster_name == CLUSTER:
-                    gone = item.cluster_id == self.gone.cluster_id
-                    answer = self.gone if gone else self._beacon()
-                    self.endpoint.send_to(source, encode(answer), now)
-            elif item.fresh:
-                self.heard.append(message)
-                self.clients[item.peer] = None
-                if self.intercept is None or not self.intercept(self, item.peer, message):
-                    self.handle(item.peer, message)
+        if self.alive:
+            super().receive(data, source)
 
-    def take_events(self) -> None:
-        for event in self.endpoint.take_events():
-            if isinstance(event, LinkReset) and event.reason != "refused":
-                self.clients.pop(event.peer, None)
+    def turn(self) -> None:
+        if self.alive:
+            super().turn()
+
+    def on_message(self, incoming: Incoming) -> None:
+        message = decode_untrusted(incoming.body)
+        if isinstance(message, Seek):
+            if message.cluster_name == CLUSTER:
+                gone = incoming.cluster_id == self.gone.cluster_id
+                answer = self.gone if gone else self._beacon()
+                self.endpoint.send_to(incoming.address, encode(answer), self.world.now)
+        elif incoming.fresh:
+            self.heard.append(message)
+            self.clients[incoming.peer] = None
+            if self.intercept is None or not self.intercept(self, incoming.peer, message):
+                self.handle(incoming.peer, message)
+
+    def on_event(self, event: EndpointEvent) -> None:
+        if isinstance(event, LinkReset) and event.reason != "refused":
+            self.clients.pop(event.peer, None)
 
     def _beacon(self) -> Beacon:
         world = self.world
@@ -250,8 +251,8 @@ class FakeServer:
         )
 
 
-class World:
-    """Time, the network, the servers and one client. Everything follows from `seed`."""
+class World(VirtualNetwork):
+    """Scripted servers and one client. Everything follows from `seed`."""
 
     def __init__(
         self,
@@ -264,27 +265,25 @@ class World:
         key: bytes | None = None,
         client_key: bytes | None = None,
     ) -> None:
-        self.now = 10 * SECOND
         self.seed = seed
-        self.loss = loss
         self.limits = limits or Limits()
         self.timing = timing or Timing()
-        self.random = Random(seed)
+        faults = Faults(loss_percent=round(100 * loss), delay_us=(100, 399))
+        config = Config(timing=self.timing, limits=self.limits)
+        super().__init__(seed, faults, config=config, now=10 * SECOND)
         self.log = FakeLog()
         self.refusing = True
         """Whether the kernel tells that a dead server's port is closed."""
-        self.completions: dict[int, Completion] = {}
         self.sent = 0
         self.client_sent_bytes = 0
         self.servers_sent_bytes = 0
         self.astray = 0
         """Datagrams to addresses at which nobody lives."""
-        self._flying: list[tuple[int, int, Address, bytes, Address]] = []
         self.servers = [FakeServer(self, number + 1, key) for number in range(servers)]
         self.members = list(self.servers)
         """What the server list that is pushed holds."""
         self.by_node: dict[int, FakeServer] = {server.node: server for server in self.servers}
-        self.by_address = {server.address: server for server in self.servers}
+        self.by_address = self.hosts
         self.targets: Callable[[], Sequence[Address]] = lambda: [
             server.address for server in self.servers
         ]
@@ -292,27 +291,17 @@ class World:
         self.leader: int | None = 1
         self.cut: set[Address] = set()
         """Servers that nothing reaches and that reach nobody."""
-        self.client = self.make_client(client_key)
-
-    def make_client(self, key: bytes | None) -> ClientSession:
-        self.client_endpoint = Endpoint(
-            self_id=NodeId(900),
-            boot=900_001,
-            seal=PlainSeal() if key is None else KeySeal(key),
-            random=Random(self.seed + 5),
-            timing=self.timing,
-            limits=self.limits,
-            payload_bytes=1_200,
-        )
-        return ClientSession(
-            cluster_name=CLUSTER,
+        self.intercept = lambda source, destination, _: self.cut.isdisjoint((source, destination))
+        seal = PlainSeal() if client_key is None else KeySeal(client_key)
+        self.client_endpoint = self.endpoint(900, boot=900_001, seal=seal, random=Random(seed + 5))
+        host = Client(
+            self,
+            CLIENT_ADDRESS,
             endpoint=self.client_endpoint,
-            timing=self.timing,
-            limits=self.limits,
-            random=Random(self.seed + 6),
-            name="till",
             targets=lambda: self.targets(),
+            random=Random(seed + 6),
         )
+        self.client, self.completions = host.session, host.completions
 
     # --- the script ---------------------------------------------------------------------------
 
@@ -350,9 +339,7 @@ class World:
         self.by_address[address] = server
 
     def run_for(self, duration_us: int) -> None:
-        end = self.now + duration_us
-        self.run_until(lambda: False, end)
-        self.now = end
+        self.run_until(lambda: False, self.now + duration_us)
 
     def answer(self, *calls: int, seconds: float = 30) -> list[Completion]:
         """Run until the calls have ended."""
@@ -361,75 +348,25 @@ class World:
         return [self.completions[call] for call in calls]
 
     def run_until(self, done: Callable[[], bool], end: int) -> None:
-        spins = 0
-        while True:
-            self._turn()
-            if done():
-                return
-            at = self._next_event()
-            if at > end:
-                return
-            spins = 0 if at > self.now else spins + 1
-            assert spins < 1_000, "a deadline in the past that nothing moves"
-            self.now = max(self.now, at)
-            self._deliver_due()
-            self._deadlines()
+        for host in (self.hosts[CLIENT_ADDRESS], *self.servers):
+            host.turn()  # The test may have changed any of them.
+        if not done():
+            self.advance(end, done)
 
-    # --- the machinery ------------------------------------------------------------------------
+    # --- the network --------------------------------------------------------------------------
 
-    def _turn(self) -> None:
-        for completion in self.client.take_completions():
-            assert completion.call not in self.completions, "a call ended twice"
-            self.completions[completion.call] = completion
-        for address in self.client.probes():
-            server = self.by_address.get(address)
-            if self.refusing and (server is None or not server.alive):
-                self.client.on_refused(address, self.now)
-        self._post(self.client.flush(self.now), CLIENT_ADDRESS)
-        for each in self.servers:
-            if each.alive:
-                self._post(each.endpoint.flush(self.now), each.address)
+    def send(self, source: Address, destination: Address, data: bytes) -> None:
+        self.sent += 1
+        if source == CLIENT_ADDRESS:
+            self.client_sent_bytes += len(data)
+        else:
+            self.servers_sent_bytes += len(data)
+        self.astray += destination not in self.hosts
+        super().send(source, destination, data)
 
-    def _post(self, datagrams: list[tuple[Address, bytes]], source: Address) -> None:
-        for target, data in datagrams:
-            self.sent += 1
-            if source == CLIENT_ADDRESS:
-                self.client_sent_bytes += len(data)
-            else:
-                self.servers_sent_bytes += len(data)
-            self.astray += target not in self.by_address and target != CLIENT_ADDRESS
-            if self.random.random() < self.loss or source in self.cut or target in self.cut:
-                continue
-            at = self.now + self.random.randrange(100, 400)
-            heappush(self._flying, (at, self.sent, target, data, source))
-
-    def _next_event(self) -> int:
-        times = [self.client.deadline()]
-        if self._flying:
-            times.append(self._flying[0][0])
-        for server in self.servers:
-            at = server.endpoint.deadline()
-            if server.alive and at is not None:
-                times.append(at)
-        return min(times)
-
-    def _deliver_due(self) -> None:
-        while self._flying and self._flying[0][0] <= self.now:
-            _, _, target, data, source = heappop(self._flying)
-            server = self.by_address.get(target)
-            if target == CLIENT_ADDRESS:
-                self.client.receive(data, source, self.now)
-            elif server is not None and server.alive:
-                server.receive(data, source)
-
-    def _deadlines(self) -> None:
-        if self.client.deadline() <= self.now:
-            self.client.on_deadline(self.now)
-        for server in self.servers:
-            at = server.endpoint.deadline()
-            if server.alive and at is not None and at <= self.now:
-                server.endpoint.on_deadline(self.now)
-                server.take_events()
+    def probe(self, address: Address, on_refused: Callable[[], None]) -> None:
+        if self.refusing and not (address in self.hosts and self.hosts[address].alive):
+            on_refused()
 
 
 __all__ = ["CLIENT_ADDRESS", "MILLISECOND", "SECOND", "VOID", "FakeServer", "Intercept", "World"]

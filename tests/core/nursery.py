@@ -8,7 +8,6 @@ entry from a member. A crash keeps a random part of the writes under way.
 from __future__ import annotations
 
 from collections.abc import Callable
-from heapq import heappop, heappush
 from random import Random
 from typing import Any
 
@@ -18,6 +17,7 @@ from distinv.config import Limits, Timing
 from distinv.core.birth import Birth, BirthAction, Exists, Offer, Remember, Say, SendAnswer
 from distinv.entry import NO_BALLOT, NodeId, VoterSet
 from distinv.storage.api import BirthRecord
+from distinv.testing.virtual_network import EventQueue
 from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer
 
 MS = 1_000
@@ -88,14 +88,12 @@ class Server:
     held: list[tuple[int, NodeId, Any]] = Factory(list)
 
 
-class Nursery:
+class Nursery(EventQueue):
     def __init__(self, seed: int, weather: Weather) -> None:
+        super().__init__()
         self.weather = weather
         self.random = Random(f"nursery {seed}")
-        self.now = 0
         self.healed = False
-        self._heap: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
-        self._count = 0
         self.servers = {
             NodeId(number): Server(NodeId(number), expect)
             for number, expect in enumerate(weather.expect, 1)
@@ -108,23 +106,13 @@ class Nursery:
         self.proposals: list[NodeId] = []
         self.fallen_proposers = 0
         for server, at in zip(self.servers.values(), weather.starts_us):
-            self._at(at, self._start, server)
+            self.at(at, self._start, server)
 
     # --- time ---------------------------------------------------------------------------------
 
-    def _at(self, time: int, call: Callable[..., None], *arguments: Any) -> None:
-        self._count += 1
-        heappush(self._heap, (time, self._count, call, arguments))
-
-    def run_until(self, time: int, done: Callable[[], bool] = lambda: False) -> bool:
-        while self._heap and self._heap[0][0] <= time:
-            self.now, _, call, arguments = heappop(self._heap)
-            call(*arguments)
-            assert self._count < EVENTS_MAX, "something spins"
-            if done():
-                return True
-        self.now = time
-        return done()
+    def at(self, time: int, call: Callable[..., object], *arguments: Any) -> None:
+        assert self.scheduled < EVENTS_MAX, "something spins"
+        super().at(time, call, *arguments)
 
     def heal(self) -> None:
         """Everybody runs, hears everybody, and nothing is lost any more."""
@@ -167,7 +155,7 @@ class Nursery:
         server.writes.clear()
         server.held.clear()
         server.alive, server.birth, server.member = False, None, None
-        self._at(self.now + self.random.randrange(CRASHED_US), self._start, server)
+        self.after(self.random.randrange(CRASHED_US), self._start, server)
 
     def _maybe_crash(self, server: Server, life: int) -> None:
         if not self.healed and server.alive and server.life == life:
@@ -178,7 +166,7 @@ class Nursery:
     def _wake(self, server: Server) -> None:
         if server.birth is not None:
             due = max(self.now, server.birth.deadline())
-            self._at(due + self.random.randrange(200), self._on_time, server, server.life)
+            self.at(due + self.random.randrange(200), self._on_time, server, server.life)
 
     def _on_time(self, server: Server, life: int) -> None:
         if server.life != life or server.birth is None or server.birth.deadline() > self.now:
@@ -200,7 +188,7 @@ class Nursery:
                 if not self.healed and self.random.random() < self.weather.proposer_dies:
                     self.fallen_proposers += 1
                     soon = self.random.randrange(4 * (self.weather.sync_us + self.weather.delay_us))
-                    self._at(self.now + soon, self._maybe_crash, server, server.life)
+                    self.after(soon, self._maybe_crash, server, server.life)
 
     def _last_ticket(self, server: Server) -> int:
         return server.ticket if server.open else server.ticket - 1
@@ -223,12 +211,12 @@ class Nursery:
         if server.open:
             server.writes.append((server.ticket, server.open[:]))
             lasts = self.random.randrange(self.weather.sync_us // 2, 3 * self.weather.sync_us)
-            self._at(self.now + lasts, self._synced, server, server.life, server.ticket)
+            self.after(lasts, self._synced, server, server.life, server.ticket)
             server.open.clear()
             server.ticket += 1
             if not self.healed and self.random.random() < self.weather.crash:
                 soon = self.random.randrange(2 * lasts)
-                self._at(self.now + soon, self._maybe_crash, server, server.life)
+                self.after(soon, self._maybe_crash, server, server.life)
         self._release(server)
         self._wake(server)
 
@@ -272,7 +260,7 @@ class Nursery:
             if other != server.node:
                 self._send(server.node, other, beacon)
         every = TIMING.beacon_us // 8 if cluster_id else TIMING.beacon_unjoined_us
-        self._at(self.now + every, self._beacon, server, life)
+        self.after(every, self._beacon, server, life)
 
     def _send(self, source: NodeId, target: NodeId, message: Any) -> None:
         weather, random = self.weather, self.random
@@ -284,7 +272,7 @@ class Nursery:
             copies += random.random() < weather.duplicate
         for _ in range(copies):
             delay = 50 + int(random.expovariate(1.0) * weather.delay_us)
-            self._at(self.now + delay, self._arrive, source, target, message)
+            self.after(delay, self._arrive, source, target, message)
 
     def _arrive(self, source: NodeId, target: NodeId, message: Any) -> None:
         server = self.servers[target]

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from heapq import heappop, heappush
 from random import Random
 from typing import Any
 
@@ -26,6 +25,7 @@ from distinv.election.api import ElectionFactory
 from distinv.entry import Ballot, Entry, EntryKind, NodeId
 from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
 from distinv.testing.simulator.hostile import Silent
+from distinv.testing.virtual_network import EventQueue
 from distinv.wire.batch import SessionCommand, decode_batch
 from distinv.wire.messages import ORDERED, Beacon, BirthAnswer, BirthOffer
 
@@ -63,7 +63,7 @@ class Held:
     message: Any
 
 
-class Scene:
+class Scene(EventQueue):
     """A cluster of `count` servers with the ids 1.. and one virtual clock.
 
     `learners` are further servers that begin blank. With `born=False` all begin blank and look
@@ -87,9 +87,9 @@ class Scene:
         logs: dict[int, list[Entry]] | None = None,
         promised: dict[int, Ballot] | None = None,
     ) -> None:
+        super().__init__(now=1_000_000)
         self.seed = seed
         self.random = Random(f"scene {seed}")
-        self.now = 1_000_000
         self.timing = timing or Timing()
         self.limits = limits or Limits()
         self.election = election
@@ -108,8 +108,6 @@ class Scene:
         """Told after every step of a server."""
         self._holds: list[tuple[_Which, list[Held]]] = []
         self._links: dict[tuple[NodeId, NodeId], _Link] = {}
-        self._heap: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
-        self._count = 0
         self.servers: dict[NodeId, Server] = {}
         ids = [NodeId(number) for number in range(1, count + 1)]
         expected = count + learners if expect is None else expect
@@ -139,24 +137,9 @@ class Scene:
 
     # --- time ---------------------------------------------------------------------------------
 
-    def at(self, time: int, call: Callable[..., None], *arguments: Any) -> None:
-        self._count += 1
-        heappush(self._heap, (time, self._count, call, arguments))
-
-    def after(self, delay: int, call: Callable[..., None], *arguments: Any) -> None:
-        self.at(self.now + delay, call, *arguments)
-
     def run(self, ms: int, until: Callable[[], bool] | None = None) -> bool:
         """Let time pass; True as soon as `until` holds."""
-        end = self.now + ms * MS
-        while self._heap and self._heap[0][0] <= end:
-            at, _, call, arguments = heappop(self._heap)
-            self.now = max(self.now, at)
-            call(*arguments)
-            if until is not None and until():
-                return True
-        self.now = max(self.now, end)
-        return until is not None and until()
+        return self.advance(self.now + ms * MS, until)
 
     # --- network ------------------------------------------------------------------------------
 

@@ -99,15 +99,15 @@ def draw_unheard(random: Random, count: int, storms_us: int) -> dict[tuple[NodeI
 def weathered(seed: int, weather: Weather) -> Nursery:
     """Everything went wrong for its time, then healed; everybody runs."""
     nursery = Nursery(seed, weather)
-    nursery.run_until(weather.storms_us)
+    nursery.advance(weather.storms_us)
     nursery.heal()
     return nursery
 
 
 def settled(nursery: Nursery) -> Nursery:
     """Everybody belongs somewhere, and does so a while later."""
-    assert nursery.run_until(nursery.now + PATIENCE_US, lambda: not nursery.strays), nursery.strays
-    nursery.run_until(nursery.now + LONG_AFTER_US)
+    assert nursery.advance(nursery.now + PATIENCE_US, lambda: not nursery.strays), nursery.strays
+    nursery.advance(nursery.now + LONG_AFTER_US)
     nursery.check()
     return nursery
 
@@ -143,7 +143,7 @@ def test_proposals_that_meet_come_to_an_end(block: int) -> None:
 def test_servers_that_expect_more_than_there_are_wait() -> None:
     for seed in range(150):
         nursery = weathered(seed, draw(seed, "too many"))
-        nursery.run_until(nursery.now + LONG_AFTER_US)
+        nursery.advance(nursery.now + LONG_AFTER_US)
         assert not nursery.born, f"seed {seed}"
 
 
@@ -152,7 +152,7 @@ def test_servers_that_expect_different_numbers_never_share_two_clusters() -> Non
     born = 0
     for seed in range(300):
         nursery = weathered(seed, draw(seed, "mixed"))
-        nursery.run_until(nursery.now + LONG_AFTER_US)
+        nursery.advance(nursery.now + LONG_AFTER_US)
         nursery.check()
         born += bool(nursery.born)
     assert born > 100

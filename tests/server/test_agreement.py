@@ -8,7 +8,7 @@ from unittest.mock import Mock
 import msgspec
 import pytest
 from attrs import define
-from lone_server import Air, LoneServer, log_of
+from virtual_cluster import log_of, new_network, start
 
 from distinv.api import asks, calls
 from distinv.config import Limits
@@ -19,6 +19,7 @@ from distinv.inventory.protocol.queries import decode_answer
 from distinv.server.agreement import AgreementProposer
 from distinv.server.front import EarlierClients
 from distinv.sharedlog.relay import Relay
+from distinv.testing.virtual_hosts import Server
 from distinv.wire.batch import (
     Agreement,
     CloseSession,
@@ -92,7 +93,7 @@ def test_who_does_not_serve_asks_for_nothing() -> None:
     assert ordered(AgreementProposer(leader, Limits()), Machine()) == [OPEN]  # type: ignore[arg-type]
 
 
-def batches(server: LoneServer) -> list[Sequence[LogCommand]]:
+def batches(server: Server) -> list[Sequence[LogCommand]]:
     log = server.engine.node.log
     entries = [log.body(index) for index in range(1, log.last_index + 1)]
     return [
@@ -103,20 +104,21 @@ def batches(server: LoneServer) -> list[Sequence[LogCommand]]:
 
 
 def test_the_agreement_stands_before_the_first_command() -> None:
-    server = LoneServer(1, log_of(9, 1, has_client_data=False))
-    air = Air(server)
-    assert air.run(5_000_000, lambda: server.engine.node.serving)
-    air.run(1_000_000)
+    network = new_network()
+    server = start(network, 1, log_of(9, 1, has_client_data=False))
+    assert network.run(5_000_000, lambda: server.engine.node.serving)
+    network.run(1_000_000)
     assert batches(server) == [], "nobody wants anything: a cluster without commands has none"
     for nonce in (5, 6):
-        server.engine._on_client_open(NodeId(99), OpenSession(nonce, "till", 1), air.now)
-        air.run(100_000)
+        server.engine._on_client_open(NodeId(99), OpenSession(nonce, "till", 1), network.now)
+        server.wake()
+        network.run(100_000)
     assert batches(server) == [(Agreement(3), OPEN), (OpenCommand(6, "till"),)]
     assert server.engine.machine.agreement == Agreement(3)
 
 
 def test_an_agreement_that_is_not_appended_is_nobodys_loss() -> None:
-    server = LoneServer(1, log_of(9, 1, has_client_data=False))
+    server = start(new_network(), 1, log_of(9, 1, has_client_data=False))
     server.engine.front.on_not_appended([Agreement(2), CloseSession(5)], "no_leader")
     assert server.engine.front.take_messages() == []
 

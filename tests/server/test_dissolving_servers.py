@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from random import Random
 from typing import Any
 
 import pytest
-from lone_server import Air, LoneServer, log_of
 from test_front import Desk
+from virtual_cluster import log_of, new_network, start
 
-from distinv import config
 from distinv.entry import NO_BALLOT, NodeId
 from distinv.inventory.apply.machine import StateMachine
 from distinv.server.context import Situation
 from distinv.server.dissolving import Dissolved
+from distinv.testing.virtual_hosts import Server
+from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.codec import decode_untrusted, encode
-from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import (
     Beacon,
     ClusterDissolved,
@@ -24,26 +23,34 @@ from distinv.wire.messages import (
     NotTaken,
     Seek,
 )
-from distinv.wire.seal import PlainSeal
 
 SECOND_US = 1_000_000
 MINUTE_US = 60 * SECOND_US
 ALARM = "another cluster is also named 'shop'"
 
 
+@pytest.fixture
+def network() -> VirtualNetwork:
+    return new_network()
+
+
 def lone(
-    number: int, cluster_id: int, *, has_client_data: bool = False, voters: int = 1
-) -> LoneServer:
-    return LoneServer(
-        number, log_of(cluster_id, number, has_client_data=has_client_data, voters=voters)
-    )
+    network: VirtualNetwork,
+    number: int,
+    cluster_id: int,
+    *,
+    has_client_data: bool = False,
+    voters: int = 1,
+) -> Server:
+    log = log_of(cluster_id, number, has_client_data=has_client_data, voters=voters)
+    return start(network, number, log)
 
 
-def verdict(server: LoneServer, air: Air) -> Dissolved | None:
-    return server.engine.past(air.now)
+def verdict(server: Server) -> Dissolved | None:
+    return server.engine.past(server.network.now)
 
 
-def gave_way(server: LoneServer) -> bool:
+def gave_way(server: Server) -> bool:
     return server.engine.node.log.dissolved is not None
 
 
@@ -53,31 +60,22 @@ class Outsider:
     def __init__(self, cluster_id: int, number: int = 99) -> None:
         self.address = (f"10.0.0.{number}", 4747)
         self.cluster_id = cluster_id
-        self._endpoint = Endpoint(
-            self_id=NodeId(number),
-            boot=number,
-            seal=PlainSeal(),
-            random=Random(number),
-            timing=config.test().timing,
-            limits=config.test().limits,
-            payload_bytes=1_200,
-            cluster_id=cluster_id,
-        )
+        self._endpoint = VirtualNetwork(number).endpoint(number, cluster_id=cluster_id)
 
-    def say(self, server: LoneServer, air: Air, *messages: Any) -> list[Any]:
-        """What the server answers to this address, at once."""
+    def say(self, server: Server, *messages: Any) -> list[Any]:
+        """Return what the server answers to this address within a millisecond."""
+        network, endpoint = server.network, self._endpoint
         for message in messages:
-            self._endpoint.send_to(server.address, encode(message), air.now)
-        for _, data in self._endpoint.flush(air.now):
-            server.engine.receive(data, self.address, air.now)
-        return self.heard(server.turn(air.now), air)
-
-    def heard(self, datagrams: list[tuple[Any, bytes]], air: Air) -> list[Any]:
+            endpoint.send_to(server.address, encode(message), network.now)
+        network.recorded = []
+        for _, data in endpoint.flush(network.now):
+            network.deliver(self.address, server.address, data)
+        network.run(1_000)
         return [
             decode_untrusted(incoming.body)
-            for target, data in datagrams
-            if target == self.address
-            for incoming in self._endpoint.receive_untrusted(data, ("10.0.0.1", 4747), air.now)
+            for source, destination, data in network.recorded
+            if destination == self.address
+            for incoming in endpoint.receive_untrusted(data, source, network.now)
         ]
 
     def beacon(self, leader: int = 9, name: str = "shop") -> Beacon:
@@ -91,178 +89,184 @@ class Outsider:
     ("has_client_data", "goes", "stays"), [((), 88, 77), ((88,), 77, 88), ((77,), 88, 77)]
 )
 def test_an_untouched_cluster_gives_way(
-    has_client_data: tuple[int, ...], goes: int, stays: int
+    network: VirtualNetwork, has_client_data: tuple[int, ...], goes: int, stays: int
 ) -> None:
-    servers = {each: lone(each, each, has_client_data=each in has_client_data) for each in (77, 88)}
-    air = Air(*servers.values())
-    assert air.run(MINUTE_US, lambda: verdict(servers[goes], air) is not None)
-    assert verdict(servers[goes], air) == Dissolved(goes, stays)
-    air.run(MINUTE_US)
+    servers = {
+        each: lone(network, each, each, has_client_data=each in has_client_data)
+        for each in (77, 88)
+    }
+    assert network.run(MINUTE_US, lambda: verdict(servers[goes]) is not None)
+    assert verdict(servers[goes]) == Dissolved(goes, stays)
+    network.run(MINUTE_US)
     assert not gave_way(servers[stays])
-    assert all(server.told(ALARM) for server in servers.values())
+    assert all(server.logged(ALARM) for server in servers.values())
 
 
-def test_two_that_hold_client_commands_stay_for_ever() -> None:
-    one, other = lone(1, 77, has_client_data=True), lone(2, 88, has_client_data=True)
-    air = Air(one, other)
-    air.run(5 * MINUTE_US)
+def test_two_that_hold_client_commands_stay_for_ever(network: VirtualNetwork) -> None:
+    one, other = (
+        lone(network, 1, 77, has_client_data=True),
+        lone(network, 2, 88, has_client_data=True),
+    )
+    network.recorded = []
+    network.run(MINUTE_US)
+    beacons = 2 * MINUTE_US // one.config.timing.beacon_us
+    assert len(network.recorded) < 3 * beacons, "they must not keep answering each other"
+    network.run(4 * MINUTE_US)
     assert not gave_way(one)
     assert not gave_way(other)
-    assert [5 <= len(server.told(ALARM)) <= 6 for server in (one, other)] == [True, True]
+    assert [5 <= len(server.logged(ALARM)) <= 6 for server in (one, other)] == [True, True]
 
 
-def test_one_that_cannot_find_the_other_hears_of_it_all_the_same() -> None:
+@pytest.mark.parametrize("has_client_data", [False, True])
+def test_one_that_cannot_find_the_other_hears_of_it_all_the_same(
+    network: VirtualNetwork, has_client_data: bool
+) -> None:
     """It was given addresses, say, and the other was not."""
-    for has_client_data in (False, True):
-        one, other = lone(1, 77, has_client_data=True), lone(2, 88, has_client_data=has_client_data)
-        air = Air(one, other)
-        air.deaf = [other]
-        ended = air.run(MINUTE_US, lambda: verdict(other, air) is not None)  # noqa: B023
-        assert ended is not has_client_data
-        assert one.told(ALARM)
-        assert other.told(ALARM)
-
-
-def test_two_clusters_do_not_go_on_answering_each_other() -> None:
-    one, other = lone(1, 77, has_client_data=True), lone(2, 88, has_client_data=True)
-    air = Air(one, other)
-    air.run(MINUTE_US)
-    beacons = 2 * MINUTE_US // one.settings.timing.beacon_us
-    assert len(air.sent) < 3 * beacons, "each says it every few seconds, and once more"
+    one, other = (
+        lone(network, 1, 77, has_client_data=True),
+        lone(network, 2, 88, has_client_data=has_client_data),
+    )
+    other.hears_broadcasts = False
+    assert network.run(MINUTE_US, lambda: verdict(other) is not None) is not has_client_data
+    assert one.logged(ALARM)
+    assert other.logged(ALARM)
 
 
 # --- a recording is no cluster ----------------------------------------------------------------
 
 
-def alone_with(number: int = 1, cluster_id: int = 88) -> tuple[LoneServer, Air]:
+def alone(network: VirtualNetwork) -> Server:
     """An untouched leader that nobody else hears."""
-    server = lone(number, cluster_id)
-    air = Air(server)
-    assert air.run(10 * SECOND_US, lambda: server.engine.node.serving)
-    return server, air
+    server = lone(network, 1, 88)
+    assert network.run(10 * SECOND_US, lambda: server.engine.node.serving)
+    return server
 
 
 def questions(heard: list[Any]) -> list[Encounter]:
     return [message for message in heard if isinstance(message, Encounter)]
 
 
-def question(server: LoneServer, air: Air, other: Outsider) -> int:
+def question(server: Server, other: Outsider) -> int:
     """Announce the other cluster until it is asked."""
     for _ in range(100):
-        asked = questions(other.say(server, air, other.beacon()))
+        asked = questions(other.say(server, other.beacon()))
         if asked:
             return asked[0].nonce
-        air.run(SECOND_US // 10)
+        server.network.run(SECOND_US // 10)
     raise AssertionError("it does not ask")
 
 
-def test_announcements_alone_dissolve_nothing() -> None:
-    server, air = alone_with()
+def test_announcements_alone_dissolve_nothing(network: VirtualNetwork) -> None:
+    server = alone(network)
     past = Outsider(77)
     for _ in range(300):
-        past.say(server, air, past.beacon())
-        air.run(SECOND_US)
+        past.say(server, past.beacon())
+        network.run(SECOND_US)
     assert not gave_way(server)
 
 
-def test_the_first_word_of_another_cluster_is_not_answered() -> None:
-    server, air = alone_with()
+def test_the_first_word_of_another_cluster_is_not_answered(network: VirtualNetwork) -> None:
+    server = alone(network)
     other = Outsider(77)
-    assert questions(other.say(server, air, other.beacon(), other.beacon())) == []
-    air.run(SECOND_US)
-    assert len(questions(other.say(server, air, other.beacon(), other.beacon()))) == 1
+    assert questions(other.say(server, other.beacon(), other.beacon())) == []
+    network.run(SECOND_US)
+    assert len(questions(other.say(server, other.beacon(), other.beacon()))) == 1
 
 
-def test_a_cluster_that_was_silent_for_long_is_a_new_one() -> None:
-    server, air = alone_with()
+def test_a_cluster_that_was_silent_for_long_is_a_new_one(network: VirtualNetwork) -> None:
+    server = alone(network)
     other = Outsider(77)
-    question(server, air, other)
-    air.run(MINUTE_US)
-    assert questions(other.say(server, air, other.beacon())) == []
+    question(server, other)
+    network.run(MINUTE_US)
+    assert questions(other.say(server, other.beacon())) == []
 
 
-def test_only_the_answer_to_the_last_question_counts() -> None:
-    server, air = alone_with()
+def test_only_the_answer_to_the_last_question_counts(network: VirtualNetwork) -> None:
+    server = alone(network)
     other, third = Outsider(77), Outsider(66, 98)
-    first = question(server, air, other)
-    air.run(SECOND_US)
-    second = question(server, air, other)
+    first = question(server, other)
+    network.run(SECOND_US)
+    second = question(server, other)
     assert first != second
     for answer in (
         Encountered(first, 77, "s99", True),
         Encountered(0, 77, "s99", True),
         Encountered(second, 66, "s99", True),
     ):
-        third.say(server, air, answer)
+        third.say(server, answer)
     assert not gave_way(server)
-    other.say(server, air, Encountered(second, 77, "s99", True))
+    other.say(server, Encountered(second, 77, "s99", True))
     assert gave_way(server)
-    assert verdict(server, air) == Dissolved(88, 77)
+    assert verdict(server) == Dissolved(88, 77)
 
 
-def test_an_answer_to_no_question_does_not_count() -> None:
-    server, air = alone_with()
+def test_an_answer_to_no_question_does_not_count(network: VirtualNetwork) -> None:
+    server = alone(network)
     other = Outsider(77)
-    other.say(server, air, other.beacon(), Encountered(0, 77, "s99", True))
-    assert air.now < server.settings.timing.beacon_us
+    other.say(server, other.beacon(), Encountered(0, 77, "s99", True))
+    assert network.now < server.config.timing.beacon_us
     assert not gave_way(server)
 
 
-def test_an_answer_that_comes_late_does_not_count() -> None:
-    server, air = alone_with()
+def test_an_answer_that_comes_late_does_not_count(network: VirtualNetwork) -> None:
+    server = alone(network)
     other = Outsider(77)
-    nonce = question(server, air, other)
-    air.run(server.settings.timing.beacon_us + SECOND_US)
-    other.say(server, air, Encountered(nonce, 77, "s99", True))
-    air.run(SECOND_US)
+    nonce = question(server, other)
+    network.run(server.config.timing.beacon_us + SECOND_US)
+    other.say(server, Encountered(nonce, 77, "s99", True))
+    network.run(SECOND_US)
     assert not gave_way(server)
 
 
 @pytest.mark.parametrize("case", ["leaderless", "other name", "has_client_data", "not leading"])
-def test_whom_it_does_not_ask(case: str) -> None:
+def test_whom_it_does_not_ask(network: VirtualNetwork, case: str) -> None:
     server = lone(
-        1, 88, has_client_data=case == "has_client_data", voters=3 if case == "not leading" else 1
+        network,
+        1,
+        88,
+        has_client_data=case == "has_client_data",
+        voters=3 if case == "not leading" else 1,
     )
-    air, other = Air(server), Outsider(77)
+    other = Outsider(77)
     leader, name = 0 if case == "leaderless" else 9, "barn" if case == "other name" else "shop"
     for _ in range(30):
-        assert questions(other.say(server, air, other.beacon(leader, name))) == []
-        air.run(SECOND_US)
+        assert questions(other.say(server, other.beacon(leader, name))) == []
+        network.run(SECOND_US)
 
 
-def test_it_remembers_a_bounded_number_of_others() -> None:
-    server, air = alone_with()
-    bound = server.settings.limits.servers_max
+def test_it_remembers_a_bounded_number_of_others(network: VirtualNetwork) -> None:
+    server = alone(network)
+    bound = server.config.limits.servers_max
     for cluster_id in range(1_000, 1_000 + 3 * bound):
         other = Outsider(cluster_id)
-        other.say(server, air, other.beacon())
-        air.run(10_000)
+        other.say(server, other.beacon())
+        network.run(10_000)
     assert len(server.engine.neighbours.dissolving._others) == bound
-    question(server, air, Outsider(77))
+    question(server, Outsider(77))
 
 
-def test_only_a_cluster_with_a_leader_answers_such_a_question() -> None:
-    server, air = alone_with()
+def test_only_a_cluster_with_a_leader_answers_such_a_question(network: VirtualNetwork) -> None:
+    server = alone(network)
     other, ask = Outsider(77), Encounter("shop", 5)
-    assert other.say(server, air, ask) == [Encountered(5, 88, "s1", False)]
-    assert other.say(server, air, Encounter("barn", 5)) == []
-    for quiet in (lone(1, 88, voters=3), LoneServer(1)):
-        assert other.say(quiet, Air(quiet), ask) == []
-    has_client_data = lone(1, 88, has_client_data=True)
-    air = Air(has_client_data)
-    air.run(10 * SECOND_US)
-    assert other.say(has_client_data, air, ask) == [Encountered(5, 88, "s1", True)]
+    assert other.say(server, ask) == [Encountered(5, 88, "s1", False)]
+    assert other.say(server, Encounter("barn", 5)) == []
+    for quiet in (lone(new_network(), 1, 88, voters=3), start(new_network(), 1)):
+        assert other.say(quiet, ask) == []
+    network = new_network()
+    has_client_data = lone(network, 1, 88, has_client_data=True)
+    network.run(10 * SECOND_US)
+    assert other.say(has_client_data, ask) == [Encountered(5, 88, "s1", True)]
 
 
-def test_a_dissolving_cluster_says_that_nobody_leads() -> None:
+def test_a_dissolving_cluster_says_that_nobody_leads(network: VirtualNetwork) -> None:
     """Blank servers are not to join it, and no other cluster to give way to it."""
-    server, air = alone_with()
+    server = alone(network)
     other, blank = Outsider(77), Outsider(0)
-    nonce = question(server, air, other)
-    assert blank.say(server, air, blank.beacon(0))[0].leader == 1
-    other.say(server, air, Encountered(nonce, 77, "s99", True))
-    assert blank.say(server, air, blank.beacon(0))[0].leader == 0
-    assert other.say(server, air, Encounter("shop", 5)) == []
+    nonce = question(server, other)
+    assert blank.say(server, blank.beacon(0))[0].leader == 1
+    other.say(server, Encountered(nonce, 77, "s99", True))
+    assert blank.say(server, blank.beacon(0))[0].leader == 0
+    assert other.say(server, Encounter("shop", 5)) == []
 
 
 def test_a_client_is_told_why_nothing_is_taken() -> None:
@@ -280,93 +284,94 @@ def test_a_client_is_told_why_nothing_is_taken() -> None:
 # --- stragglers -------------------------------------------------------------------------------
 
 
-def test_a_straggler_is_told() -> None:
+def test_a_straggler_is_told(network: VirtualNetwork) -> None:
     """The others of its cluster are members of another now."""
-    straggler = lone(1, 88, voters=3)
-    member = LoneServer(2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
-    air = Air(straggler, member)
-    assert air.run(10 * SECOND_US, lambda: verdict(straggler, air) == Dissolved(88, 77))
-    assert member.told(ALARM) == [], "it is no cluster any more"
-    assert member.engine.past(air.now) is None
+    straggler = lone(network, 1, 88, voters=3)
+    member = start(network, 2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
+    assert network.run(10 * SECOND_US, lambda: verdict(straggler) == Dissolved(88, 77))
+    assert member.logged(ALARM) == [], "it is no cluster any more"
+    assert member.engine.past(network.now) is None
 
 
-def test_a_blank_server_does_not_join_a_cluster_that_it_knows_to_be_gone() -> None:
-    straggler = lone(1, 88, voters=3)
-    blank = LoneServer(2, remembered=[Dissolved(88, 77)], joins=77)
-    air = Air(straggler, blank)
-    assert air.run(10 * SECOND_US, lambda: verdict(straggler, air) == Dissolved(88, 77))
-    assert blank.told("found cluster") == []
+def test_a_blank_server_does_not_join_a_cluster_that_it_knows_to_be_gone(
+    network: VirtualNetwork,
+) -> None:
+    straggler = lone(network, 1, 88, voters=3)
+    blank = start(network, 2, remembered=[Dissolved(88, 77)], joins=77)
+    assert network.run(10 * SECOND_US, lambda: verdict(straggler) == Dissolved(88, 77))
+    assert blank.logged("found cluster") == []
     assert blank.engine.node.birth is not None
     assert blank.engine.node.birth.cluster_id == 77
 
 
-def test_who_waits_for_a_cluster_that_is_gone_is_told() -> None:
-    waiting = LoneServer(1, joins=88)
-    member = LoneServer(2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
-    air = Air(waiting, member)
-    assert air.run(10 * SECOND_US, lambda: waiting.engine.cluster_id == 77)
-    assert waiting.told("is dissolved: looking for another") != []
+def test_who_waits_for_a_cluster_that_is_gone_is_told(network: VirtualNetwork) -> None:
+    waiting = start(network, 1, joins=88)
+    start(network, 2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
+    assert network.run(10 * SECOND_US, lambda: waiting.engine.cluster_id == 77)
+    assert waiting.logged("is dissolved: looking for another") != []
 
 
-def test_it_remembers_the_last_ones() -> None:
+def test_it_remembers_the_last_ones(network: VirtualNetwork) -> None:
     gone = [Dissolved(cluster_id, 77) for cluster_id in range(100, 120)]
-    member = LoneServer(2, log_of(77, 2, has_client_data=True), remembered=gone)
-    bound = member.settings.limits.dissolved_remembered
+    member = start(network, 2, log_of(77, 2, has_client_data=True), remembered=gone)
+    bound = member.config.limits.dissolved_remembered
     assert member.engine.remembered == tuple(gone[-bound:])
-    blank, air = Outsider(0), Air(member)
-    heard = blank.say(member, air, blank.beacon(0))
+    blank = Outsider(0)
+    heard = blank.say(member, blank.beacon(0))
     shown = [each for each in heard if isinstance(each, ClusterDissolved)]
     assert shown == [ClusterDissolved("shop", each.cluster_id, 77) for each in gone[-bound:]]
 
 
-def test_a_client_of_a_cluster_that_is_gone_is_told() -> None:
-    member = LoneServer(2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
-    client, air = Outsider(88), Air(member)
-    dissolved, beacon = client.say(member, air, Seek("shop"))
+def test_a_client_of_a_cluster_that_is_gone_is_told(network: VirtualNetwork) -> None:
+    member = start(network, 2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
+    client = Outsider(88)
+    dissolved, beacon = client.say(member, Seek("shop"))
     assert (dissolved, beacon.cluster_id) == (ClusterDissolved("shop", 88, 77), 77)
-    assert client.say(member, air, Seek("barn")) == []
-    (beacon,) = Outsider(66).say(member, air, Seek("shop"))
+    assert client.say(member, Seek("barn")) == []
+    (beacon,) = Outsider(66).say(member, Seek("shop"))
     assert beacon.cluster_id == 77
 
 
 @pytest.mark.parametrize("case", ["other name", "other cluster", "own member", "no cluster"])
-def test_what_is_no_word_of_the_own_end(case: str) -> None:
-    straggler, outsider = lone(1, 88, voters=3), Outsider(88 if case == "own member" else 77)
-    air = Air(straggler)
-    air.run(SECOND_US)
+def test_what_is_no_word_of_the_own_end(network: VirtualNetwork, case: str) -> None:
+    straggler, outsider = (
+        lone(network, 1, 88, voters=3),
+        Outsider(88 if case == "own member" else 77),
+    )
+    network.run(SECOND_US)
     name = "barn" if case == "other name" else "shop"
     named = {"other cluster": 66, "no cluster": 0}.get(case, 88)
-    outsider.say(straggler, air, ClusterDissolved(name, named, 77))
-    assert verdict(straggler, air) is None
+    outsider.say(straggler, ClusterDissolved(name, named, 77))
+    assert verdict(straggler) is None
 
 
-def test_a_cluster_that_has_a_leader_is_not_over_because_somebody_says_so() -> None:
-    server, air = alone_with()
-    Outsider(77).say(server, air, ClusterDissolved("shop", 88, 77))
-    assert verdict(server, air) is None
+def test_a_cluster_that_has_a_leader_is_not_over_because_somebody_says_so(
+    network: VirtualNetwork,
+) -> None:
+    server = alone(network)
+    Outsider(77).say(server, ClusterDissolved("shop", 88, 77))
+    assert verdict(server) is None
 
 
-def test_a_word_is_good_for_once() -> None:
-    straggler, outsider = lone(1, 88, voters=3), Outsider(77)
-    air = Air(straggler)
-    air.run(SECOND_US)
-    outsider.say(straggler, air, ClusterDissolved("shop", 88, 77))
-    assert verdict(straggler, air) == Dissolved(88, 77)
-    assert verdict(straggler, air) is None
+def test_a_word_is_good_for_once(network: VirtualNetwork) -> None:
+    straggler, outsider = lone(network, 1, 88, voters=3), Outsider(77)
+    network.run(SECOND_US)
+    outsider.say(straggler, ClusterDissolved("shop", 88, 77))
+    assert verdict(straggler) == Dissolved(88, 77)
+    assert verdict(straggler) is None
 
 
-def test_a_store_with_client_commands_is_never_given_up() -> None:
+def test_a_store_with_client_commands_is_never_given_up(network: VirtualNetwork) -> None:
     entries = log_of(88, 1, has_client_data=True, voters=3)
     machine = StateMachine()
     for entry in entries:
         machine.apply(entry)
-    straggler, outsider = LoneServer(1, entries, machine=machine), Outsider(77)
-    air = Air(straggler)
+    straggler, outsider = start(network, 1, entries, machine=machine), Outsider(77)
     for _ in range(100):
-        air.run(SECOND_US)
-        outsider.say(straggler, air, ClusterDissolved("shop", 88, 77))
-        assert verdict(straggler, air) is None
-    air.run(SECOND_US)
-    alarms = straggler.told("is said to be dissolved")
+        network.run(SECOND_US)
+        outsider.say(straggler, ClusterDissolved("shop", 88, 77))
+        assert verdict(straggler) is None
+    network.run(SECOND_US)
+    alarms = straggler.logged("is said to be dissolved")
     assert len(alarms) == 2, "once a minute"
     assert f"{88:016x}" in alarms[0]

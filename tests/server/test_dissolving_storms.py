@@ -7,16 +7,16 @@ two if clients have used both.
 
 from __future__ import annotations
 
-from random import Random
-
 import pytest
-from lone_server import EVERYBODY, LoneServer, log_of
+from virtual_cluster import log_of
 
+from distinv import config
 from distinv.core.events import Submit
 from distinv.entry import EntryKind, NodeId
 from distinv.server.dissolving import Dissolved
 from distinv.storage.memory import MemoryStorage
-from distinv.transport.api import Address
+from distinv.testing.virtual_hosts import Server
+from distinv.testing.virtual_network import Faults, VirtualNetwork
 from distinv.wire.batch import OpenCommand
 
 SECOND_US = 1_000_000
@@ -46,97 +46,51 @@ class Record:
         assert cluster_id in self.ended, "set aside without a last entry"
 
 
-class Resident(LoneServer):
-    """A server whose disk is slow now and then, and which crashes and comes back."""
+class Resident(Server):
+    """A server with a slow disk, which starts blank once its cluster has been dissolved."""
 
-    def __init__(self, number: int, cluster_id: int, record: Record, random: Random) -> None:
-        self.record, self.random, self.alive = record, random, True
-        self.side = 0
+    network: Weather
+
+    def __init__(self, weather: Weather, number: int, cluster_id: int) -> None:
+        log = log_of(cluster_id, GROUPS[cluster_id][0], has_client_data=False, voters=3)
+        super().__init__(weather, number, log, node=number, election="silent")
         self.kept: list[Dissolved] = []
-        self._staged: list[tuple[int, int]] = []
-        first, *_ = voters = GROUPS[cluster_id]
-        super().__init__(
-            number, log_of(cluster_id, first, has_client_data=False, voters=len(voters))
-        )
+        self.start()
 
-    def crash(self) -> None:
-        self.alive = False
-        self._staged.clear()
-        self.storage.crash()
-
-    def restart(self, now: int) -> None:
+    def restart(self) -> None:
         if self.alive:
             self.crash()
-        self.alive = True
-        self.open(now, remembered=self.kept)
+        self.start(remembered=self.kept)
 
-    def turn(self, now: int) -> list[tuple[Address, bytes]]:
-        engine = self.engine
-        if self._staged and self.random.random() < 0.7:
-            ticket, stored = self._staged[-1]
-            self._staged.clear()
-            self.storage.make_durable(stored)
-            engine.persisted(ticket, now)
-        if engine.deadline() <= now:
-            engine.on_deadline(now)
-        while engine.apply_waiting:
-            index = engine.machine.position.index + 1
-            entry = engine.node.log.body(index)
-            assert entry is not None
-            engine.apply_more(now)
-            self.record.on_applied(engine.cluster_id, entry.kind)
-        turn = self._end_turn(now)
-        if turn.write is not None:
-            self._staged.append((turn.write.ticket, self.storage.stage(turn.write.records)))
-        gone = engine.past(now)
-        if gone is not None:
-            self._begin_anew(gone, now)
-        return turn.datagrams
+    def apply_next(self) -> None:
+        entry = self.engine.node.log.body(self.machine.position.index + 1)
+        super().apply_next()
+        self.network.record.on_applied(self.engine.cluster_id, entry.kind)
 
-    def _begin_anew(self, gone: Dissolved, now: int) -> None:
-        self.record.on_set_aside(gone.cluster_id)
-        self.kept.append(gone)
-        self.id = NodeId(self.id + 100)
-        self._staged.clear()
-        self.storage = MemoryStorage()
-        self.open(now, remembered=self.kept, joins=gone.successor)
+    def turn(self) -> None:
+        self.sync_us = self.network.random.choice((1, 1, 1, 1, 1, 2, 3)) * STEP_US
+        super().turn()
+        if (gone := self.engine.past(self.network.now)) is not None:
+            self.network.record.on_set_aside(gone.cluster_id)
+            self.kept.append(gone)
+            self.crash()
+            self.id, self.storage = NodeId(self.id + 100), MemoryStorage()
+            self.start(remembered=self.kept, joins=gone.successor)
 
 
-class Weather:
+class Weather(VirtualNetwork):
     def __init__(self, seed: int) -> None:
-        self.random = Random(f"storm {seed}")
-        self.now = 0
-        self.loss = self.random.choice((0.0, 0.05, 0.2))
+        super().__init__(seed, config=config.test())
+        self.faults = Faults(loss_percent=self.random.choice((0, 5, 20)), delay_us=(100, STEP_US))
         self.record = Record()
         self.servers = [
-            Resident(number, cluster_id, self.record, self.random)
+            Resident(self, number, cluster_id)
             for cluster_id, numbers in GROUPS.items()
             for number in numbers
         ]
-        self.separate()
+        self.partition(self.servers[:3], self.servers[3:])
         users = self.random.choice(((), (77,), (88,), (77, 88), (88,), (77,)))
         self.uses = [(self.random.randrange(STORM_US), each) for each in users]
-
-    def separate(self) -> None:
-        """As they were born: two groups."""
-        for server in self.servers:
-            server.side = int(server.id in GROUPS[88])
-
-    def step(self) -> None:
-        self.now += STEP_US
-        for source in self.servers:
-            if source.alive:
-                for target, data in source.turn(self.now):
-                    self._carry(source, target, data)
-
-    def _carry(self, source: Resident, target: Address, data: bytes) -> None:
-        for other in self.servers:
-            reached = other.alive and other.side == source.side and other is not source
-            if reached and target in (EVERYBODY, other.address) and not self._loses():
-                other.engine.receive(data, source.address, self.now)
-
-    def _loses(self) -> bool:
-        return self.loss > 0 and self.random.random() < self.loss
 
     def trouble(self) -> None:
         """Something happens about once a second."""
@@ -152,15 +106,15 @@ class Weather:
         server = random.choice(self.servers)
         match random.choice(("cut", "heal", "heal", "crash", "restart", "restart")):
             case "cut":
-                for each in self.servers:
-                    each.side = random.randrange(2)
+                side = [each for each in self.servers if random.randrange(2)]
+                self.blocked.clear()
+                self.partition(side, [each for each in self.servers if each not in side])
             case "heal":
-                for each in self.servers:
-                    each.side = 0
+                self.blocked.clear()
             case "crash" if server.alive:
                 server.crash()
             case _:
-                server.restart(self.now)
+                server.restart()
 
     def _use(self, cluster_id: int) -> bool:
         """A client opens a session in that cluster, if anybody serves there."""
@@ -173,17 +127,16 @@ class Weather:
 
     def _open_session(self, server: Resident) -> None:
         server.engine._step(Submit((OpenCommand(self.now, "till"),)), self.now)
+        server.wake()
 
     def clear(self) -> None:
         """Everything works again. Who was restarted knows what it has, and no more than that."""
-        self.loss, self.uses = 0.0, []
-        for server in self.servers:
-            server.side = 0
+        self.faults, self.uses = Faults(), []
+        self.blocked.clear()
         for _ in range(2):
             for server in self.servers:
-                server.restart(self.now)
-            for _ in range(5 * SECOND_US // STEP_US):
-                self.step()
+                server.restart()
+            self.run(5 * SECOND_US)
 
     @property
     def clusters(self) -> set[int]:
@@ -202,17 +155,9 @@ class Weather:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_in_the_end_there_is_one_cluster(seed: int) -> None:
-    storm(seed)
-
-
-def storm(seed: int) -> Weather:
     weather = Weather(seed)
     while weather.now < STORM_US:
-        weather.step()
+        weather.run(STEP_US)
         weather.trouble()
     weather.clear()
-    end = weather.now + PATIENCE_US
-    while not weather.is_calm():
-        assert weather.now < end, (seed, weather.clusters, weather.record.used)
-        weather.step()
-    return weather
+    assert weather.run(PATIENCE_US, weather.is_calm), (weather.clusters, weather.record.used)

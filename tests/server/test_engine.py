@@ -4,48 +4,35 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from random import Random
+from typing import Any
 
 import pytest
 from attrs import evolve
+from virtual_cluster import log_of, new_network, start
 
-from distinv import config
-from distinv.config import Config, Limits
+from distinv.config import Limits
 from distinv.core import events
 from distinv.election.api import ElectionContext
 from distinv.entry import (
-    NO_BALLOT,
-    ORIGIN,
     Ballot,
     EntryKind,
     NodeId,
-    Voter,
-    VoterSet,
-    encode_voters,
     make_entry,
 )
-from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.api import (
     Deliver,
     Group,
     MulticastAction,
-    MulticastFactory,
 )
-from distinv.multicast.fanout import fanout
-from distinv.runtime.snapshots import MemorySnapshots
-from distinv.server.context import Settings
 from distinv.server.engine import Engine
-from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
-from distinv.storage.memory import MemoryStorage
 from distinv.testing.simulator.hostile import Silent
+from distinv.testing.virtual_network import BROADCAST
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import Append, MulticastBody, Ping, Pull
-from distinv.wire.seal import PlainSeal
 
 ME, PEER = NodeId(1), NodeId(2)
-EVERYBODY = ("255.255.255.255", 4746)
 ONE = Ballot(1, ME)
 SERVER: Address = ("10.0.0.1", 4747)
 
@@ -61,57 +48,17 @@ class Contexts:
         return Silent(context)
 
 
-def engine(
-    storage: MemoryStorage,
-    settings: Config,
-    election: Contexts | None = None,
-    seed: int = 1,
-    multicast: MulticastFactory = fanout,
-) -> Engine:
-    random = Random(seed)
-    endpoint = Endpoint(
-        self_id=ME,
-        boot=5,
-        seal=PlainSeal(),
-        random=random,
-        timing=settings.timing,
-        limits=settings.limits,
-        payload_bytes=1_200,
-    )
-    snapshots = MemorySnapshots(settings.limits)
-    return Engine(
-        self_id=ME,
-        settings=Settings("shop", "s1", 1, "silent"),
-        config=settings,
-        recovered=storage.recover(),
-        machine=StateMachine(":memory:", settings.limits),
-        check_command=decode_command_untrusted,
-        read_log=storage.read,
-        endpoint=endpoint,
-        election=election or Contexts(),
-        multicast=multicast,
-        targets=lambda: [EVERYBODY],
-        random=random,
-        now=0,
-        make_snapshot=snapshots.maker,
-        pieces=snapshots,
-    )
-
-
-def born(storage: MemoryStorage) -> MemoryStorage:
-    """What a voter of three has on its disk."""
-    voters = VoterSet("shop", 77, tuple(Voter(NodeId(id), f"s{id}") for id in (1, 2, 3)))
-    birth = make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, encode_voters(voters))
-    storage.recover()
-    storage.commit([IdentityRecord(ME, "shop"), EntryRecord(birth)])
-    storage.crash()
-    return storage
+def engine(**options: Any) -> Engine:
+    """Return the engine of a voter of three, which the test drives by hand."""
+    return start(
+        new_network(), ME, log_of(77, 1, has_client_data=False, voters=3), **options
+    ).engine
 
 
 def test_nobody_is_told_an_id_that_a_crash_would_take_away() -> None:
     """Two of three proposed ids once vanished in their first crash: a cluster for ever unborn."""
-    storage = MemoryStorage()
-    server = engine(storage, config.test())
+    host = start(new_network(), ME)
+    server, storage = host.engine, host.storage
     server.on_deadline(0)
     turn = server.end_turn(0)
     assert turn.write is not None
@@ -122,23 +69,18 @@ def test_nobody_is_told_an_id_that_a_crash_would_take_away() -> None:
     storage.make_durable(ticket)
     server.persisted(turn.write.ticket, 20_000)
     server.on_deadline(20_000)
-    assert [address for address, _ in server.end_turn(20_000).datagrams] == [EVERYBODY]
+    assert [address for address, _ in server.end_turn(20_000).datagrams] == [BROADCAST]
 
 
 def test_a_catch_up_reads_no_further_than_the_disk_has_got() -> None:
     """What is not in memory any more was read from storage up to the last entry, which was still
     being written: the leader stopped with a storage error."""
-    limits = evolve(Limits(), log_cache_bytes=0)
-    settings = evolve(config.test(), limits=limits)
-    voters = VoterSet("shop", 77, (Voter(ME, "s1"),))
-    entries = [make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, encode_voters(voters))]
+    network = new_network()
+    network.config = evolve(network.config, limits=Limits(log_cache_bytes=0))
+    entries = log_of(77, ME, has_client_data=False)
     for _ in range(5):
         entries.append(make_entry(entries[-1].position, ONE, 0, EntryKind.NOOP, b"x"))
-    storage = MemoryStorage()
-    storage.recover()
-    storage.commit([IdentityRecord(ME, "shop"), PromiseRecord(ONE), *map(EntryRecord, entries)])
-    storage.crash()
-    server = engine(storage, settings)
+    server = start(network, ME, entries).engine
     node = server.node
     node.advance_commit(6)
     server.commit = 6
@@ -156,7 +98,7 @@ def test_a_catch_up_reads_no_further_than_the_disk_has_got() -> None:
 def test_a_followers_write_does_not_wait_for_what_is_to_be_applied() -> None:
     """With one caller each order brings the next entry and the commit of the last one: it was
     applied first, while the leader waited for the write."""
-    server = engine(born(MemoryStorage()), config.test())
+    server = engine()
     peer = peer_of(server, PEER, ("10.0.0.2", 4747))
     two, last = Ballot(2, PEER), server.node.log.last
     entries = [make_entry(last, two, 1, EntryKind.NOOP, b"")]
@@ -181,8 +123,8 @@ def test_a_followers_write_does_not_wait_for_what_is_to_be_applied() -> None:
 
 def test_a_plugin_has_a_chance_of_its_own() -> None:
     """It may seed it as it likes: cluster ids and back-off stay chance."""
-    contexts, storage = Contexts(), MemoryStorage()
-    server = engine(storage, config.test(), contexts)
+    contexts = Contexts()
+    server = engine(election=contexts)
     (context,) = contexts.seen
     assert context.random is not server.node.random
     before = server.node.random.getstate()
@@ -223,16 +165,7 @@ class Holding:
 
 def peer_of(server: Engine, id: NodeId, address: Address) -> Endpoint:
     """Another process, which `server` has met."""
-    settings = config.test()
-    peer = Endpoint(
-        self_id=id,
-        boot=int(id) + 100,
-        seal=PlainSeal(),
-        random=Random(id),
-        timing=settings.timing,
-        limits=settings.limits,
-        payload_bytes=1_200,
-    )
+    peer = new_network().endpoint(id, boot=id + 100, random=Random(id))
     peer.connect(ME, SERVER, 0)
     for _ in range(3):
         for _, data in peer.flush(0):
@@ -247,7 +180,7 @@ def peer_of(server: Engine, id: NodeId, address: Address) -> Endpoint:
 def test_a_multicast_delivers_under_the_name_of_the_sender_and_whenever(released_by: str) -> None:
     """What was held back came as from whoever released it, or, by a deadline, not at all."""
     multicast = Holding()
-    server = engine(born(MemoryStorage()), config.test(), multicast=lambda context: multicast)
+    server = engine(multicast=lambda context: multicast)
     addresses: dict[NodeId, Address] = {id: (f"10.0.0.{id}", 4747) for id in (PEER, NodeId(3))}
     peers = {id: peer_of(server, id, address) for id, address in addresses.items()}
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from lone_server import Air, LoneServer, log_of
+from virtual_cluster import log_of, new_network, start
 
 MINUTE_US = 60_000_000
 
@@ -12,12 +12,13 @@ def test_two_clusters_of_one_name_meet() -> None:
 
     Both hold something of clients: of one that does not, see `test_dissolving_servers.py`.
     """
+    network = new_network()
     servers = [
-        LoneServer(number, log_of(cluster_id, number, has_client_data=True))
+        start(network, number, log_of(cluster_id, number, has_client_data=True))
         for number, cluster_id in ((1, 77), (2, 88))
     ]
-    Air(*servers).run(3 * MINUTE_US)
-    told = [server.told("another cluster is also named 'shop'") for server in servers]
+    network.run(3 * MINUTE_US)
+    told = [server.logged("another cluster is also named 'shop'") for server in servers]
     for at, foreign in enumerate((88, 77)):
         assert f"{foreign:016x}, server s{2 - at} at 10.0.0.{2 - at}:4747" in told[at][0]
         assert 2 <= len(told[at]) <= 3

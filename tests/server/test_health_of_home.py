@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from roster_stage import Shop, level_of, status
+from virtual_cluster import VirtualCluster, level_of, status
 
 from distinv.api import asks, calls
 from distinv.errors import Unavailable
@@ -13,58 +13,55 @@ from distinv.errors import Unavailable
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_a_home_without_a_quorum_is_left_within_a_heartbeat(who: str, seed: int) -> None:
     """And the till does not come back to it while another serves."""
-    shop = Shop(3, seed=seed)
-    leader = shop.settle()
-    shop.put_mugs()
+    cluster = VirtualCluster(3, seed=seed)
+    leader = cluster.settle()
+    cluster.put_mugs()
     home = leader
     if who == "follower":
-        shop.world.block(shop.till.host, leader.host, 1 << 62)
-        assert shop.ends(shop.till.ask(asks.level("mug"), linearizable=True)).error is None
-        home = shop.server_of(shop.till.session.home)
+        cluster.blocked.add((cluster.till.address, leader.address))
+        assert cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=True)).error is None
+        home = cluster.server_of(cluster.till.session.home)
         assert home is not leader
-        shop.world.unblock(shop.till.host, leader.host)
-    assert shop.till.session.home == home.node_id
-    shop.part([home])
-    shop.until(lambda: status(home).leader == 0)
+        cluster.blocked.clear()
+    assert cluster.till.session.home == home.id
+    cluster.isolate(home)
+    cluster.until(lambda: status(home).leader == 0)
     if who == "leader":
         # Its clients wait with it until the others have a leader, which they have by now or soon.
-        shop.until(lambda: any(each.leads for each in shop.servers))
-    said_at = shop.world.now
-    shop.until(lambda: shop.till.session.home not in (None, home.node_id))
-    assert shop.world.now - said_at <= shop.timing.heartbeat_us
-    homes = len(shop.till.homes)
-    assert shop.ends(shop.till.submit(calls.receive({"mug": 1}))).error is None
-    shop.run_for(20_000_000)
-    assert home.node_id not in shop.till.homes[homes:]
-    assert shop.ends(shop.till.submit(calls.receive({"mug": 1}))).error is None
-    assert shop.till.session.home != home.node_id
+        cluster.until(lambda: any(each.serves for each in cluster.servers))
+    said_at = cluster.now
+    cluster.until(lambda: cluster.till.session.home not in (None, home.id))
+    assert cluster.now - said_at <= cluster.timing.heartbeat_us
+    homes = len(cluster.till.homes)
+    assert cluster.ends(cluster.till.submit(calls.receive({"mug": 1}))).error is None
+    cluster.run(20_000_000)
+    assert home.id not in cluster.till.homes[homes:]
+    assert cluster.ends(cluster.till.submit(calls.receive({"mug": 1}))).error is None
+    assert cluster.till.session.home != home.id
 
 
 def test_what_only_a_server_without_a_quorum_can_tell_is_read_there() -> None:
     """Local reads go on and say as of which seq; all else ends as unavailable in its time."""
-    shop = Shop(3)
-    home = shop.settle()
-    shop.put_mugs()
-    shop.part([home])
-    for other in shop.servers:
-        if other is not home:
-            shop.world.block(shop.till.host, other.host, 1 << 62)
-            shop.world.block(other.host, shop.till.host, 1 << 62)
-    shop.until(lambda: status(home).leader == 0)
+    cluster = VirtualCluster(3)
+    home = cluster.settle()
+    cluster.put_mugs()
+    cluster.isolate(home)
+    cluster.partition([cluster.till], [each for each in cluster.servers if each is not home])
+    cluster.until(lambda: status(home).leader == 0)
     seq = status(home).seq
-    write = shop.till.submit(calls.ship({"mug": 1}), seconds=4)
-    fresh = shop.till.ask(asks.level("mug"), linearizable=False, seconds=1)
-    strict = shop.till.ask(asks.level("mug"), linearizable=True, seconds=3)
-    assert level_of(shop.ends(fresh)) == (5, seq)
+    write = cluster.till.submit(calls.ship({"mug": 1}), seconds=4)
+    fresh = cluster.till.ask(asks.level("mug"), linearizable=False, seconds=1)
+    strict = cluster.till.ask(asks.level("mug"), linearizable=True, seconds=3)
+    assert level_of(cluster.ends(fresh)) == (5, seq)
     for _ in range(5):
-        shop.run_for(500_000)
-        asked_at = shop.world.now
-        local = shop.ends(shop.till.ask(asks.level("mug"), linearizable=False, seconds=1))
+        cluster.run(500_000)
+        asked_at = cluster.now
+        local = cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=False, seconds=1))
         assert level_of(local) == (5, seq)
-        assert shop.world.now - asked_at <= shop.timing.heartbeat_us
-    assert isinstance(shop.ends(strict).error, Unavailable)
-    assert isinstance(shop.ends(write).error, Unavailable)
-    seen = {each.name: each.role for each in shop.till.session.servers}
+        assert cluster.now - asked_at <= cluster.timing.heartbeat_us
+    assert isinstance(cluster.ends(strict).error, Unavailable)
+    assert isinstance(cluster.ends(write).error, Unavailable)
+    seen = {each.name: each.role for each in cluster.till.session.servers}
     assert seen.pop(home.name) in ("follower", "candidate")
     assert list(seen.values()) == ["unreachable", "unreachable"]
 
@@ -74,22 +71,22 @@ def test_what_only_a_server_without_a_quorum_can_tell_is_read_there() -> None:
 def test_a_majority_that_comes_back_is_served_at_once(seed: int, spared: bool) -> None:
     """A leader told its clients that it leads before it served, and not when it did: what they
     sent at once was refused, and sent again after the pause of a long outage (900 ms)."""
-    shop = Shop(3, seed=seed)
-    leader = shop.settle()
-    shop.put_mugs()
-    others = [each for each in shop.servers if each is not leader]
+    cluster = VirtualCluster(3, seed=seed)
+    leader = cluster.settle()
+    cluster.put_mugs()
+    others = [each for each in cluster.servers if each is not leader]
     killed = others if spared else [leader, others[0]]
-    before = [shop.till.submit(calls.ship({"mug": 1}), seconds=60) for _ in range(2)]
+    before = [cluster.till.submit(calls.ship({"mug": 1}), seconds=60) for _ in range(2)]
     for server in killed:
         server.crash()
-    after = [shop.till.submit(calls.receive({"mug": 1}), seconds=60) for _ in range(2)]
-    shop.run_for(3_000_000 + seed * 37_123)
+    after = [cluster.till.submit(calls.receive({"mug": 1}), seconds=60) for _ in range(2)]
+    cluster.run(3_000_000 + seed * 37_123)
     for server in killed:
-        shop.start(server)
-    shop.until(lambda: any(server.leads for server in shop.servers))
-    serves_at = shop.world.now
+        server.start()
+    cluster.until(lambda: any(server.serves for server in cluster.servers))
+    serves_at = cluster.now
     for number in (*before, *after):
-        assert shop.ends(number).error is None
-    assert shop.world.now - serves_at <= shop.timing.heartbeat_us
-    level = shop.ends(shop.till.ask(asks.level("mug"), linearizable=True))
+        assert cluster.ends(number).error is None
+    assert cluster.now - serves_at <= cluster.timing.heartbeat_us
+    level = cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=True))
     assert level_of(level)[0] == 5

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from lone_server import LoneServer, log_of
+from virtual_cluster import log_of, new_network, start
 
 from distinv.api import asks
 from distinv.credentials import make_claims
 from distinv.entry import NO_BALLOT, Ballot, NodeId
+from distinv.testing.virtual_hosts import Server
 from distinv.wire.batch import Revoked
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Incoming
@@ -43,8 +44,9 @@ WHERE = ("10.0.0.9", 4000)
     ids=lambda message: type(message).__name__,
 )
 def test_it_is_not_listened_to(message: Message) -> None:
-    server = LoneServer(1, log_of(7, 1, has_client_data=True))
-    server.turn(10_000)
+    network = new_network()
+    server = start(network, 1, log_of(7, 1, has_client_data=True))
+    network.run(20_000)
     engine = server.engine
     before = engine.node.promised, engine.node.leader_ballot
     arrived = Incoming(
@@ -54,16 +56,19 @@ def test_it_is_not_listened_to(message: Message) -> None:
     for _ in range(2):
         engine.receive(b"", WHERE, 20_000)
     assert (engine.node.promised, engine.node.leader_ballot) == before
-    sent = [address for address, _ in server.turn(20_000) if address == WHERE]
-    assert sent == []
-    (said,) = server.told("till-7")
+    network.recorded = []
+    server.turn()
+    network.run(1_000)
+    assert [data for _, to, data in network.recorded if to == WHERE] == []
+    (said,) = server.logged("till-7")
     assert "speaks as servers do: that needs the cluster key" in said
 
 
-def asked_by_the_till(message: Message) -> tuple[LoneServer, list[Message]]:
+def asked_by_the_till(message: Message) -> tuple[Server, list[Message]]:
     """A server that has received the message, and a list of what it sends from now on."""
-    server = LoneServer(1, log_of(7, 1, has_client_data=True))
-    server.turn(10_000)
+    network = new_network()
+    server = start(network, 1, log_of(7, 1, has_client_data=True))
+    network.run(20_000)
     arrived = Incoming(
         *(NodeId(9), WHERE, encode(message), True, False, 7, True), ClusterSeal(bytes(32)), TILL
     )
@@ -79,7 +84,8 @@ def test_a_revoked_watcher_is_refused_after_the_server_has_forgotten_it() -> Non
     server, sent = asked_by_the_till(Query(1, False, 0, asks.history((0, 0), 9).encode(), 9))
     server.engine.front.forget_silent(30_000)
     server.engine.machine.revoked["till-7"] = Revoked(1, "")
-    server.turn(30_000)
+    server.wake(30_000)
+    server.network.run(10_000)
     assert [each.reason for each in sent if type(each) is QueryFailed] == ["permission_denied"]
 
 

@@ -2,71 +2,69 @@
 
 from __future__ import annotations
 
-from roster_stage import MS, Shop, status
+from virtual_cluster import MS, VirtualCluster, status
 
 from distinv.api import asks, calls
 from distinv.core.clocks import SETTLED_US
 from distinv.model import Reservation
-from distinv.testing.simulator.servers import SimServer
+from distinv.testing.virtual_hosts import Server
 
 HELD_US = 400 * MS
 
 
-def held_mugs(shop: Shop) -> int:
+def held_mugs(cluster: VirtualCluster) -> int:
     """The number of a reservation that lasts for `HELD_US`, and that everybody knows of."""
-    shop.put_mugs()
+    cluster.put_mugs()
     call = calls.reserve({"mug": 2}, ttl=HELD_US / 1e6)
-    value = shop.ends(shop.till.submit(call)).value
+    value = cluster.ends(cluster.till.submit(call)).value
     assert isinstance(value, bytes)
-    shop.run_for(100 * MS)
+    cluster.run(100 * MS)
     return call.value(value).id
 
 
-def state_on(server: SimServer, number: int) -> str:
-    assert server.engine is not None
+def state_on(server: Server, number: int) -> str:
     ask = asks.get_reservation(number)
     reservation: Reservation = ask.value(server.engine.machine.query(ask.encode()))
     return reservation.state
 
 
-def last_index(server: SimServer) -> int:
-    assert server.engine is not None
+def last_index(server: Server) -> int:
     return server.engine.node.log.last_index
 
 
 def test_a_reservation_expires_though_nobody_writes() -> None:
     """On every server, and by one entry: the leader does not repeat itself."""
-    shop = Shop(3)
-    leader = shop.settle()
-    number = held_mugs(shop)
+    cluster = VirtualCluster(3)
+    leader = cluster.settle()
+    number = held_mugs(cluster)
     before = last_index(leader)
-    shop.run_for(HELD_US // 2)
-    assert [state_on(server, number) for server in shop.servers] == ["held"] * 3
-    shop.run_for(HELD_US)
-    assert [state_on(server, number) for server in shop.servers] == ["expired"] * 3
-    shop.run_for(10 * HELD_US)
+    cluster.run(HELD_US // 2)
+    assert [state_on(server, number) for server in cluster.servers] == ["held"] * 3
+    cluster.run(HELD_US)
+    assert [state_on(server, number) for server in cluster.servers] == ["expired"] * 3
+    cluster.run(10 * HELD_US)
     assert last_index(leader) == before + 1
 
 
 def test_a_new_leader_lets_expire_what_was_due_without_one() -> None:
-    shop = Shop(3)
-    first = shop.settle()
-    number = held_mugs(shop)
+    cluster = VirtualCluster(3)
+    first = cluster.settle()
+    number = held_mugs(cluster)
     first.crash()
-    others = [server for server in shop.servers if server is not first]
-    shop.until(lambda: all(state_on(server, number) == "expired" for server in others))
+    others = [server for server in cluster.servers if server is not first]
+    cluster.until(lambda: all(state_on(server, number) == "expired" for server in others))
 
 
 def test_a_leader_without_a_majority_appends_its_tick_once() -> None:
     """It cannot know yet that it is alone."""
-    shop = Shop(3)
-    leader = shop.settle()
-    number = held_mugs(shop)
+    cluster = VirtualCluster(3)
+    leader = cluster.settle()
+    number = held_mugs(cluster)
     before = last_index(leader)
-    shop.run_for(HELD_US - 150 * MS)
-    shop.part([leader])
-    shop.until(lambda: last_index(leader) > before)
-    shop.until(lambda: not leader.leads)
+    cluster.run(HELD_US - 150 * MS)
+    cluster.isolate(leader)
+    cluster.until(lambda: last_index(leader) > before)
+    cluster.until(lambda: not leader.serves)
     assert last_index(leader) == before + 1
     assert state_on(leader, number) == "held"
 
@@ -74,30 +72,30 @@ def test_a_leader_without_a_majority_appends_its_tick_once() -> None:
 def test_while_no_clock_is_believed_time_goes_on_all_the_same() -> None:
     """Each server has another time. What is held ends a little late; nothing ended at all. And
     the leader does not spin until then."""
-    shop = Shop(3)
-    held_mugs(shop)
-    for server, hours in zip(shop.servers, (0, 1, 2)):
+    cluster = VirtualCluster(3)
+    held_mugs(cluster)
+    for server, hours in zip(cluster.servers, (0, 1, 2)):
         server.skew_us = hours * 3_600_000 * MS
-    shop.run_for(SETTLED_US + 1_000 * MS)
-    leader = shop.settle()
-    number = held_mugs(shop)
-    turns = shop.world.turns
-    shop.run_for(HELD_US - 100 * MS)
+    cluster.run(SETTLED_US + 1_000 * MS)
+    leader = cluster.settle()
+    number = held_mugs(cluster)
+    turns = cluster.turns
+    cluster.run(HELD_US - 100 * MS)
     assert state_on(leader, number) == "held"
-    shop.run_for(HELD_US)
+    cluster.run(HELD_US)
     assert state_on(leader, number) == "expired"
-    assert shop.world.turns - turns < 500
+    assert cluster.turns - turns < 500
 
 
 def test_a_leader_tells_how_far_its_time_is_from_its_clock() -> None:
-    shop = Shop(3)
-    leader = shop.settle()
-    shop.put_mugs()
+    cluster = VirtualCluster(3)
+    leader = cluster.settle()
+    cluster.put_mugs()
     told = status(leader)
     assert told.time_us == told.clock_us > 0
     leader.skew_us = -3_600_000 * MS
-    shop.run_for(100 * MS)
+    cluster.run(100 * MS)
     told = status(leader)
     assert told.time_us - told.clock_us == 3_600_000 * MS, "what people see there, not what counts"
-    follower = next(server for server in shop.servers if server is not leader)
+    follower = next(server for server in cluster.servers if server is not leader)
     assert (status(follower).time_us, status(follower).clock_us > 0) == (0, True)

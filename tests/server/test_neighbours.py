@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from random import Random
-
 import pytest
-from lone_server import LoneServer, log_of
+from virtual_cluster import log_of, new_network, start
 
 from distinv.core.events import Tell
-from distinv.entry import NO_BALLOT, NodeId
+from distinv.entry import NO_BALLOT
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import Beacon
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
 
@@ -22,23 +19,15 @@ THERE: Address = ("10.0.0.9", 4747)
 
 def told_while(neighbour: Seal, cluster: str) -> list[Tell]:
     """What a server tells people while a neighbour announces itself for two minutes."""
-    server = LoneServer(1, log_of(77, 1, has_client_data=True))
-    endpoint = Endpoint(
-        self_id=NodeId(9),
-        boot=9,
-        seal=neighbour,
-        random=Random(9),
-        timing=server.settings.timing,
-        limits=server.settings.limits,
-        payload_bytes=1_200,
-        cluster_id=88,
-    )
+    network = new_network()
+    server = start(network, 1, log_of(77, 1, has_client_data=True))
+    endpoint = network.endpoint(9, seal=neighbour, cluster_id=88)
     beacon = encode(Beacon(cluster, 88, "other", 0, None, NO_BALLOT, 0, 0, ()))
     for now in range(0, 2 * MINUTE, 5 * SECOND):
         endpoint.send_to(server.address, beacon, now)
         for _, data in endpoint.flush(now):
-            server.engine.receive(data, THERE, now)
-        server.turn(now)
+            network.send(THERE, server.address, data)
+        network.run(5 * SECOND)
     return [line for line in server.lines if "10.0.0.9:4747" in line.text]
 
 

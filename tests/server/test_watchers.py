@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from attrs import evolve
-from lone_server import LoneServer, log_of
-from roster_stage import MS, Shop
+from virtual_cluster import MS, VirtualCluster, log_of, new_network, start
 
 from distinv import config
 from distinv.api import asks, calls
@@ -14,7 +13,6 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.model import Change, Progress
 from distinv.server.watchers import Watchers
 from distinv.testing.fuzzing.copies import head_of, worked_copy
-from distinv.testing.simulator.world import FOREVER_US
 from distinv.wire.batch import LogCommand, OpenCommand, SessionCommand, encode_batch, session_id
 from distinv.wire.messages import Query
 
@@ -100,7 +98,7 @@ def test_what_a_snapshot_brings_is_told_as_well() -> None:
     """Until the next command, or their patience's end, watchers did not hear of it."""
     copy = worked_copy()
     head = head_of(copy)
-    server = LoneServer(2, log_of(7, 1, has_client_data=False, voters=3))
+    server = start(new_network(), 2, log_of(7, 1, has_client_data=False, voters=3))
     watchers = server.engine._watchers
     assert watchers.add(ANN, ask(1, after=0), 0)
     assert answered(watchers, server.engine.machine, 0) == []
@@ -115,23 +113,16 @@ def test_what_a_snapshot_brings_is_told_as_well() -> None:
 class Onlooker:
     """The till, while somebody watches there."""
 
-    def __init__(self, shop: Shop) -> None:
-        self._shop = shop
+    def __init__(self, cluster: VirtualCluster) -> None:
+        self._cluster = cluster
         self._watch = Watch(after=0)
         self.answers = 0
 
     def next(self) -> list[Change | Progress]:
         """What the next answer tells."""
-        till, question = self._shop.till, self._watch.ask()
-        number = till.session.query(
-            question.encode(),
-            till.now,
-            till.now + 10_000 * MS,
-            linearizable=False,
-            patience_us=PATIENCE,
-        )
-        till.wake(self._shop.world.now)
-        value = self._shop.ends(number).value
+        till, question = self._cluster.till, self._watch.ask()
+        number = till.ask(question, linearizable=False, patience_us=PATIENCE)
+        value = self._cluster.ends(number).value
         assert isinstance(value, bytes)
         self.answers += 1
         return list(self._watch.read(question.value(value)))
@@ -145,47 +136,46 @@ class Onlooker:
 
 
 def test_a_watch_goes_on_at_another_server_when_its_own_dies() -> None:
-    shop = Shop(3)
-    shop.settle()
-    shop.put_mugs()
-    onlooker = Onlooker(shop)
+    cluster = VirtualCluster(3)
+    cluster.settle()
+    cluster.put_mugs()
+    onlooker = Onlooker(cluster)
     assert onlooker.until(2) == [(1, "put_item"), (2, "receive")]
-    home = shop.server_of(shop.till.session.home)
+    home = cluster.server_of(cluster.till.session.home)
     home.crash()
-    write = shop.till.submit(calls.ship({"mug": 1}))
+    write = cluster.till.submit(calls.ship({"mug": 1}))
     assert onlooker.until(3) == [(3, "ship")]
-    assert shop.ends(write).error is None
-    assert shop.till.session.home != home.node_id
+    assert cluster.ends(write).error is None
+    assert cluster.till.session.home != home.id
 
 
 def test_a_watch_goes_on_at_another_server_when_the_disk_of_its_own_stands_still() -> None:
     """It was told for ever that nothing had happened: that server applies nothing any more."""
-    shop = Shop(3)
-    shop.settle()
-    shop.put_mugs()
-    for one, other in (shop.till.host, shop.leader.host), (shop.leader.host, shop.till.host):
-        shop.world.block(one, other, FOREVER_US)
-    onlooker = Onlooker(shop)
-    shop.ends(shop.till.submit(calls.reserve({"mug": 1}, ttl=5)))
+    cluster = VirtualCluster(3)
+    cluster.settle()
+    cluster.put_mugs()
+    cluster.partition([cluster.till], [cluster.leader])
+    onlooker = Onlooker(cluster)
+    cluster.ends(cluster.till.submit(calls.reserve({"mug": 1}, ttl=5)))
     onlooker.until(3)
-    home = shop.server_of(shop.till.session.home)
-    assert home is not shop.leader
-    home.disk.stall(FOREVER_US)
+    home = cluster.server_of(cluster.till.session.home)
+    assert home is not cluster.leader
+    home.sync_us = 1 << 60
     expired: list[Change | Progress] = []
     while not expired:
         assert onlooker.answers < 60, "it is told that nothing has happened"
         expired = [each for each in onlooker.next() if isinstance(each, Change)]
-    assert shop.till.session.home not in (home.node_id, shop.leader.node_id)
+    assert cluster.till.session.home not in (home.id, cluster.leader.id)
 
 
 def test_in_a_quiet_shop_a_watcher_is_a_small_burden() -> None:
-    shop = Shop(3)
-    shop.settle()
-    shop.put_mugs()
-    onlooker = Onlooker(shop)
+    cluster = VirtualCluster(3)
+    cluster.settle()
+    cluster.put_mugs()
+    onlooker = Onlooker(cluster)
     onlooker.until(2)
-    began_at, onlooker.answers = shop.world.now, 0
-    while shop.world.now < began_at + 5 * PATIENCE:
+    began_at, onlooker.answers = cluster.now, 0
+    while cluster.now < began_at + 5 * PATIENCE:
         (progress,) = onlooker.next()
         assert isinstance(progress, Progress)
     assert onlooker.answers <= 6

@@ -18,7 +18,7 @@ from words import letter, node_of
 from distinv.api import asks, calls
 from distinv.api.calls import Call
 from distinv.client.open_calls import Completion
-from distinv.election.bully import Bully
+from distinv.core.events import Submit
 from distinv.entry import EntryKind
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import PutItem, Receive, Ship, decode_command_untrusted
@@ -36,10 +36,8 @@ class ShopStage:
     def __init__(self) -> None:
         self._shop: Shop | None = None
         self._recorder: Recorder | None = None
-        self.record = Record(lambda: self._shop.timeline.now if self._shop is not None else 0)
+        self.record = Record(lambda: self._shop.now if self._shop is not None else 0)
         self._calls: dict[int, str] = {}
-        self._open = 0
-        self._notes: list[str] = []
 
     @property
     def shop(self) -> Shop:
@@ -63,12 +61,9 @@ class ShopStage:
     def do_shop(self, count: str) -> None:
         if self._shop is not None:
             raise ScriptError("the shop is there already")
-        self._shop = shop = Shop(int(count), Bully, "bully")
+        self._shop = shop = Shop(int(count), self.record, self._on_till_turn)
         self._recorder = Recorder(shop, self.record, "bully", describe)
         self._recorder.hidden = set(_HIDDEN)
-        shop.on_completion = self._on_completion
-        shop.on_number = self._on_number
-        shop.tell_numbers = self._tell_numbers
 
     def do_show(self, *kinds: str) -> None:
         self.recorder.hidden.difference_update(kinds)
@@ -79,20 +74,20 @@ class ShopStage:
     # --- time ---------------------------------------------------------------------------------
 
     def do_tick(self, time: str) -> None:
-        self.shop.run(duration_ms(time))
+        self.shop.run_ms(duration_ms(time))
 
     def do_run(self, until: str, who: str, what: str = "") -> None:
         """`run until quiet`, `run until b serves`, `run until till answered`."""
         expect(until == "until", "run until what?")
         if who == "quiet":
-            settle(self.record, self.shop.run)
+            settle(self.record, self.shop.run_ms)
             return
         if (who, what) == ("till", "answered"):
-            came = self.shop.run(PATIENCE_MS, lambda: not self._calls)
+            came = self.shop.run_ms(PATIENCE_MS, lambda: not self._calls)
         else:
             servers = [*self.shop.servers.values()] if who == "somebody" else [self._server(who)]
             expect(what == "serves", "run until somebody serves")
-            came = self.shop.run(PATIENCE_MS, lambda: any(server.serves for server in servers))
+            came = self.shop.run_ms(PATIENCE_MS, lambda: any(server.serves for server in servers))
         assert came, f"not within {PATIENCE_MS} ms"
 
     # --- the till -----------------------------------------------------------------------------
@@ -107,9 +102,14 @@ class ShopStage:
         self._call(f"ship {sku} {quantity}", calls.ship({sku: int(quantity)}))
 
     def _call(self, text: str, call: Call[object]) -> None:
-        session, now = self.shop.till.session, self.shop.timeline.now
+        session, now = self.shop.till.session, self.shop.now
         self._calls[session.submit(call.encode(), now, now + PATIENCE_MS * 1_000)] = text
         self.shop.till.turn()
+
+    def _on_till_turn(self) -> None:
+        completions = self.shop.till.completions
+        for call in list(completions):
+            self._on_completion(completions.pop(call))
 
     def _on_completion(self, completion: Completion) -> None:
         text = self._calls.pop(completion.call)
@@ -140,18 +140,18 @@ class ShopStage:
     def do_transfer(self, source: str, arrow: str, target: str) -> None:
         expect(arrow == "->", "transfer a -> b")
         server = self._server(source)
-        server.engine.transfer(node_of(target), self.shop.timeline.now)
+        server.engine.transfer(node_of(target), self.shop.now)
         server.turn()
 
     def do_cut(self, source: str, arrow: str, target: str) -> None:
-        one, other = node_of(source), node_of(target)
+        one, other = (self.shop.address_of(node_of(name)) for name in (source, target))
         expect(arrow in ("->", "<->"), "cut a -> b, or cut a <-> b")
-        self.shop.cuts.add((one, other))
+        self.shop.blocked.add((one, other))
         if arrow == "<->":
-            self.shop.cuts.add((other, one))
+            self.shop.blocked.add((other, one))
 
     def do_heal(self) -> None:
-        self.shop.cuts.clear()
+        self.shop.blocked.clear()
 
     def do_smuggle(self, name: str, number: str) -> None:
         """A copy of that number, as it is in this leader's log, is appended once more."""
@@ -161,7 +161,9 @@ class ShopStage:
             batch = decode_batch(entry.payload) if entry.kind == EntryKind.COMMANDS else ()
             for command in batch:
                 if isinstance(command, SessionCommand) and command.number == int(number):
-                    server.submit(command)
+                    effects = server.node.step(Submit((command,)), self.shop.now)
+                    assert not effects, "only a leader takes commands"
+                    server.turn()
                     return
         raise ValueError(f"the log of {name} holds no number {number}")
 
@@ -189,15 +191,6 @@ class ShopStage:
 
     def _living(self) -> list[ShopServer]:
         return [server for server in self.shop.servers.values() if server.alive]
-
-    def _on_number(self, server: ShopServer, command: SessionCommand, new: bool) -> None:
-        effect = "has its effect" if new else "again: no effect, its result stands"
-        self._notes.append(f"{letter(server.id)}       number {command.number} {effect}")
-
-    def _tell_numbers(self) -> None:
-        notes, self._notes = self._notes, []
-        for note in notes:
-            self.record.say(note)
 
     # --- checks -------------------------------------------------------------------------------
 

@@ -9,7 +9,7 @@ import pytest
 from lossy_network import CLEAN, ROUGH, SECOND, Faults, Host, Network, pair
 
 from distinv.wire.frame import HEADER_BYTES, Data, parse_chunks_untrusted
-from distinv.wire.seal import KeySeal
+from distinv.wire.seal import KeySeal, PlainSeal
 
 LOSSY = Faults(loss_percent=10, duplicate_percent=5, delay_us=(100, 5_000))
 
@@ -22,7 +22,7 @@ def words(random: Random, count: int, size_max: int = 200) -> list[bytes]:
 @pytest.mark.parametrize("seed", range(100))
 def test_small_messages_both_ways(seed: int) -> None:
     network = Network(seed, ROUGH)
-    seal = KeySeal(bytes(32)) if seed % 4 == 0 else None
+    seal = KeySeal(bytes(32)) if seed % 4 == 0 else PlainSeal()
     a, b = pair(network, seal=seal)
     random = network.random
     ours, theirs = words(random, 60), words(random, 60)

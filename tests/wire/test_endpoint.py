@@ -425,7 +425,7 @@ def test_after_a_reset_the_receiver_stops_asking() -> None:
     network.run(500)
     network.intercept = lambda source, destination, data: source != a.address
     a.endpoint.reset(b.id, network.now)
-    a.settle()  # this word is lost, too
+    a.turn()  # this word is lost, too
     network.intercept = lambda *_: True
     network.run(SECOND)
     b.endpoint.stats.sent_datagrams = 0

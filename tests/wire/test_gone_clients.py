@@ -65,7 +65,7 @@ def test_a_closing_endpoint_sends_the_acknowledgement_that_it_owes(owed: bool) -
         assert network.run(SECOND, lambda: bool(client.bodies))
     network.recorded = []
     client.endpoint.acknowledge_all(network.now)
-    client.settle()
+    client.turn()
     del network.hosts[client.address]
     network.run(5 * SECOND)
     assert [source for source, _, _ in network.recorded] == [client.address] * owed

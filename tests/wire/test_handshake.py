@@ -17,7 +17,7 @@ each_seal = pytest.mark.parametrize("seal", SEALS, ids=["plain", "key"])
 def replay(network: Network, to: Host, recorded: list[tuple[Address, Address, bytes]]) -> None:
     for source, destination, data in recorded:
         if destination == to.address:
-            network.put(network.now + 10, source, to.address, data)
+            network.after(10, network.deliver, source, to.address, data)
     network.run(SECOND)
 
 
@@ -258,9 +258,10 @@ def test_what_waits_for_one_that_greeted_seeks_it_where_it_spoke() -> None:
 def test_nobody_answers() -> None:
     network = Network(1)
     a = network.host(1)
-    nobody = Host(network, a.id, ("10.0.0.9", 9), a.endpoint)
+    nobody = Host(network, ("10.0.0.9", 9), a.endpoint)
+    nobody.stop()
     a.endpoint.connect(nobody.id, nobody.address, network.now)
-    a.settle()
+    a.turn()
     network.run(10 * SECOND)
     assert a.endpoint.stats.sent_datagrams == 4
 
@@ -308,7 +309,7 @@ def test_a_peer_that_moved_is_followed() -> None:
     network = Network(1)
     a, b = pair(network)
     del network.hosts[b.address]
-    moved = network.hosts["10.0.0.1", 99] = Host(network, b.id, ("10.0.0.1", 99), b.endpoint)
+    moved = Host(network, ("10.0.0.1", 99), b.endpoint)
     moved.send(a, b"from elsewhere")
     network.run(SECOND)
     assert a.endpoint.address_of(b.id) == moved.address
@@ -446,7 +447,7 @@ def test_a_greeting_that_was_overtaken_resets_nothing() -> None:
     a, b = pair(network)
     network.recorded = []
     b.endpoint.connect(a.id, ("10.0.0.9", 9), network.now)
-    b.settle()
+    b.turn()
     ((_, _, overtaken),) = network.recorded
     b.endpoint.forget(a.id)
     b.greet(a)

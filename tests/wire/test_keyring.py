@@ -46,7 +46,7 @@ def test_a_server_finds_out_who_speaks_and_answers() -> None:
     (said,) = [each for each in server.incoming if each.body == PAYLOAD]
     assert said.claims == TILL
     server.endpoint.send(said.peer, b"sold", network.now)
-    server.settle()
+    server.turn()
     assert network.run(SECOND, lambda: b"sold" in till.bodies)
 
 
@@ -144,7 +144,7 @@ def test_what_was_for_an_earlier_process_says_nothing_of_keys() -> None:
     (till,) = {each.peer for each in server.incoming}
     later = network.host(2, seal=credential_seal())
     server.endpoint.send(till, b"sold", network.now)
-    server.settle()
+    server.turn()
     network.run(SECOND)
     assert later.bodies == []
     assert [each for each in server.events + later.events if isinstance(each, Notice)] == []
@@ -182,7 +182,7 @@ def changed(network: Network, host: Host, *keys: bytes) -> None:
     for other in network.hosts.values():
         if other is not host:
             host.endpoint.send_to(other.address, b"here I am", network.now)
-    host.settle()
+    host.turn()
     network.run(SECOND)
 
 
@@ -221,7 +221,7 @@ def test_who_has_only_the_old_key_is_answered_under_that() -> None:
     speakers = server.endpoint.speakers()
     for peer, _, _, _ in speakers:
         server.endpoint.send(peer, b"sold", network.now)
-    server.settle()
+    server.turn()
     network.run(SECOND)
     assert [client.bodies for client in (old, new, till)] == [[b"sold"]] * 3
     old_print, new_print = KeySeal(KEY).key_print, KeySeal(OTHER).key_print

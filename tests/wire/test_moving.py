@@ -120,7 +120,7 @@ def test_a_recorded_greeting_moves_nobody(seal: Seal) -> None:
     network.recorded = []
     network.intercept = lambda *_: False
     a.endpoint.connect(b.id, STRANGE, network.now)  # to make it ask
-    a.settle()
+    a.turn()
     b.on_datagram(network.recorded[0][2], a.address)
     answer = network.recorded[1][2]
     network.intercept = lambda *_: True
@@ -158,7 +158,7 @@ def two_networks(network: Network, *hosts: Host) -> None:
     """All are in both, and what is sent to an address leaves by its network."""
 
     def route(source: Address, destination: Address, data: bytes) -> bool:
-        network.put(network.now + 1_000, (destination[0], source[1]), destination, data)
+        network.after(1_000, network.deliver, (destination[0], source[1]), destination, data)
         return False
 
     network.intercept = route
@@ -176,7 +176,7 @@ def test_announcements_from_two_addresses_in_turn_move_nobody() -> None:
     for _ in range(5):
         for name in (AIR, WIRE):
             b.endpoint.send_to((name, a.address[1]), b"beacon", network.now)
-        b.settle()
+        b.turn()
         network.run(5 * SECOND)
     assert places(a) == known
     assert a.endpoint.stats.received_datagrams > 10

@@ -1,0 +1,270 @@
+"""Whole servers and clients on a `VirtualNetwork`: the real engine and the real client session."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from random import Random
+from typing import Any
+
+from distinv.client.open_calls import Completion
+from distinv.client.session import ClientSession
+from distinv.core.events import Tell
+from distinv.election.api import ElectionFactory
+from distinv.election.bully import Bully
+from distinv.election.ring import Ring
+from distinv.entry import Entry, NodeId, SnapshotHead
+from distinv.errors import StorageError
+from distinv.inventory.apply.machine import StateMachine
+from distinv.inventory.database.snapshot import Snapshot
+from distinv.inventory.protocol.commands import decode_command_untrusted
+from distinv.multicast.fanout import fanout
+from distinv.runtime.reconcile import reconcile
+from distinv.runtime.snapshots import MemorySnapshots
+from distinv.server.background_jobs import BackgroundJob
+from distinv.server.context import Settings
+from distinv.server.engine import Engine
+from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
+from distinv.storage.memory import MemoryStorage
+from distinv.testing.simulator.hostile import Silent
+from distinv.testing.virtual_network import BROADCAST, Host, VirtualNetwork
+from distinv.transport.api import Address
+from distinv.wire.endpoint import Endpoint
+from distinv.wire.keyring import Keyring
+
+CLUSTER = "shop"
+EPOCH_US = 1_700_000_000_000_000
+"""The wall clock's reading when virtual time is 0."""
+ELECTIONS: dict[str, ElectionFactory] = {"bully": Bully, "ring": Ring, "silent": Silent}
+
+
+class Server(Host):
+    """The server "s<number>" at 10.0.0.<number>, with its journal and its store in memory.
+
+    The journal begins with `log`, or blank. The id is `node`, or random. The server is down until
+    `start` is called.
+    """
+
+    engine: Engine
+
+    def __init__(
+        self,
+        network: VirtualNetwork,
+        number: int,
+        log: Sequence[Entry] = (),
+        *,
+        node: int | None = None,
+        expect: int = 1,
+        election: str = "bully",
+    ) -> None:
+        super().__init__(network, (f"10.0.0.{number}", 4747))
+        self.stop()
+        self.id = network.new_id() if node is None else NodeId(node)
+        self.name = f"s{number}"
+        self.config = network.config
+        self.settings = Settings(CLUSTER, self.name, expect, election)
+        self.sync_us = 100
+        """Time that a write takes to become durable."""
+        self.skew_us = 0
+        """Error of the wall clock."""
+        self.lines: list[Tell] = []
+        self.starts = 0
+        self.storage = MemoryStorage()
+        self._store: Snapshot | None = None
+        if log:
+            self.storage.recover()
+            identity, promise = IdentityRecord(self.id, CLUSTER), PromiseRecord(log[-1].ballot)
+            self.storage.commit([identity, promise, *map(EntryRecord, log)])
+            self.storage.crash()
+
+    def start(self, **options: Any) -> None:
+        """Start from what is on disk. `options` override arguments of `Engine`."""
+        network, limits = self.network, self.config.limits
+        self.starts += 1
+        self._durable_at = 0
+        random = Random(f"{self.id} {self.starts}")
+        machine = options.pop("machine", None) or self._open_store()
+        recovered, _ = reconcile(machine, self.storage.recover(), None, "memory")
+        self.snapshots = MemorySnapshots(limits)
+        defaults: dict[str, Any] = {
+            "endpoint": network.endpoint(self.id, random=random, limits=limits),
+            "election": ELECTIONS[self.settings.election_label],
+            "multicast": fanout,
+            "random": random,
+            "keyring": None if network.key is None else Keyring([network.key]),
+        }
+        self.engine = Engine(
+            self_id=self.id,
+            settings=self.settings,
+            config=self.config,
+            recovered=recovered,
+            machine=machine,
+            check_command=decode_command_untrusted,
+            read_log=self.storage.read,
+            targets=lambda: [BROADCAST],
+            now=network.now,
+            make_snapshot=self.snapshots.maker,
+            pieces=self.snapshots,
+            **defaults | options,
+        )
+        network.hosts[self.address] = self
+        self.wake()
+
+    def _open_store(self) -> StateMachine:
+        store, limits = self._store, self.config.limits
+        if store is None:
+            return StateMachine(":memory:", limits)
+        return StateMachine.from_snapshot(store.read(0, store.head.size_bytes), store.head, limits)
+
+    def crash(self, *, keep_store: bool = False) -> None:
+        """Lose the writes that are not durable. The store is lost too, unless `keep_store`."""
+        machine = self.machine
+        if keep_store and machine.position.index:
+            self._store = machine.snapshot_writer(Path())()
+        self.stop()
+        machine.close()
+        self.storage.crash()
+
+    @property
+    def machine(self) -> StateMachine:
+        machine = self.engine.machine
+        assert isinstance(machine, StateMachine)
+        return machine
+
+    @property
+    def serves(self) -> bool:
+        """Whether the server is the leader and accepts commands."""
+        return self.alive and self.engine.node.serving
+
+    def logged(self, text: str) -> list[str]:
+        """Return the log lines that contain `text`."""
+        return [line.text for line in self.lines if text in line.text]
+
+    def receive(self, data: bytes, source: Address) -> None:
+        self._read_clock()
+        self.engine.receive(data, source, self.network.now)
+
+    def turn(self) -> None:
+        engine, network, now = self.engine, self.network, self.network.now
+        self._read_clock()
+        if engine.deadline() <= now:
+            engine.on_deadline(now)
+        while engine.apply_waiting:
+            self.apply_next()
+        turn = engine.end_turn(now)
+        self.lines += turn.lines
+        if turn.write is not None:
+            staged = self.storage.stage(turn.write.records)
+            self._durable_at = max(self._durable_at, now + self.sync_us)
+            network.at(self._durable_at, self._later(self._persist, staged, turn.write.ticket))
+        for job in turn.jobs:
+            self._run_job(job)
+        if turn.snapshot is not None:
+            self._install(turn.snapshot)
+        for peer, address in turn.probes:
+            network.probe(address, self._later(engine.refused, peer))
+        engine.node.check()
+        has_work = turn.jobs or turn.snapshot or engine.apply_waiting
+        self.finish_turn(turn.datagrams, now if has_work else engine.deadline())
+
+    def apply_next(self) -> None:
+        """Apply one committed entry. Subclasses override this to observe entries."""
+        self.engine.apply_more(self.network.now)
+
+    def _read_clock(self) -> None:
+        now = self.network.now
+        self.engine.node.read_clock(EPOCH_US + self.skew_us + now, now)
+
+    def _later(self, call: Callable[..., None], *arguments: Any) -> Callable[[], None]:
+        """Return a callback that runs `call(*arguments, now)` and a turn, unless after a crash."""
+        engine = self.engine
+
+        def callback() -> None:
+            if self.alive and self.engine is engine:
+                call(*arguments, self.network.now)
+                self.turn()
+
+        return callback
+
+    def _persist(self, staged: int, ticket: int, now: int) -> None:
+        self.storage.make_durable(staged)
+        self.engine.persisted(ticket, now)
+
+    def _run_job(self, job: BackgroundJob) -> None:
+        try:
+            result = job.run()
+        except StorageError:
+            if job.fatal:
+                raise
+            job.fail()
+        else:
+            job.finish(result, self.network.now)
+
+    def _install(self, head: SnapshotHead) -> None:
+        engine, snapshots = self.engine, self.snapshots
+        try:
+            snapshots.look(head)
+        except StorageError:
+            snapshots.discard()
+            engine.refused_snapshot(self.network.now)
+            return
+        if engine.wants(head):
+            engine.machine.close()
+            engine.installed(snapshots.install(head), head, self.network.now)
+        else:
+            snapshots.discard()
+            engine.not_installed()
+
+
+class Client(Host):
+    """A client session. After a call on `session`, `wake` makes the client send it."""
+
+    def __init__(
+        self,
+        network: VirtualNetwork,
+        address: Address = ("10.0.1.1", 6_000),
+        *,
+        endpoint: Endpoint | None = None,
+        targets: Callable[[], Sequence[Address]] = lambda: [BROADCAST],
+        random: Random | None = None,
+    ) -> None:
+        super().__init__(network, address)
+        self.endpoint = endpoint or network.endpoint(network.new_id())
+        self.id = self.endpoint._id
+        self.session = ClientSession(
+            cluster_name=CLUSTER,
+            endpoint=self.endpoint,
+            timing=network.config.timing,
+            limits=network.config.limits,
+            random=random or Random(network.random.random()),
+            name="till",
+            targets=targets,
+        )
+        self.completions: dict[int, Completion] = {}
+        """The calls that have ended, by their number."""
+        self.wake()
+
+    def wait(self, call: int, timeout_us: int = 30_000_000) -> Completion | None:
+        """Run the network until `call` has ended. Return None if it has not ended in time."""
+        self.wake()
+        self.network.run(timeout_us, lambda: call in self.completions)
+        return self.completions.get(call)
+
+    def receive(self, data: bytes, source: Address) -> None:
+        self.session.receive(data, source, self.network.now)
+
+    def turn(self) -> None:
+        session, now = self.session, self.network.now
+        if session.deadline() <= now:
+            session.on_deadline(now)
+        self.finish_turn(session.flush(now), session.deadline())
+        for address in session.probes():
+            self.network.probe(address, partial(self.on_refused, address))
+        for completion in session.take_completions():
+            assert completion.call not in self.completions, "a call ended twice"
+            self.completions[completion.call] = completion
+
+    def on_refused(self, address: Address) -> None:
+        self.session.on_refused(address, self.network.now)
+        self.wake()

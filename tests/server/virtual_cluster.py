@@ -1,0 +1,180 @@
+"""Ready-made servers and clusters on a virtual network."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from distinv import config
+from distinv.api import calls
+from distinv.client.open_calls import Completion
+from distinv.core.leader import Leader
+from distinv.entry import (
+    NO_BALLOT,
+    ORIGIN,
+    Ballot,
+    Entry,
+    EntryKind,
+    NodeId,
+    Voter,
+    VoterSet,
+    encode_voters,
+    make_entry,
+)
+from distinv.inventory.protocol import queries
+from distinv.testing.virtual_hosts import Client, Server
+from distinv.testing.virtual_network import VirtualNetwork
+from distinv.transport.api import Address
+from distinv.wire.batch import OpenCommand, encode_batch
+from distinv.wire.messages import ServerInfo, StatusReply
+
+MS = 1_000
+
+
+def first_entry(cluster_id: int, voters: Mapping[int, int]) -> Entry:
+    """Return the entry that founds a cluster. `voters` maps server numbers to ids."""
+    members = tuple(Voter(node, f"s{number}") for number, node in voters.items())
+    payload = encode_voters(VoterSet("shop", cluster_id, members))
+    return make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, payload)
+
+
+def log_of(cluster_id: int, number: int, *, has_client_data: bool, voters: int = 1) -> list[Entry]:
+    """Return the log of a cluster of `voters` servers, with ids from `number` on."""
+    entries = [first_entry(cluster_id, {each: each for each in range(number, number + voters)})]
+    if has_client_data:
+        batch = encode_batch([OpenCommand(5, "till")])
+        ballot = Ballot(1, number)
+        entries.append(make_entry(entries[0].position, ballot, 1, EntryKind.COMMANDS, batch))
+    return entries
+
+
+def new_network() -> VirtualNetwork:
+    return VirtualNetwork(config=config.test())
+
+
+def start(
+    network: VirtualNetwork, number: int, log: Sequence[Entry] = (), **options: Any
+) -> Server:
+    """Start a server whose id is its number and whose election plugin nominates nobody."""
+    server = Server(network, number, log, node=number, election="silent")
+    server.start(**options)
+    return server
+
+
+class Till(Client):
+    """A client that hears no broadcasts and learns of no closed ports."""
+
+    hears_broadcasts = False
+
+    def __init__(self, network: VirtualNetwork) -> None:
+        super().__init__(network)
+        self.homes: list[NodeId | None] = [None]
+        """The servers that it has used, in order, with None in between."""
+
+    def submit(self, call: calls.Call[object], seconds: int = 10) -> int:
+        self.wake()
+        now = self.network.now
+        return self.session.submit(call.encode(), now, now + seconds * 1_000 * MS)
+
+    def ask(self, ask: calls.Ask[object], seconds: int = 10, **options: Any) -> int:
+        self.wake()
+        now = self.network.now
+        return self.session.query(ask.encode(), now, now + seconds * 1_000 * MS, **options)
+
+    def turn(self) -> None:
+        super().turn()
+        if self.session.home != self.homes[-1]:
+            self.homes.append(self.session.home)
+
+    def on_refused(self, address: Address) -> None:
+        pass
+
+
+class CheckedServer(Server):
+    """Fails if two servers apply different entries at one index, or lead in one ballot."""
+
+    network: VirtualCluster
+
+    def apply_next(self) -> None:
+        super().apply_next()
+        position = self.machine.position
+        assert self.network.applied.setdefault(position.index, position) == position
+
+    def turn(self) -> None:
+        super().turn()
+        self.network.turns += 1
+        if isinstance(role := self.engine.node.role, Leader):
+            process = (self.id, self.starts)
+            assert self.network.leaders.setdefault(role.ballot, process) == process
+
+
+class VirtualCluster(VirtualNetwork):
+    """Three voters, then blank servers, and a till. The test starts the last `late` servers."""
+
+    def __init__(self, servers: int, *, late: int = 0, seed: int = 1) -> None:
+        super().__init__(seed, config=config.test())
+        self.timing = self.config.timing
+        self.turns = 0
+        self.applied: dict[int, object] = {}
+        self.leaders: dict[Ballot, object] = {}
+        voters = dict(enumerate(sorted(self.new_id() for _ in range(3)), 1))
+        log = [first_entry(self.new_id(), voters)]
+        self.servers = [
+            CheckedServer(self, n, log if n in voters else (), node=voters.get(n), expect=3)
+            for n in range(1, servers + 1)
+        ]
+        self.till = Till(self)
+        for server in self.servers[: servers - late]:
+            server.start()
+
+    def until(self, holds: Callable[[], object], within_us: int = 30_000 * MS) -> None:
+        assert self.run(within_us, holds), f"the condition did not hold within {within_us} us"
+
+    def ends(self, call: int) -> Completion:
+        completion = self.till.wait(call)
+        assert completion is not None, "the call did not end"
+        return completion
+
+    def isolate(self, server: Server) -> None:
+        """Cut a server off from the other servers, but not from the till."""
+        self.partition([server], self.servers)
+
+    @property
+    def leader(self) -> Server:
+        (leader,) = (server for server in self.servers if server.serves)
+        return leader
+
+    def settle(self) -> Server:
+        """Wait until a leader serves, and return it."""
+        self.until(lambda: any(server.serves for server in self.servers))
+        return self.leader
+
+    def put_mugs(self) -> None:
+        """Stock five mugs, which also gives the till a server and a session."""
+        assert self.ends(self.till.submit(calls.put_item("mug"))).error is None
+        assert self.ends(self.till.submit(calls.receive({"mug": 5}))).error is None
+
+    def server_of(self, node: NodeId | None) -> Server:
+        return next(server for server in self.servers if server.id == node)
+
+
+def status(server: Server) -> StatusReply:
+    return server.engine.status()
+
+
+def shown(server: Server) -> dict[str, tuple[str, bool]]:
+    """Return every server's role and vote, as `server` reports them."""
+    return {info.name: (info.role, info.votes) for info in status(server).servers}
+
+
+def info_of(server: Server, other: Server) -> ServerInfo:
+    """Return what `server` reports about `other`."""
+    return next(info for info in status(server).servers if info.node == other.id)
+
+
+def level_of(completion: Completion) -> tuple[int, int]:
+    """Return the quantity on hand and the seq at which it was read."""
+    assert isinstance(completion.value, bytes)
+    answer = queries.decode_answer(completion.value)
+    assert isinstance(answer, queries.Levels)
+    return answer.levels[0].on_hand, answer.seq
