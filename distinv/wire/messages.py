@@ -12,6 +12,7 @@ from typing import Annotated, TypeAlias
 import msgspec
 from msgspec import Meta
 
+from distinv._util.deprecation import deprecated_aliases
 from distinv._util.field_types import (
     HASH_BYTES,
     ITEMS_MAX,
@@ -763,5 +764,4 @@ ORDERED: frozenset[type] = frozenset(
 )
 """These travel on the reliable FIFO link; all others bypass it."""
 
-Order = AdminRequest
-"""An earlier name."""
+deprecated_aliases(__name__, {"Order": "distinv.wire.messages.AdminRequest"})
