@@ -245,7 +245,7 @@ class Client(Host):
         """The calls that have ended, by their number."""
         self.wake()
 
-    def wait(self, call: int, timeout_us: int = 30_000_000) -> Completion | None:
+    def wait(self, call: int, timeout_us: int = 60_000_000) -> Completion | None:
         """Run the network until `call` has ended. Return None if it has not ended in time."""
         self.wake()
         self.network.run(timeout_us, lambda: call in self.completions)

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from contextlib import closing
-from random import Random
 from typing import Any
 
 import msgspec
 import pytest
 
-from distinv import config
 from distinv.api import asks
 from distinv.api.watching import Watch
 from distinv.config import Limits
@@ -36,10 +34,10 @@ from distinv.testing.fuzzing.bounds import endpoint_sizes
 from distinv.testing.fuzzing.copies import forged, head_of, opened, worked_copy
 from distinv.testing.fuzzing.inbox import Insider
 from distinv.testing.fuzzing.registry import TARGETS
-from distinv.testing.fuzzing.scene import Server
+from distinv.testing.virtual_hosts import Server
+from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.batch import Agreement, encode_batch
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import Endpoint
 from distinv.wire.frame import encode_announce, encode_unordered
 from distinv.wire.messages import (
     AdminRequest,
@@ -58,7 +56,6 @@ from distinv.wire.messages import (
     Request,
     SnapshotPull,
 )
-from distinv.wire.seal import PlainSeal
 from distinv.wire.shared_limits import Limit
 
 LEADER, FOLLOWER, BLANK = 4, 1, 3
@@ -77,17 +74,17 @@ class Scene:
         """One datagram with these messages."""
         who = self.voter if voter else self.stranger
         chunks = b"".join(encode_unordered(encode(message)) for message in messages)
-        boot = self.victim.boot if boot is None else boot
+        boot = self.engine.endpoint.boot if boot is None else boot
         self.engine.receive(who.forge(boot, chunks), who.address, self.net.now)
 
     def turn(self, duration_us: int = 5_000) -> None:
-        self.victim.wake(self.net.now)
+        self.victim.wake()
         self.net.run(duration_us)
 
 
 def test_an_announcement_of_what_never_comes_costs_few_questions() -> None:
     """67 bytes made a process ask 15,888 times a second, for as long as the link lived."""
-    a, b = endpoint(1), endpoint(2)
+    a, b = map(VirtualNetwork().endpoint, (1, 2))
     now = 1
     b.connect(NodeId(1), ("10.0.0.1", 1), now)
     for _ in range(4):
@@ -103,18 +100,6 @@ def test_an_announcement_of_what_never_comes_costs_few_questions() -> None:
         now = max(now + 20, a.deadline() or end)
         a.on_deadline(now)
     assert 10 < sent < 200
-
-
-def endpoint(node: int) -> Endpoint:
-    return Endpoint(
-        self_id=NodeId(node),
-        boot=100 + node,
-        seal=PlainSeal(),
-        random=Random(node),
-        timing=config.Timing(),
-        limits=config.Limits(),
-        payload_bytes=1_200,
-    )
 
 
 @pytest.mark.parametrize("payload", [b"", b"\x91\x01", b"\x93\xa2\xff\xfe\x01\x90"])
@@ -149,7 +134,7 @@ def test_pulled_entries_beyond_the_target_are_dropped() -> None:
     node = scene.node
     for host in list(scene.net.hosts.values()):
         if isinstance(host, Server) and host is not scene.victim:
-            host.leave()
+            host.stop()
     assert scene.net.run(5_000_000, lambda: node.standing is ServerState.CANDIDATE)
     role: Any = node.role
     scene.say(PreVoteReply(role._number, True, NO_BALLOT, 0), voter=True)
@@ -202,7 +187,7 @@ def test_sessions_to_end_are_pending_commands() -> None:
 def test_malformed_messages_do_not_fill_the_log_file() -> None:
     """One datagram of 60 kB gave 20,000 lines; without a key, to anybody."""
     scene = Scene(LEADER)
-    for boot in (scene.victim.boot, 0):
+    for boot in (scene.engine.endpoint.boot, 0):
         data = scene.stranger.forge(boot, encode_unordered(b"") * 20_000)
         scene.engine.receive(data, scene.stranger.address, scene.net.now)
     assert len(scene.engine._lines) <= 1
@@ -404,6 +389,16 @@ def test_a_leader_lured_upwards_stays_within_reach_of_the_others() -> None:
     out_of_reach = Ballot(ballot.term + 2 * TERM_JUMP_MAX, scene.voter.id)
     scene.say(BallotRefused(ballot, out_of_reach, 0), voter=True)
     assert scene.node.promised.term == ballot.term + TERM_JUMP_MAX
+
+
+def test_every_message_of_a_datagram_may_raise_the_term_by_a_step() -> None:
+    """The fuzzer took a step and an ordinary promise in one datagram for a leap of terms."""
+    scene = Scene(FOLLOWER)
+    term, last, voter = scene.node.promised.term, scene.node.log.last, scene.voter
+    ballots = [Ballot(term + TERM_JUMP_MAX + more, voter.id) for more in (0, 1)]
+    chunks = b"".join(encode_unordered(encode(Append(each, last, (), 0, 0))) for each in ballots)
+    scene.insider.take(voter.forge(scene.engine.endpoint.boot, chunks), voter.address)
+    assert scene.node.promised == ballots[1]
 
 
 def test_two_servers_with_two_histories_do_not_argue_without_end() -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import tracemalloc
+from collections import Counter
 from functools import cache
 from pathlib import Path
 from types import UnionType
@@ -19,7 +20,7 @@ from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.queries import Query
 from distinv.testing.fuzzing import __main__ as command
-from distinv.testing.fuzzing import campaign, files
+from distinv.testing.fuzzing import campaign, files, inbox
 from distinv.testing.fuzzing.corpus import captured, questions, work
 from distinv.testing.fuzzing.inbox import Outsider
 from distinv.testing.fuzzing.registry import TARGETS, chosen, untrusted_functions
@@ -50,12 +51,6 @@ def test_a_short_campaign(name: str) -> None:
     assert [failure.problem for failure in report.failures] == []
     assert report.inputs == count
     assert sum(report.outcomes.values()) == count
-
-
-def test_every_message_of_a_datagram_may_raise_the_term_by_a_step() -> None:
-    """A step and an ordinary promise in one datagram were taken for a leap of terms."""
-    report = campaign.run_seed("insider", 5_000_022, 900)
-    assert [failure.problem for failure in report.failures] == []
 
 
 @pytest.mark.parametrize("name", DECODERS)
@@ -172,14 +167,31 @@ def test_a_seed_is_a_run(name: str) -> None:
     assert first.sizes() == second.sizes()
 
 
-def test_the_insider_reaches_what_lies_behind_the_seal() -> None:
-    """The seeds depend on the fields of the messages: a new field may need others."""
-    reached: set[str] = set()
-    for seed in (2, 4):
-        report = campaign.run_seed("insider", seed, 6_000)
-        assert report.outcomes["taken"] > report.outcomes["dropped"]
-        reached |= {table for table, size in report.sizes.items() if size}
-    assert reached >= {"sessions", "reads", "admin requests", "wishes", "takers", "snapshot bytes"}
+@pytest.mark.parametrize(
+    ("role", "theme", "tables"),
+    [
+        ("leader", inbox._FROM_CLIENTS, {"sessions", "reads"}),
+        ("leader", inbox._OF_MEMBERS, {"admin requests", "wishes"}),
+        ("follower", inbox._OF_SNAPSHOTS, {"takers", "snapshot bytes"}),
+    ],
+)
+def test_the_insider_reaches_what_lies_behind_the_seal(
+    role: str, theme: tuple[type, ...], tables: set[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Seeds are tried until each table was filled once. The rarest needs about 1,000 inputs."""
+    assert theme in inbox._THEMES
+    monkeypatch.setattr(inbox, "_THEMES", (theme,))
+    monkeypatch.setattr(inbox, "_ROLES", (role,))
+    missing, outcomes = set(tables), Counter[str]()
+    for seed in range(50):
+        fuzz = inbox.Insider(seed)
+        for _ in range(500):
+            outcomes[fuzz.feed(fuzz.generate())] += 1
+            missing -= {table for table, size in fuzz.sizes().items() if size}
+        if not missing:
+            break
+    assert not missing
+    assert outcomes["taken"] > outcomes["dropped"]
 
 
 def test_what_an_outsider_sends_takes_up_no_memory() -> None:

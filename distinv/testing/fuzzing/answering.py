@@ -13,8 +13,9 @@ from distinv.testing.fuzzing.corpus import captured, questions, work
 from distinv.testing.fuzzing.inbox import INBOX, TURN_EVERY
 from distinv.testing.fuzzing.making import KINDS, Maker, Pool
 from distinv.testing.fuzzing.mutation import Mutator
-from distinv.testing.fuzzing.scene import Client, Intruder, Net
+from distinv.testing.fuzzing.scene import Intruder, tight_network
 from distinv.testing.fuzzing.target import Target
+from distinv.testing.virtual_hosts import Client
 from distinv.wire.codec import encode
 from distinv.wire.frame import encode_unordered
 from distinv.wire.messages import (
@@ -40,9 +41,9 @@ class Answers:
 
     def __init__(self, seed: int) -> None:
         self.random = Random(f"answers {seed}")
-        self.net = Net(seed, sealed=seed % 2 == 0)
+        self.net = tight_network(seed, sealed=seed % 2 == 0)
         self._pauses = Random(f"pauses {seed}")
-        self.client = Client(self.net, 1)
+        self.client = Client(self.net)
         self._servers = [Intruder(self.net, (f"10.0.0.{n + 1}", 4747)) for n in range(3)]
         self._open: dict[int, Any] = {}
         self._fed = 0
@@ -59,7 +60,7 @@ class Answers:
         """The servers announce themselves, and the client gets in touch."""
         first = self._servers[0]
         for server in self._servers:
-            server.endpoint.cluster_id = self.client.session._endpoint.cluster_id
+            server.endpoint.cluster_id = self.client.endpoint.cluster_id
             ballot, address = Ballot(1, first.id), first.address
             beacon = Beacon("shop", 7, "hostile", first.id, address, ballot, 1, 3, ())
             chunk = encode_unordered(encode(beacon))
@@ -107,7 +108,7 @@ class Answers:
     def feed(self, data: bytes) -> str:
         server = self._servers[data[0] % 3 if data else 0]
         body = data[1:_BODY_BYTES_MAX]
-        datagram = server.forge(self.client.boot, encode_unordered(body))
+        datagram = server.forge(self.client.endpoint.boot, encode_unordered(body))
         self.client.session.receive(datagram, server.address, self.net.now)
         self._fed += 1
         if self._fed % TURN_EVERY:
@@ -117,10 +118,10 @@ class Answers:
 
     def _end_turn(self) -> int:
         client = self.client
-        self.client.wake(self.net.now)
+        self.client.wake()
         self.net.run(_LONG_PAUSE_US if self._pauses.random() < 0.02 else 300)
-        ended, client.ended = client.ended, []
-        for completion in ended:
+        ended, client.completions = client.completions, {}
+        for completion in ended.values():
             call = self._open.pop(completion.call)  # a call ends once
             if completion.error is not None:
                 assert isinstance(completion.error, DistinvError)
@@ -151,8 +152,8 @@ class Answers:
             self._open[session.status(now, deadline)] = call
 
     def check(self) -> None:
-        self.client.session._endpoint.check()
-        assert len(self._open) == len(self.client.session._calls) + len(self.client.ended)
+        self.client.endpoint.check()
+        assert len(self._open) == len(self.client.session._calls) + len(self.client.completions)
 
     def sizes(self) -> dict[str, int]:
         return bounds.session_sizes(self.client.session)

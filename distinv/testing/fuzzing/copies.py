@@ -41,8 +41,9 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
 from distinv.testing.fuzzing.corpus import questions, work
 from distinv.testing.fuzzing.mutation import Mutator
-from distinv.testing.fuzzing.scene import CLUSTER, EPOCH_US, tight
+from distinv.testing.fuzzing.scene import tight
 from distinv.testing.fuzzing.target import Target
+from distinv.testing.virtual_hosts import CLUSTER, EPOCH_US
 from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
 
 MADE_UP_ENTRIES = 400

@@ -13,7 +13,9 @@ from distinv.api import asks, calls
 from distinv.api.asks import Ask
 from distinv.api.calls import Call
 from distinv.errors import BadDatagram
-from distinv.testing.fuzzing.scene import Client, Net, Server, born
+from distinv.testing.fuzzing.scene import start_cluster, start_server, tight_network
+from distinv.testing.virtual_hosts import Client
+from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire import messages
 from distinv.wire.codec import decode_untrusted
 from distinv.wire.frame import (
@@ -23,6 +25,7 @@ from distinv.wire.frame import (
     parse_chunks_untrusted,
     parse_header_untrusted,
 )
+from distinv.wire.keyring import seal_for
 from distinv.wire.seal import Seal
 from distinv.wire.stream import StreamReader
 
@@ -52,10 +55,10 @@ class Corpus:
 @cache
 def captured(sealed: bool, election: str = "bully") -> Corpus:
     """Of a cluster's birth, work, the death and the return of its leader, and more work."""
-    net = Net(1, sealed=sealed)
+    net = tight_network(1, sealed=sealed)
     net.recorded = []
-    servers = born(net, 3, election)
-    client = Client(net, 1)
+    servers = start_cluster(net, election)
+    client = Client(net)
     for call in work():
         client.session.submit(call.encode(), net.now, net.now + 5_000_000)
     net.run(300_000)
@@ -70,27 +73,28 @@ def captured(sealed: bool, election: str = "bully") -> Corpus:
     client.session.end_session(4_097, net.now, net.now + 5_000_000)
     net.run(300_000)
     leader = next(each for each in servers if each.engine.node.serving)
-    disk = leader.crash()
+    leader.crash(keep_store=True)
     net.run(1_500_000)
     client.session.submit(calls.receive({"apple": 1}).encode(), net.now, net.now + 5_000_000)
     net.run(500_000)
-    Server(net, leader.number, expect=3, election=election, disk=disk)
+    leader.start()
     net.run(1_000_000)
     _grow_and_shrink(net, client, election)
-    return _sorted_out(net.recorded, net.seal())
+    return _sorted_out((data for _, _, data in net.recorded), seal_for(net.key, server=True))
 
 
-def _grow_and_shrink(net: Net, client: Client, election: str) -> None:
+def _grow_and_shrink(net: VirtualNetwork, client: Client, election: str) -> None:
     """A server comes that needs a snapshot, is wished a vote, and leaves."""
     for _ in range(2 * net.config.limits.log_keep_entries):
         client.session.submit(calls.receive({"apple": 1}).encode(), net.now, net.now + 5_000_000)
-        client.wake(net.now)
+        client.wake()
         net.run(50_000)
-    late = Server(net, 3, expect=3, election=election)
+    late = start_server(net, 4, election)
     net.run(4_000_000)
     for what in ("promote", "transfer", "leave"):
         server = 0 if what == "transfer" else late.id
         client.session.admin_request(what, server, net.now, net.now + 2_500_000)
+        client.wake()
         net.run(3_000_000)
     if not late.engine.leaving.done:
         raise AssertionError("a server was not let go")
@@ -98,7 +102,7 @@ def _grow_and_shrink(net: Net, client: Client, election: str) -> None:
 
 def captured_seal() -> Seal:
     """What opens the datagrams of `captured(True)`."""
-    return Net(1, sealed=True).seal()
+    return seal_for(tight_network(1, sealed=True).key, server=True)
 
 
 def work() -> list[Call[Any]]:

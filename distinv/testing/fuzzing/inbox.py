@@ -23,8 +23,10 @@ from distinv.testing.fuzzing.copies import made_up_copy
 from distinv.testing.fuzzing.corpus import Corpus, captured
 from distinv.testing.fuzzing.making import KINDS, Maker, Pool
 from distinv.testing.fuzzing.mutation import Mutator
-from distinv.testing.fuzzing.scene import Client, Intruder, Net, Server, born
+from distinv.testing.fuzzing.scene import Intruder, start_cluster, start_server, tight_network
 from distinv.testing.fuzzing.target import Target
+from distinv.testing.virtual_hosts import Client, Server
+from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.codec import encode
 from distinv.wire.frame import (
     HEADER_BYTES,
@@ -36,7 +38,7 @@ from distinv.wire.frame import (
     encode_unordered,
     parse_header_untrusted,
 )
-from distinv.wire.keyring import make_credential
+from distinv.wire.keyring import make_credential, seal_for
 from distinv.wire.messages import (
     AdminRequest,
     Behind,
@@ -82,7 +84,7 @@ def _watch_term(node: Node) -> None:
 class Siege:
     """What both kinds of attack on a server share: the cluster, the victim, the demands."""
 
-    net: Net
+    net: VirtualNetwork
     victim: Server
 
     def __init__(self, seed: int) -> None:
@@ -102,7 +104,7 @@ class Siege:
         self._fed += 1
         if self._fed % TURN_EVERY == 0:
             bounds.check(Siege.sizes(self), bounds.engine_bounds(self.net.config.limits))
-            self.victim.wake(self.net.now)
+            self.victim.wake()
             long = self._pauses.random() < 0.01
             self.net.run(_LONG_PAUSE_US if long else self._pauses.choice(_PAUSES_US))
         return "dropped" if sum(engine.endpoint.dropped.values()) > dropped else "taken"
@@ -111,24 +113,21 @@ class Siege:
         """A client that comes now writes, and reads what it wrote."""
         self._probes += 1
         net = self.net
-        client = Client(net, self._probes)
+        client = Client(net, ("10.0.1.1", 6_000 + self._probes))
         sku, count = f"probe-{self._probes}-{self._fed}", 1 + self._probes % 9
         call = calls.execute([calls.put_item(sku), calls.receive({sku: count})])
-        deadline = net.now + _PROGRESS_US
-        client.session.submit(call.encode(), net.now, deadline)
-        client.wake(net.now)
-        if not net.run(_PROGRESS_US, lambda: bool(client.ended)) or client.ended[0].error:
-            client.leave()
+        ask, deadline = asks.level(sku), net.now + _PROGRESS_US
+        try:
+            written = client.wait(client.session.submit(call.encode(), net.now, deadline))
+            if written is None or written.error:
+                return False
+            call.value(self._bytes(written.value))
+            read = client.wait(client.session.query(ask.encode(), net.now, deadline))
+        finally:
+            client.stop()
+        if read is None or read.error:
             return False
-        call.value(self._bytes(client.ended.pop().value))
-        ask = asks.level(sku)
-        client.session.query(ask.encode(), net.now, deadline)
-        client.wake(net.now)
-        done = net.run(_PROGRESS_US, lambda: bool(client.ended))
-        client.leave()
-        if not done or client.ended[0].error:
-            return False
-        level = ask.value(self._bytes(client.ended[0].value))
+        level = ask.value(self._bytes(read.value))
         assert level.on_hand == count, f"wrote {count}, read {level.on_hand}"
         return True
 
@@ -156,21 +155,21 @@ class Outsider(Siege):
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
         self.sealed = seed % 2 == 0
-        self.net = Net(seed, sealed=self.sealed)
+        self.net = tight_network(seed, sealed=self.sealed)
         self.net.recorded = []
-        self.servers = born(self.net, 3, ("bully", "ring")[seed // 2 % 2])
+        self.servers = start_cluster(self.net, ("bully", "ring")[seed // 2 % 2])
         serving = [each for each in self.servers if each.engine.consensus.serving]
         following = [each for each in self.servers if not each.engine.consensus.serving]
         self.victim = (serving if seed % 3 else following)[0]
         assert self.works()
-        self._corpus = self._mine(self.net.recorded)
+        self._corpus = self._mine([data for _, _, data in self.net.recorded])
         self.net.recorded = None
         self._mutator = Mutator(self.random, self._corpus)
-        self._seal = self.net.seal()
+        self._seal = seal_for(self.net.key, server=True)
 
     def _mine(self, datagrams: list[bytes]) -> list[bytes]:
         """Those for the victim, and those for anybody: the latest of each length."""
-        boots = (0, self.victim.boot)
+        boots = (0, self.victim.engine.endpoint.boot)
         kept = {
             (len(data), parse_header_untrusted(data).sender): data
             for data in datagrams
@@ -207,8 +206,10 @@ class Outsider(Siege):
             "fingerprint": pick((header.fingerprint, header.fingerprint, b"\0\0\0\0", b"abcd")),
             "cluster_id": pick((header.cluster_id, 0, number)),
             "sender": NodeId(pick((header.sender, header.sender, self.victim.id, number >> 1))),
-            "sender_boot": pick((header.sender_boot, self.victim.boot, number, 1)),
-            "receiver_boot": pick((self.victim.boot, 0, number, header.receiver_boot)),
+            "sender_boot": pick((header.sender_boot, self.victim.engine.endpoint.boot, number, 1)),
+            "receiver_boot": pick(
+                (self.victim.engine.endpoint.boot, 0, number, header.receiver_boot)
+            ),
             "counter": pick((header.counter + 1, number, 2**64 - 1, 1)) & (2**64 - 1),
         }
         head = encode_header(Header(**fields))
@@ -265,21 +266,21 @@ class Insider(Siege):
         seed, number = self.seed, self.seed * 1_000 + self._scenes
         role = _ROLES[seed % len(_ROLES)]
         self.sealed = seed // 4 % 2 == 0
-        self.net = Net(number, sealed=self.sealed)
+        self.net = tight_network(number, sealed=self.sealed)
         self._election = ("bully", "ring")[seed // 2 % 2]
         if role == "blank":
-            self.victim = Server(self.net, 0, expect=3, election=self._election)
-            self._other = Server(self.net, 1, expect=3, election=self._election)
-            place, node, self._disk = ("10.0.0.3", 4747), None, None
+            self.victim = start_server(self.net, 1, self._election)
+            start_server(self.net, 2, self._election)
+            place, node, self._replaced = ("10.0.0.3", 4747), None, None
             self.net.run(400_000)
         else:
-            servers = born(self.net, 3, self._election)
+            servers = start_cluster(self.net, self._election)
             leader = next(each for each in servers if each.engine.consensus.serving)
             following = [each for each in servers if each is not leader]
             self.victim = leader if role == "leader" else following[0]
             mad = following[1] if role == "leader" or number % 3 else leader
-            self._disk, place, node = mad.crash(), mad.address, mad.id
-            self._place = mad.number
+            mad.crash(keep_store=True)
+            place, node, self._replaced = mad.address, mad.id, mad
         self._voter = Intruder(self.net, place, node)
         self._stranger = Intruder(self.net, ("10.0.9.9", 9))
         for intruder in (self._voter, self._stranger):
@@ -301,7 +302,7 @@ class Insider(Siege):
             for nodes in ((), (mad,), ids, tuple(sorted(ids)))
         ]
         return Pool(
-            texts=["shop", self._election, "server-1", "", "x" * 300, "no_leader", "leader"],
+            texts=["shop", self._election, "s1", "", "x" * 300, "no_leader", "leader"],
             bodies=[b"", *corpus.commands, *corpus.queries, *corpus.elections, *corpus.outcomes],
             payloads=[b"", b"\x93", *corpus.payloads, *sets, *(set_[:-2] for set_ in sets)],
         )
@@ -429,12 +430,12 @@ class Insider(Siege):
         body = data[2:_BODY_BYTES_MAX]
         intruder = self._voter if who else self._stranger
         victim = self.victim
-        boot = 0 if kind == _STALE else victim.boot
+        boot = 0 if kind == _STALE else victim.engine.endpoint.boot
         if kind == _MULTICAST:
             body = encode(MulticastBody(body))
         if kind == _STREAM:
             intruder.endpoint.send(victim.id, body, self.net.now)
-            intruder.wake(self.net.now)
+            intruder.wake()
         chunks = encode_unordered(body) if kind in (_MESSAGE, _MULTICAST) else body
         if self._fed % 512 == 511:  # a server that lost sight of it greets anew
             intruder.greet(victim.id, victim.address)
@@ -447,11 +448,11 @@ class Insider(Siege):
         not condemned.
         """
         super().check()
-        if self._disk is not None:
-            self._voter.leave()
-            self._stranger.leave()
+        if self._replaced is not None:
+            self._voter.stop()
+            self._stranger.stop()
             try:
-                Server(self.net, self._place, expect=3, election=self._election, disk=self._disk)
+                self._replaced.start()
                 self.stuck += not self.works()
             except (InvariantBroken, UpgradeNeeded):
                 self.stopped += 1
@@ -469,11 +470,11 @@ class Holder(Insider):
         self._fed = 0
         self._theme = KINDS
         number = self.seed * 1_000 + self._scenes
-        self.sealed, self._disk = True, None
-        self.net = Net(number, sealed=True)
+        self.sealed, self._replaced = True, None
+        self.net = tight_network(number, sealed=True)
         assert self.net.key is not None
         self._election = ("bully", "ring")[self.seed // 2 % 2]
-        servers = born(self.net, 3, self._election)
+        servers = start_cluster(self.net, self._election)
         self.victim = next(
             each for each in servers if each.engine.consensus.serving is bool(self.seed % 2)
         )

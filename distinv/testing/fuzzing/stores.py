@@ -23,8 +23,9 @@ from distinv.inventory.protocol.commands import (
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.testing.fuzzing.corpus import captured, work
 from distinv.testing.fuzzing.decoders import voter_payloads
-from distinv.testing.fuzzing.scene import EPOCH_US, tight
+from distinv.testing.fuzzing.scene import tight
 from distinv.testing.fuzzing.target import Decoding, Target
+from distinv.testing.virtual_hosts import EPOCH_US
 from distinv.wire.batch import (
     Agreement,
     CloseSession,
