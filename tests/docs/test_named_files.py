@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-FOLDERS = ("distinv", "tests", "benchmarks", "examples")
+FOLDERS = ("distinv", "tests", "tools", "benchmarks", "examples")
 SOURCES = [path for folder in FOLDERS for path in (ROOT / folder).rglob("*.py")]
 SOURCES += [ROOT / "README.md", *(ROOT / "docs").glob("*.md")]
 NAMED = re.compile(r"`((?:\w+/)+\w+\.py)`")
