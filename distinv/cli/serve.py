@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import gc
 import logging
 import os
 import signal
@@ -112,6 +113,7 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
 
     from distinv.runtime.cluster import Cluster
 
+    gc.freeze()  # Modules live until the end: collections, also the one at exit, can skip them.
     cluster = Cluster(
         options.cluster,
         data_dir=options.data,

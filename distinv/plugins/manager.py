@@ -75,8 +75,6 @@ class Plugins:
     """
 
     def __init__(self, plugins: Iterable[object] = (), *, installed: bool = True) -> None:
-        from importlib.metadata import entry_points
-
         from distinv._util.version import __version__
 
         self._manager = pluggy.PluginManager(hookspecs.PROJECT)
@@ -84,8 +82,8 @@ class Plugins:
         self._origins: dict[str, Origin] = {}
         self._register(builtin, Origin("distinv", __version__))
         if installed:
-            for entry in entry_points(group=hookspecs.PROJECT):
-                self._register(_load(entry), _origin_of(entry))
+            for entry, origin in _entry_points(tuple(sys.path)):
+                self._register(_load(entry), origin)
         for plugin in plugins:
             self._register(plugin, Origin(_describe(plugin), ""))
         self._collected: dict[str, dict[str, tuple[Any, Origin]]] = {}
@@ -196,11 +194,7 @@ class Plugins:
 
 
 def plugins_with(plugins: Iterable[object]) -> Plugins:
-    """`Plugins(plugins)`, for whoever is made many times, as clients are.
-
-    What is installed is looked up once: that reads the metadata of every package there is, which
-    takes longer than all the rest of making a client.
-    """
+    """`Plugins(plugins)`, for whoever is made many times, as clients are."""
     given = tuple(plugins)
     return Plugins(given) if given else _installed(tuple(sys.path))
 
@@ -208,6 +202,14 @@ def plugins_with(plugins: Iterable[object]) -> Plugins:
 @lru_cache(maxsize=1)
 def _installed(path: tuple[str, ...]) -> Plugins:
     return Plugins()
+
+
+@lru_cache(maxsize=1)
+def _entry_points(path: tuple[str, ...]) -> list[tuple[EntryPoint, Origin]]:
+    """Find the installed plugins, once per `sys.path`: this reads every package's metadata."""
+    from importlib.metadata import entry_points
+
+    return [(entry, _origin_of(entry)) for entry in entry_points(group=hookspecs.PROJECT)]
 
 
 def _ask(implementation: pluggy.HookImpl, kind: str, origin: Origin) -> list[tuple[str, object]]:

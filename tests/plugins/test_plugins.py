@@ -374,15 +374,16 @@ def test_a_module_without_hooks_is_an_error(site: Path) -> None:
 # --- many clients -----------------------------------------------------------------------------
 
 
-def test_what_is_installed_is_looked_up_once_for_all_clients(
+def test_what_is_installed_is_looked_up_once_for_all_clients_and_servers(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Of five thousand clients that began at once a quarter had no answer after a minute: each
     read the metadata of every installed package."""
-    InventoryClient("shop")
+    Plugins()
 
     def refuse(**selection: object) -> object:
         raise AssertionError("it is looked up again")
 
     monkeypatch.setattr("importlib.metadata.entry_points", refuse)
     InventoryClient("shop")
+    Plugins([Named()])
