@@ -1,26 +1,27 @@
-"""Tills that work at the same time while servers fail, and the blackboard in the order of seq.
+"""Tills that work at the same time while servers fail, compared with the reference model.
 
-Every answer bears its place in the order, so a concurrent run is checked exactly: the blackboard
+Every answer bears its place in the order, so a concurrent run is checked exactly: the model
 does the same commands one after the other, at the times that the servers gave them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from random import Random
 from typing import Any, NamedTuple
 
 import anyio
+import pytest
 from attrs import evolve
-from hypothesis import given, settings
-from hypothesis import strategies as st
-from plain_inventory import Operation, PlainInventory, Row
-from plain_kit import KEYS, LIMITS, OPENING, TRADES, calls_of, operations, plain, reworded, told
+from plain_kit import LIMITS, Workload, reworded
 
 from distinv import InventoryClient, config
 from distinv.client.attempts import Attempts
 from distinv.errors import DistinvError
 from distinv.model import Change, Progress
 from distinv.testing import MemoryCluster, jumping_clock
+from distinv.testing.reference.model import OPENING, Operation, ReferenceModel, build, plain
+from distinv.testing.reference.operations import Row
 
 CONFIG = evolve(config.test(), limits=evolve(LIMITS, page_scan_rows=1_000))
 """With the patience of a real network: the clock jumps, and each heartbeat costs time."""
@@ -41,21 +42,18 @@ class Hour(NamedTuple):
     quiet_s: float
 
 
-@st.composite
-def days(draw: st.DrawFn) -> list[Hour]:
-    board, trade, day = PlainInventory("till"), draw(TRADES), []
-    board.execute(OPENING)
-    for _ in range(draw(st.integers(1, 12))):
+def draw_day(random: Random) -> list[Hour]:
+    work, day = Workload(random), []
+    work.command()
+    for _ in range(random.randint(1, 12)):
         sent = []
-        for _ in range(draw(st.integers(1, 5))):
-            several = draw(st.lists(operations(board, trade), min_size=1, max_size=2))
-            sent.append(Sent(several, draw(KEYS)))
-            board.execute(*sent[-1])
+        for _ in range(random.randint(1, 5)):
+            sent.append(Sent(*work.command()))
             if sent[-1].key is not None:  # somebody clicks twice
-                sent.append(Sent([reworded(operation) for operation in several], sent[-1].key))
-        fails = draw(st.sampled_from([None, None, None, 0, 1, 2]))
-        day.append(Hour(sent, fails, draw(st.sampled_from([0.0, 0.0, 0.5, 2.0]))))
-        board.pass_time(board.time_us + int(day[-1].quiet_s * 1_000_000))
+                sent.append(Sent(reworded(sent[-1].operations), sent[-1].key))
+        fails = random.choice([None, None, None, 0, 1, 2])
+        day.append(Hour(sent, fails, random.choice([0.0, 0.0, 0.5, 2.0])))
+        work.wait(day[-1].quiet_s)
     return day
 
 
@@ -69,7 +67,7 @@ class Records:
 
     async def send(self, till: InventoryClient, sent: Sent) -> None:
         try:
-            answer: Any = await till.execute(calls_of(sent.operations), idempotency_key=sent.key)
+            answer: Any = await till.execute([build(sent.operations)], idempotency_key=sent.key)
         except DistinvError as refusal:
             answer = refusal
         self.answers.append((sent, plain(answer)))
@@ -79,13 +77,9 @@ class Records:
             self.seen.append(change)
 
     async def read(self, till: InventoryClient) -> None:
-        self.state = {
-            "levels": plain((await till.list_levels(limit=1_000)).items),
-            "reservations": plain((await till.list_reservations(limit=1_000)).items),
-            "ledger": plain((await till.ledger(limit=1_000)).items),
-            "low_stock": plain((await till.list_low_stock(limit=1_000)).items),
-            "digest": (await till.digest()).value,
-        }
+        for name in ("list_levels", "list_reservations", "ledger", "list_low_stock"):
+            self.state[name] = plain((await getattr(till, name)(limit=1_000)).items)
+        self.state["digest"] = plain(await till.digest())
 
 
 async def live_through(day: Sequence[Hour]) -> Records:
@@ -113,35 +107,29 @@ async def live_through(day: Sequence[Hour]) -> Records:
     return records
 
 
-def on_the_blackboard(records: Records) -> PlainInventory:
+def replayed(records: Records) -> ReferenceModel:
     """The same in the order of seq; every answer is as it was."""
-    board = PlainInventory("till")
+    model = ReferenceModel(LIMITS)
     ordered = {row["seq"]: (sent, row) for sent, row in records.answers if not row.get("replayed")}
     assert sorted(ordered) == [*range(1, len(ordered) + 1)]
     changes = [change for change in records.seen if isinstance(change, Change)]
     for seq, (sent, answer) in sorted(ordered.items()):
-        board.pass_time(answer.get("at", board.time_us))
-        assert board.execute(*sent)[0] == answer
+        model.pass_time(answer.get("at", model.state.time_us))
+        assert model.execute(*sent).receipt == answer
         for change in changes:
             if (change.seq, change.kind) == (seq, "expire"):
-                board.pass_time(plain(change.at))
+                model.pass_time(plain(change.at))
     for sent, answer in records.answers:
         if answer.get("replayed"):
-            assert board.execute(*sent)[0] == answer
-    assert told(changes) == board.changes
-    return board
+            assert model.execute(*sent).receipt == answer
+    assert plain(changes) == model.changes
+    return model
 
 
-@settings(max_examples=40)
-@given(days())
-def test_whatever_fails_there_is_one_order(day: list[Hour]) -> None:
+@pytest.mark.parametrize("seed", range(20))
+def test_whatever_fails_there_is_one_order(seed: int) -> None:
     backend, options = jumping_clock("asyncio")
+    day = draw_day(Random(seed))
     records = anyio.run(live_through, day, backend=backend, backend_options=options)
-    board = on_the_blackboard(records)
-    assert records.state == {
-        "levels": board.stock(),
-        "reservations": [*board.reservations.values()],
-        "ledger": board.ledger,
-        "low_stock": board.low_stock(),
-        "digest": board.digest(),
-    }
+    model = replayed(records)
+    assert records.state == {name: model.query(name) for name in records.state}

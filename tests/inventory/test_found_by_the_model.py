@@ -8,7 +8,6 @@ import anyio
 import pytest
 from attrs import evolve
 from inventory_kit import CheckedStore, Log, outcome
-from plain_kit import everything
 
 from distinv import TooManyLines
 from distinv.api import calls
@@ -18,6 +17,7 @@ from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import Change, Line, LowStock
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import quick
+from distinv.testing.reference.model import all_pages
 
 SMALL = Limits(reservations_expired=50, page_bytes=4_000, message_bytes=16_000)
 
@@ -90,7 +90,7 @@ def test_no_reservation_of_a_document_that_has_many_is_left_out() -> None:
         store.receive({"A": 9}, reference="web")
         for _ in range(9):
             store.reserve({"A": 1}, reference="web")
-        assert len(everything(store.list_reservations, reference="web")) == 9
+        assert len(all_pages(store.list_reservations, reference="web")) == 9
 
 
 @pytest.mark.parametrize("newest_first", [False, True])
@@ -100,7 +100,7 @@ def test_every_page_of_the_ledger_comes_further(newest_first: bool) -> None:
         store.execute([calls.put_item(sku) for sku in "ABCDEFG"])
         for _ in range(3):
             store.receive(dict.fromkeys("ABCDEFG", 1), reference="PO-7")
-        found = everything(store.ledger, reference="PO-7", newest_first=newest_first)
+        found = all_pages(store.ledger, reference="PO-7", newest_first=newest_first)
         assert len(found) == 21
 
 

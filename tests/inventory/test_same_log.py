@@ -4,20 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
+from random import Random
 from typing import NamedTuple
 
+import pytest
 from attrs import evolve
-from hypothesis import given, settings
-from hypothesis import strategies as st
 from inventory_kit import START_US, Log, outcome
-from plain_inventory import Operation, PlainInventory
-from plain_kit import KEYS, LIMITS, OPENING, TRADES, calls_of, operations, told
+from plain_kit import LIMITS, Workload
 
-from distinv.api import asks, calls
+from distinv.api import asks
 from distinv.api.watching import Watch
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, Refused
 from distinv.model import Change, Progress
+from distinv.testing.reference.model import Operation, ReferenceModel, build, plain
 from distinv.wire.batch import Agreement, SessionCommand
 from distinv.wire.frame import SPEAKS
 from distinv.wire.shared_limits import told as shared_limits
@@ -35,19 +35,14 @@ class Batch(NamedTuple):
     then: str
 
 
-@st.composite
-def logs(draw: st.DrawFn) -> list[Batch]:
-    board, trade, batches = PlainInventory("till"), draw(TRADES), []
-    board.execute(OPENING)
-    for _ in range(draw(st.integers(1, 50))):
-        commands = []
-        for _ in range(draw(st.integers(1, 3))):
-            several = draw(st.lists(operations(board, trade), min_size=1, max_size=2))
-            commands.append((several, draw(KEYS)))
-            board.execute(*commands[-1])
-        seconds = draw(st.sampled_from([0] * 9 + [1, 3, 60, 5 * 24 * 3600]))
-        batches.append(Batch(commands, seconds, draw(st.sampled_from([*[""] * 15, *HABITS]))))
-        board.pass_time(board.time_us + seconds * 1_000_000)
+def draw_log(random: Random) -> list[Batch]:
+    work = Workload(random)
+    batches = [Batch([work.command()], 0, "")]
+    for _ in range(random.randint(1, 50)):
+        seconds = random.choice([0] * 9 + [1, 3, 60, 5 * 24 * 3600])
+        work.wait(seconds)
+        commands = [work.command() for _ in range(random.randint(1, 3))]
+        batches.append(Batch(commands, seconds, random.choice([*[""] * 15, *HABITS])))
     return batches
 
 
@@ -77,38 +72,41 @@ def after(habit: str, machine: StateMachine) -> StateMachine:
     return machine
 
 
-@settings(max_examples=150)
-@given(logs(), st.integers(0, 10))
-def test_the_same_log_gives_the_same_answers(batches: list[Batch], timeless: int) -> None:
-    """To draw a log takes three times as long as to apply it: each is used for both."""
-    habits_change_nothing(batches)
-    who_waits_changes_nothing(batches, timeless)
+@pytest.mark.parametrize(
+    "seeds", [range(80), pytest.param(range(80, 500), marks=pytest.mark.sweep)], ids=["few", "many"]
+)
+def test_the_same_log_gives_the_same_answers(seeds: range) -> None:
+    for seed in seeds:
+        print("seed", seed)
+        batches = draw_log(Random(seed))
+        habits_change_nothing(batches)
+        who_waits_changes_nothing(batches, timeless=seed % 11)
 
 
 def habits_change_nothing(batches: list[Batch]) -> None:
     """One server does all kinds of things, the other one only what it must."""
-    log, busy, board = Log(limits=LAZY), StateMachine(limits=FORGETFUL), PlainInventory("till")
+    log, busy, model = Log(limits=LAZY), StateMachine(limits=FORGETFUL), ReferenceModel(LIMITS)
     log.set_voters()
     log.append(Agreement(SPEAKS[1], shared_limits(LAZY)))  # the model follows the newest rules
     session, number = log.open(), 0
     log.replay(busy)
-    for commands, seconds, then in [Batch([(OPENING, None)], 0, ""), *batches]:
+    for commands, seconds, then in batches:
         log.now_us += seconds * 1_000_000
-        board.pass_time(log.now_us)
+        model.pass_time(log.now_us)
         sent = []
         for several, key in commands:
             number += 1
-            command = calls.execute(calls_of(several), idempotency_key=key).encode()
+            command = build(several, key).encode()
             sent.append(SessionCommand(session, number, number, command))
         answers = log.append(*sent)
         assert log.replay(busy) == answers
         for (several, key), answer in zip(commands, map(outcome, answers), strict=True):
-            expected, _ = board.execute(several, key)
+            expected = model.execute(several, key)
             assert isinstance(answer, Accepted | Refused)
             code = "" if isinstance(answer, Accepted) else answer.code
-            assert (answer.seq, code) == (expected["seq"], expected.get("code", ""))
+            assert (answer.seq, code) == (expected.receipt["seq"], expected.code)
         busy = after(then, busy)
-    assert told(whatever_happened(busy)) == told(whatever_happened(log.machine)) == board.changes
+    assert plain(whatever_happened(busy)) == plain(whatever_happened(log.machine)) == model.changes
     assert busy.state_digest() == log.machine.state_digest()
     assert busy.problems() == log.machine.problems() == []
 
@@ -122,12 +120,12 @@ def who_waits_changes_nothing(batches: list[Batch], timeless: int) -> None:
     log.now_us, number, again = 0, 0, b""
     log.set_voters()
     session = log.open()
-    for at, (commands, seconds, then) in enumerate([Batch([(OPENING, None)], 0, ""), *batches]):
+    for at, (commands, seconds, then) in enumerate(batches):
         if at >= timeless:
             log.now_us = max(log.now_us, START_US) + seconds * 1_000_000
         sent = [again] if again else []
         for several, key in commands:
-            sent.append(calls.execute(calls_of(several), idempotency_key=key).encode())
+            sent.append(build(several, key).encode())
             again = sent[-1] if key else again
         log.append(
             *[SessionCommand(session, each, 0, data) for each, data in enumerate(sent, number + 1)]

@@ -7,22 +7,20 @@ answer once when it arrives.
 from __future__ import annotations
 
 from bisect import bisect
-from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
+from collections.abc import Callable, Iterable
+from functools import partial
 
-from attrs import define, evolve
+from attrs import define
 
 from distinv.api import asks
-from distinv.api.asks import Ask
+from distinv.api.values import count_of, receipt_of, refusal_of
 from distinv.config import Limits
 from distinv.entry import Ballot, Entry, EntryKind, NodeId, Position, decode_voters
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol import outcomes
-from distinv.model import Cursor, Page
-from distinv.testing.simulator.blackboard import Level
-from distinv.testing.simulator.model import Expected, Place, PlainModel
-
-T = TypeVar("T")
+from distinv.testing.reference.model import Result, all_pages, plain
+from distinv.testing.reference.operations import LevelKey
+from distinv.testing.simulator.model import LogModel, Place
 
 VOTERS_MAX = 5
 
@@ -47,13 +45,13 @@ class Pledge:
 
 
 class History:
-    """One history of commits, one leader per ballot, every answer as a plain replay gives it."""
+    """One history of commits, one leader per ballot, every answer as the reference model has it."""
 
     def __init__(self, limits: Limits, *, shared_log: bool = False) -> None:
         self._shared_log = shared_log
         self.has_forked = False
         """A shared log was made to forget: servers may apply different entries until they stop."""
-        self.model = PlainModel(one_by_one=limits.reservations_expired == 1)
+        self.model = LogModel(limits)
         self._entries: list[Entry] = []
         self.hashes: list[bytes] = [b""]
         """Of the committed entry at each index, as first applied anywhere."""
@@ -72,12 +70,12 @@ class History:
     @property
     def time_us(self) -> int:
         """Of the last entry."""
-        return self.model.time_us
+        return self.model.state.time_us
 
     @property
     def agreed(self) -> int:
         """The newest protocol that no server may reject any more."""
-        return min([self.model.protocol, *self.leaders_protocols()])
+        return min([self.model.state.protocol, *self.leaders_protocols()])
 
     def on_leader(self, node: NodeId, boot: int, ballot: Ballot) -> None:
         """A process leads in `ballot`: nobody else ever does, not even its own next life."""
@@ -113,7 +111,8 @@ class History:
         """The cluster is restored: whatever was committed after this entry is gone."""
         self.check_denied()
         del self.hashes[index + 1 :], self._entries[index:]
-        self.model = PlainModel(one_by_one=self.model.one_by_one)
+        sent, self.model = self.model.sent, LogModel(self.model.state.limits)
+        self.model.sent = sent
         for entry in self._entries:
             self.model.apply(entry)
         self.told = min(self.told, self.model.place)
@@ -143,46 +142,40 @@ class History:
         for problem in store.problems():
             raise SafetyViolation(f"{who} at {index}: {problem}")
         if index == len(self.hashes) - 1:
-            self._check_board(who, store)
+            self._check_store(who, store)
 
-    def _check_board(self, who: str, store: StateMachine) -> None:
-        """It has applied everything: it holds what the plain replay comes to."""
-        board = self.model.board
-        stock = {
-            (row.sku, row.location): (row.on_hand, row.reserved, row.committed)
-            for row in _listed(store, lambda after: asks.list_levels(after=after))
-        }
-        states = {
-            row.id: row.state
-            for row in _listed(store, lambda after: asks.list_reservations(after=after))
-        }
-        for found, expected in (
-            (stock, {level: board.counts(level) for level in board.on_hand}),
-            (states, {n: each.state.name.lower() for n, each in board.reservations.items()}),
-        ):
+    def _check_store(self, who: str, store: StateMachine) -> None:
+        """A store that has applied everything holds the same as the reference model."""
+
+        def page(name: str, after: object) -> object:
+            ask = getattr(asks, name)(after=after)
+            return ask.value(store.query(ask.encode()))
+
+        for name in ("list_items", "list_levels", "list_reservations"):
+            found, expected = all_pages(partial(page, name)), self.model.query(name)
             if found != expected:
-                raise SafetyViolation(f"{who} holds {found}, a plain replay gives {expected}")
+                raise SafetyViolation(f"{who} holds {found}, the reference model gives {expected}")
 
     def on_answer(self, pledge: Pledge, session: int, number: int, outcome: bytes) -> None:
         """A client was told what became of a command."""
         self.answers += 1
-        expected = self.model.outcomes.get((session, number))
         what = f"{pledge.client} {session:x}:{number}"
-        if expected is None:
+        if (session, number) not in self.model.outcomes:
             raise SafetyViolation(f"{what} was acknowledged, but no committed entry holds it")
         if (owner := self.model.owners[session]) != pledge.client:
             raise SafetyViolation(f"{what} was acknowledged, but the ledger has it from {owner}")
-        answer = outcomes.decode_outcome(outcome)
-        _compare(what, expected, answer)
-        if expected.kind == "voided":
+        expected = self.model.outcomes[session, number]
+        _compare(what, expected, outcomes.decode_outcome(outcome))
+        if expected is None:
             return
+        seq = expected.receipt["seq"]
         if not expected.replayed:
-            if expected.seq <= pledge.floor[0]:
+            if seq <= pledge.floor[0]:
                 raise SafetyViolation(
-                    f"{what} has seq {expected.seq}, but began after {pledge.floor} was answered"
+                    f"{what} has seq {seq}, but began after {pledge.floor} was answered"
                 )
-            self._check_fifo(pledge, expected.seq)
-        self.told = max(self.told, (expected.seq, 0))
+            self._check_fifo(pledge, seq)
+        self.told = max(self.told, (seq, 0))
 
     def _check_fifo(self, pledge: Pledge, seq: int) -> None:
         """A client's commands take effect in the order it issued them."""
@@ -211,13 +204,13 @@ class History:
         """At the end of a run: the numbers of such commands were voided, if decided at all."""
         for session, number in self._denied:
             outcome = self.model.outcomes.get((session, number))
-            if outcome is not None and outcome.kind != "voided":
+            if outcome is not None:
                 raise SafetyViolation(
-                    f"{session:x}:{number} was denied, but took effect: {outcome}"
+                    f"{session:x}:{number} was denied, but took effect: {outcome.receipt}"
                 )
 
     def on_read(
-        self, client: str, what: Level | int, floor: Place, seq: int, answer: object
+        self, client: str, what: LevelKey | int, floor: Place, seq: int, answer: object
     ) -> None:
         """The counts of a level, or the state of a reservation: true of `seq`, and of a place in
         the history that is not before `floor`."""
@@ -238,55 +231,20 @@ class History:
         self.told = max(self.told, (seq, 0), places[0])
 
 
-def _compare(what: str, expected: Expected, answer: outcomes.Outcome) -> None:
-    if isinstance(answer, outcomes.Voided):
-        got = Expected("voided")
-    elif isinstance(answer, outcomes.Refused):
-        got = Expected("refused", answer.seq, answer.code)
+def _compare(what: str, expected: Result | None, answer: outcomes.Outcome) -> None:
+    """`expected` is None for a number that was voided."""
+    got: object = None
+    wanted: object = None if expected is None else expected.receipt
+    if isinstance(answer, outcomes.Refused):
+        got = plain(refusal_of(answer))
+    elif expected is None or isinstance(answer, outcomes.Voided):
+        got = None if isinstance(answer, outcomes.Voided) else answer
     elif isinstance(answer, outcomes.Accepted):
-        got = _as_expected(answer)
+        receipt = receipt_of(answer, expected.receipt.get("idempotency_key"))
+        got = plain(receipt), [plain(count_of(row, answer.seq)) for row in answer.counts]
+        wanted = expected.receipt, [row for table, row in expected.subjects if table == "counts"]
     else:
-        kind = "refused" if answer.code else "accepted"
-        got = evolve(
-            expected, kind=kind, seq=answer.seq, code=answer.code, replayed=answer.replayed
-        )
-    if got != expected:
-        raise SafetyViolation(f"{what} was answered {got}, a plain replay gives {expected}")
-
-
-def _as_expected(answer: outcomes.Accepted) -> Expected:
-    return Expected(
-        "accepted",
-        answer.seq,
-        "",
-        tuple(
-            sorted(
-                ((row.sku, row.location), (row.on_hand, row.reserved, row.committed))
-                for row in answer.levels
-            )
-        ),
-        tuple((row.id, outcomes.State(row.state), row.deadline_us) for row in answer.reservations),
-        tuple(
-            (
-                row.id,
-                outcomes.CountState(row.state),
-                {line.sku: (line.counted, line.expected) for line in row.lines},
-            )
-            for row in answer.counts
-        ),
-        answer.replayed,
-    )
-
-
-def _listed(
-    store: StateMachine, page_behind: Callable[[Cursor | None], Ask[Page[T]]]
-) -> Iterator[T]:
-    """All rows of a list."""
-    after = None
-    while True:
-        ask = page_behind(after)
-        page = ask.value(store.query(ask.encode()))
-        yield from page
-        after = page.next
-        if after is None:
-            return
+        got = answer.seq, answer.code, answer.replayed
+        wanted = expected.receipt["seq"], expected.code, expected.replayed
+    if got != wanted:
+        raise SafetyViolation(f"{what} was answered {got}, the reference model gives {wanted}")

@@ -8,7 +8,6 @@ from attrs import define
 
 from distinv.api import asks
 from distinv.api.asks import Ask
-from distinv.api.calls import Call
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.client.stream import PendingCommand
@@ -23,10 +22,11 @@ from distinv.errors import (
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import Command
 from distinv.inventory.protocol.outcomes import State
-from distinv.testing.simulator.blackboard import Level
+from distinv.testing.reference.model import build
+from distinv.testing.reference.operations import LevelKey
 from distinv.testing.simulator.checkers import Pledge, SafetyViolation
 from distinv.testing.simulator.model import Place
-from distinv.testing.simulator.shop import LOCATIONS, SKUS, Shop, closing, opening
+from distinv.testing.simulator.shop import CLOSING, LOCATIONS, OPENING, SKUS, Order, Shop
 from distinv.testing.simulator.watcher import SimWatch
 from distinv.testing.simulator.world import BROADCAST, Process, World
 from distinv.wire.endpoint import Endpoint
@@ -38,7 +38,7 @@ _PATIENCES_US = (0, 0, 0, 50_000, 700_000, 1_500_000)
 
 @define
 class _Asked:
-    what: Level | int
+    what: LevelKey | int
     """A level, or the number of a reservation."""
     floor: Place
     linearizable: bool
@@ -68,7 +68,7 @@ class SimClient(Process):
         """One of them is told whatever happens: more would be as many datagrams again."""
         self._watching = 0
         """The question that it waits on."""
-        self._resend: list[Call[object]] = []
+        self._resend: list[Order] = []
         """The last keyed commands: sent again by the next life, which does not know."""
         self._final: list[int] = []
         self.session: ClientSession | None = None
@@ -116,10 +116,10 @@ class SimClient(Process):
         self._calls.clear()
         self._commands.clear()
         if self._life == 1:
-            for call in opening():
-                self._submit(call, self._deadline_us)  # or there is nothing to work with
-        for call in self._resend:
-            self._submit(call)
+            for order in OPENING:
+                self._submit(order, self._deadline_us)  # or there is nothing to work with
+        for order in self._resend:
+            self._submit(order)
         self._resend.clear()
         if self._watch is not None:
             self._watch.resume()
@@ -158,7 +158,7 @@ class SimClient(Process):
             self._submit(self._draw())
         self.wake(self.world.now + 5)
 
-    def _draw(self) -> Call[object]:
+    def _draw(self) -> Order:
         chance = self._random.random()
         if chance < 0.05 and self._resend:
             return self._random.choice(self._resend)  # as who clicks twice
@@ -166,11 +166,11 @@ class SimClient(Process):
             return self._shop.next()
         return self._draw_keyed()
 
-    def _draw_keyed(self) -> Call[object]:
+    def _draw_keyed(self) -> Order:
         self._keys += 1
-        call = self._shop.keyed(f"{self.name}-key-{self._keys}")
-        self._resend = [*self._resend[-2:], call]
-        return call
+        order = self._shop.keyed(f"{self.name}-key-{self._keys}")
+        self._resend = [*self._resend[-2:], order]
+        return order
 
     def use_a_key(self, patience_us: int = 0) -> int:
         """For a command that the next life sends again; its place among those issued.
@@ -181,7 +181,7 @@ class SimClient(Process):
         self.wake(self.world.now + 5)
         return self.issued
 
-    def _submit(self, call: Call[object], patience_us: int = 0) -> int:
+    def _submit(self, order: Order, patience_us: int = 0) -> int:
         """Without `patience_us` its caller waits as all do, or gives up even earlier."""
         assert self.session is not None
         world = self.world
@@ -190,7 +190,10 @@ class SimClient(Process):
         now = self.now
         deadline = now + (patience_us or self._patience_us)
         self.issued += 1
-        number = self.session.submit(call.encode(), now, deadline, call.idempotency_key)
+        call = build(*order)
+        data = call.encode()
+        world.history.model.sent[data] = order
+        number = self.session.submit(data, now, deadline, order.key)
         history, protocol = world.history, Command(call.operations).protocol
         self._calls[number] = Pledge(self.who, self.issued, history.told, protocol, history.agreed)
         command = self.session._calls.get(number)
@@ -212,10 +215,10 @@ class SimClient(Process):
         self._calls[number] = _Asked(what, world.history.told, linearizable)
         return number
 
-    def _draw_question(self) -> tuple[Level | int, Ask[object]]:
+    def _draw_question(self) -> tuple[LevelKey | int, Ask[object]]:
         random = self._random
         if random.random() < 0.3:
-            number = random.randrange(len(self.world.history.model.board.reservations) + 1) + 1
+            number = random.randrange(len(self.world.history.model.state.reservations) + 1) + 1
             return number, asks.get_reservation(number)
         level = random.choice(SKUS), random.choice(LOCATIONS)
         return level, asks.level(*level)
@@ -246,7 +249,7 @@ class SimClient(Process):
             self.crash()
         if not self.alive:
             self.start()
-        self._final = [self._submit(closing()), self._ask()]
+        self._final = [self._submit(CLOSING), self._ask()]
         self.wake(self.world.now)
 
     def write_and_read(self) -> None:
@@ -315,7 +318,7 @@ class SimClient(Process):
         if completion.call in self._final:
             self._final.remove(completion.call)
             if isinstance(completion.error, OutcomeUnknown) and self._has_expired(command):
-                self._final.append(self._submit(closing()))
+                self._final.append(self._submit(CLOSING))
                 self.wake(self.world.now + 5)
             elif completion.error is not None and not self._is_excused(completion.error):
                 self.problems.append(f"{self.who}: the last call failed: {completion.error!r}")
@@ -388,7 +391,7 @@ class SimClient(Process):
             case queries.Levels(levels=(row,)):
                 state = row.on_hand, row.reserved, row.committed
             case queries.Reservations(reservations=(reservation,)):
-                state = State(reservation.state)
+                state = State(reservation.state).name.lower()
             case queries.Failure(code="unknown_reservation"):
                 pass
             case _:

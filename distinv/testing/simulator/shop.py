@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from random import Random
-from typing import Any
+from typing import Any, NamedTuple
 
-from distinv.api import calls
-from distinv.api.calls import Call
+from distinv.testing.reference.model import Operation
 from distinv.testing.simulator.checkers import History
 
 SKUS = ("apple", "Äpfel", "bolt")
@@ -16,20 +15,28 @@ _LASTS_S = (0.02, 0.1, 0.3, 1.0)
 """How long something is held: an election takes longer than some, and most of a run less."""
 
 
-def opening() -> list[Call[Any]]:
-    """What must be there before anything else."""
-    return [
-        calls.put_location("shelf"),
-        *(calls.put_item(sku, name=sku.title()) for sku in SKUS),
-        calls.set_thresholds(SKUS[0], reorder_point=5),
-    ]
+class Order(NamedTuple):
+    """One command, in the terms of the reference model."""
+
+    operations: Sequence[Operation]
+    key: str | None = None
 
 
-def closing() -> Call[Any]:
-    """A last command that nothing can refuse. What it holds is left to expire."""
-    return calls.execute(
-        [calls.receive({SKUS[0]: 1}), calls.reserve({SKUS[0]: 1}, ttl=_LASTS_S[1])]
-    )
+def _one(name: str, /, **arguments: Any) -> list[Operation]:
+    return [(name, arguments)]
+
+
+OPENING = (
+    Order(_one("put_location", name="shelf")),
+    *(Order(_one("put_item", sku=sku, name=sku.title())) for sku in SKUS),
+    Order(_one("set_thresholds", sku=SKUS[0], reorder_point=5)),
+)
+"""Creates the catalogue."""
+
+CLOSING = Order(
+    _one("receive", lines={SKUS[0]: 1}) + _one("reserve", lines={SKUS[0]: 1}, ttl=_LASTS_S[1])
+)
+"""A last command, whose reservation is left to expire."""
 
 
 class Shop:
@@ -39,14 +46,14 @@ class Shop:
         self._random = random
         self._history = history
 
-    def next(self) -> Call[Any]:
-        return self._random.choice(_WORK)(self)
+    def next(self) -> Order:
+        return Order(self._random.choice(_WORK)(self))
 
-    def keyed(self, key: str) -> Call[Any]:
+    def keyed(self, key: str) -> Order:
         """What is sent again when the caller has died before it knew."""
         if self._random.random() < 0.5:
-            return calls.receive(self._lines(), idempotency_key=key)
-        return calls.reserve(self._lines(), ttl=self._ttl(), idempotency_key=key)
+            return Order(_one("receive", lines=self._lines()), key)
+        return Order(_one("reserve", lines=self._lines(), ttl=self._ttl()), key)
 
     # --- stock --------------------------------------------------------------------------------
 
@@ -62,72 +69,73 @@ class Shop:
             lines[self._sku()] = self._random.randrange(1, 8)
         return lines
 
-    def _receive(self) -> Call[Any]:
-        return calls.receive(self._lines(), location=self._location())
+    def _receive(self) -> list[Operation]:
+        return _one("receive", lines=self._lines(), location=self._location())
 
-    def _ship(self) -> Call[Any]:
-        return calls.ship(self._lines(), location=self._location())
+    def _ship(self) -> list[Operation]:
+        return _one("ship", lines=self._lines(), location=self._location())
 
-    def _transfer(self) -> Call[Any]:
-        return calls.transfer(self._lines(), source="main", destination="shelf")
+    def _transfer(self) -> list[Operation]:
+        return _one("transfer", lines=self._lines(), source="main", destination="shelf")
 
-    def _adjust(self) -> Call[Any]:
+    def _adjust(self) -> list[Operation]:
         delta = self._random.randrange(-5, 6) or 1
-        return calls.adjust(self._sku(), delta, location=self._location())
+        return _one("adjust", lines={self._sku(): delta}, location=self._location())
 
-    def _set_on_hand(self) -> Call[Any]:
+    def _set_on_hand(self) -> list[Operation]:
         seen, wanted = self._random.randrange(4), self._random.randrange(9)
-        return calls.set_on_hand(self._sku(), wanted, location=self._location(), if_on_hand=seen)
+        sku, location = self._sku(), self._location()
+        return _one("set_on_hand", sku=sku, quantity=wanted, location=location, if_on_hand=seen)
 
-    def _ship_unknown(self) -> Call[Any]:
-        return calls.ship({"no-such-sku": 1})
+    def _ship_unknown(self) -> list[Operation]:
+        return _one("ship", lines={"no-such-sku": 1})
 
-    def _reverse(self) -> Call[Any]:
-        return calls.reverse(max(1, self._history.told[0] - self._random.randrange(10)))
+    def _reverse(self) -> list[Operation]:
+        return _one("reverse", seq=max(1, self._history.told[0] - self._random.randrange(10)))
 
-    def _several(self) -> Call[Any]:
+    def _several(self) -> list[Operation]:
         """All of it or nothing."""
         first, second = self._random.sample((self._receive, self._reserve, self._settle), 2)
-        return calls.execute([first(), second(), self._ship()])
+        return first() + second() + self._ship()
 
     # --- reservations -------------------------------------------------------------------------
 
     def _ttl(self) -> float:
         return self._random.choice(_LASTS_S)
 
-    def _reserve(self) -> Call[Any]:
-        return calls.reserve(self._lines(), ttl=self._ttl(), location=self._location())
+    def _reserve(self) -> list[Operation]:
+        return _one("reserve", lines=self._lines(), ttl=self._ttl(), location=self._location())
 
-    def _settle(self) -> Call[Any]:
+    def _settle(self) -> list[Operation]:
         """Whoever made it."""
-        last = len(self._history.model.board.reservations)
+        last = len(self._history.model.state.reservations)
         if not last:
             return self._reserve()
         number = self._recent(last)
         choice = self._random.randrange(5)
         if choice == 0:
-            return calls.extend(number, ttl=self._ttl())
-        return (calls.commit, calls.commit, calls.release, calls.fulfill)[choice - 1](number)
+            return _one("extend", reservation=number, ttl=self._ttl())
+        return _one(("commit", "commit", "release", "fulfill")[choice - 1], reservation=number)
 
     def _recent(self, last: int) -> int:
         return max(1, last - self._random.randrange(4))
 
     # --- stocktakes ---------------------------------------------------------------------------
 
-    def _count(self) -> Call[Any]:
+    def _count(self) -> list[Operation]:
         """Somebody opens it, somebody counts, somebody applies it; much is missing."""
-        last = len(self._history.model.board.stocktakes)
+        last = len(self._history.model.state.counts)
         choice = self._random.randrange(6)
         if choice == 0 or not last:
-            return calls.open_count(location=self._location())
+            return _one("open_count", location=self._location())
         if choice < 4:
             found = {sku: self._random.randrange(4) for sku in self._lines()}
-            return calls.record_count(self._recent(last), found)
+            return _one("record_count", count=self._recent(last), lines=found)
         on_shortage = self._random.choice(("reject", "release_held", "release_held"))
-        return calls.apply_count(self._recent(last), on_shortage=on_shortage)
+        return _one("apply_count", count=self._recent(last), on_shortage=on_shortage)
 
 
-_WORK: tuple[Callable[[Shop], Call[Any]], ...] = (
+_WORK: tuple[Callable[[Shop], list[Operation]], ...] = (
     *(Shop._receive,) * 5,
     *(Shop._ship,) * 4,
     *(Shop._transfer,) * 2,

@@ -438,7 +438,7 @@ class Simulation:
         """Reservations that must still expire: nobody writes any more, and the clocks may say
         what they like. But somebody's must have been believed once."""
         model = self.world.history.model
-        return [number for _, number in model.board.held()] if model.time_us else []
+        return [row["id"] for row in model.state.held()] if model.state.time_us else []
 
     def _what_is_missing(self) -> str:
         busy = [client.name for client in self.clients if not (client.idle and client.final_done)]
@@ -496,7 +496,7 @@ class Simulation:
         def restore() -> None:
             for server in self._quorum:
                 server.lose_disk()
-            self.world.history.model.skip(first.restore(backup))
+            self.world.history.model.on_restore(first.restore(backup))
             self.start(first)
 
         return index, restore

@@ -12,8 +12,10 @@ from random import Random
 from distinv.api.watching import Watch, parse_token
 from distinv.errors import DistinvError, WatchCompacted
 from distinv.model import Change
+from distinv.testing.reference.model import plain
+from distinv.testing.reference.operations import Row
 from distinv.testing.simulator.checkers import History, SafetyViolation
-from distinv.testing.simulator.model import Place, Told
+from distinv.testing.simulator.model import Place
 
 _NOTED_MAX = 10
 
@@ -36,7 +38,7 @@ class SimWatch:
 
     def on_restore(self) -> None:
         """The history has been rewound."""
-        kept = len(self._history.model.told)
+        kept = len(self._history.model.changes)
         self._lost = [token for token, told in self._noted if told > kept]
         self._restored, self._doomed = True, self._next > kept
 
@@ -54,7 +56,7 @@ class SimWatch:
 
     @property
     def up_to_date(self) -> bool:
-        return self.answered and self._next == len(self._history.model.told)
+        return self.answered and self._next == len(self._history.model.changes)
 
     def ask(self) -> bytes:
         return self._watch.ask().encode()
@@ -87,20 +89,16 @@ class SimWatch:
 
     def _behind(self, place: Place) -> int:
         """How many changes there are up to that place."""
-        return bisect(self._history.model.told, place, key=lambda told: told.place)
+        return bisect(self._history.model.places, place)
 
     @property
-    def _untold(self) -> Told | None:
-        told = self._history.model.told
-        return told[self._next] if self._next < len(told) else None
+    def _untold(self) -> tuple[Place, Row] | None:
+        model, at = self._history.model, self._next
+        return (model.places[at], model.changes[at]) if at < len(model.changes) else None
 
     def _check(self, place: Place, change: Change) -> None:
-        lines = tuple(
-            ((line.sku, line.location), line.delta, (line.on_hand, line.reserved, line.committed))
-            for line in change.lines
-        )
-        told = Told(place, change.kind, tuple(sorted(lines)))
-        if told != self._untold or change.seq != place[0]:
+        told = place, plain(change)
+        if told != self._untold:
             self._fail(f"was told {told}, and not {self._untold}")
 
     def _fail(self, what: str) -> None:

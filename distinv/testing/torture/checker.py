@@ -1,6 +1,7 @@
 """Whether a history may have happened: one order of all commands explains every answer.
 
-- Plain replay (`books`) of all commands by seq gives every answer, every read and the ledger.
+- A replay of all commands by seq in the reference model gives every answer, every read and the
+  ledger.
 - Real time: what began after another call's answer has a higher seq; a linearizable read is of
   a seq not lower than anything answered before it began.
 - No acknowledged command is missing at the end, and none took effect twice.
@@ -12,11 +13,16 @@ It takes time in proportion to n log n for n calls: 100,000 of them take seconds
 
 from __future__ import annotations
 
+from bisect import bisect
 from collections.abc import Iterator
+from functools import cache
+from inspect import signature
+from operator import itemgetter
 
 from attrs import define, field, frozen
 
-from distinv.testing.torture.books import Books, Result
+from distinv.testing.reference.model import Operation, ReferenceModel, Result
+from distinv.testing.reference.operations import COMMANDS, LevelKey, Row
 from distinv.testing.torture.evidence import (
     Evidence,
     Placement,
@@ -31,6 +37,11 @@ from distinv.testing.torture.history import Call
 PROBLEMS_MAX = 100
 """One fault may spoil thousands of answers; the first ones tell what it is."""
 _GRAVITY = ("lost", "twice", "order", "read", "client", "gap", "servers", "ledger", "answer")
+
+# The fields that a history keeps of the model's rows.
+_LEVEL = itemgetter("sku", "location", "on_hand", "version")
+_SHORTAGE = itemgetter("sku", "location", "requested", "available")
+_ENTRY = itemgetter("sku", "location", "delta", "on_hand_after", "kind")
 
 
 @frozen
@@ -68,13 +79,32 @@ def _gravity(problem: Problem) -> int:
     return _GRAVITY.index(problem.kind) if problem.kind in _GRAVITY else len(_GRAVITY)
 
 
+def _operations(call: Call) -> list[Operation]:
+    """Return the operations of a command, without the arguments that the model does not need."""
+    parts: list[Row] = [{"operation": call.operation, "arguments": call.arguments}]
+    operations = []
+    for part in call.arguments["operations"] if call.operation == "execute" else parts:
+        name, given = part["operation"], part["arguments"]
+        operations.append(
+            (name, {each: given[each] for each in _parameters(name) if each in given})
+        )
+    return operations
+
+
+@cache
+def _parameters(name: str) -> list[str]:
+    return [*signature(COMMANDS[name].run).parameters][1:]
+
+
 @define
 class _Checking:
     evidence: Evidence
     problems: list[Problem]
-    books: Books = field(factory=Books)
-    results: dict[int, Result] = field(factory=dict)
-    """By seq: what a plain replay gives."""
+    model: ReferenceModel = field(factory=ReferenceModel)
+    entries: dict[int, tuple[object, ...]] = field(factory=dict)
+    """The ledger entries that the replay gives, by seq."""
+    past: dict[LevelKey, list[tuple[int, int]]] = field(factory=dict)
+    """Each version of a level, with its `on_hand`."""
     servers_compared: bool = False
 
     def can_replay(self) -> bool:
@@ -92,12 +122,18 @@ class _Checking:
         """Execute every command at its place, and compare what its caller was told."""
         for placement in in_order(self.evidence.placed):
             call, seq = placement.call, placement.seq
+            self.model.skip(seq=seq - 1)
             try:
-                result = self.books.apply(seq, call.operation, call.arguments)
+                result = self.model.execute(_operations(call))
             except (AttributeError, KeyError, TypeError, ValueError) as error:
                 self._complain("history", f"this is no command: {error!r}", call)
                 continue
-            self.results[seq] = result
+            self.model.changes.clear()  # A history has no watches.
+            entries = [] if result.code else self.model.state.effects.entries
+            self.entries[seq] = tuple(map(_ENTRY, entries))
+            for row in result.receipt.get("levels", ()):
+                past = self.past.setdefault((row["sku"], row["location"]), [(0, 0)])
+                past.append((seq, row["on_hand"]))
             self._compare(placement, result)
 
     def _compare(self, placement: Placement, result: Result) -> None:
@@ -106,32 +142,35 @@ class _Checking:
             wanted = f"refused as {result.code}" if result.code else "accepted"
             self._complain("answer", f"replay at seq {placement.seq}: it must be {wanted}", call)
         elif call.outcome == "accepted" and not answer.get("trimmed"):
-            if rows_of(answer.get("levels", ())) != result.levels:
-                self._complain("answer", f"replay gives the levels {result.levels}", call)
+            levels = rows_of(map(_LEVEL, result.receipt["levels"]))
+            if rows_of(answer.get("levels", ())) != levels:
+                self._complain("answer", f"replay gives the levels {levels}", call)
         elif call.outcome == "refused":
-            self._compare_refusal(call, result)
+            self._compare_refusal(call, result.receipt)
 
-    def _compare_refusal(self, call: Call, result: Result) -> None:
+    def _compare_refusal(self, call: Call, error: Row) -> None:
         answer = call.answer
-        if answer.get("code") != result.code:
-            self._complain("answer", f"replay: it must be refused as {result.code}", call)
-        elif "shortages" in answer and rows_of(answer["shortages"]) != result.shortages:
-            self._complain("answer", f"replay gives the shortages {result.shortages}", call)
-        elif "current" in answer and answer["current"] != result.current:
-            self._complain("answer", f"replay: {result.current} were on hand", call)
+        shortages = rows_of(map(_SHORTAGE, error.get("shortages", ())))
+        on_hand = error["current"]["on_hand"] if isinstance(error.get("current"), dict) else None
+        if answer.get("code") != error["code"]:
+            self._complain("answer", f"replay: it must be refused as {error['code']}", call)
+        elif "shortages" in answer and rows_of(answer["shortages"]) != shortages:
+            self._complain("answer", f"replay gives the shortages {shortages}", call)
+        elif "current" in answer and answer["current"] != on_hand:
+            self._complain("answer", f"replay: {on_hand} were on hand", call)
 
     def compare_ledger(self) -> None:
         """Every accepted command stands in the ledger as it was done; nothing else does."""
         ledger = self.evidence.ledger
         if not ledger.is_whole:
             return
-        for seq, result in self.results.items():
+        for seq, entries in self.entries.items():
             call = self.evidence.placed[seq].call
             found = tuple(ledger.rows.get(seq, ()))
-            if result.rows and not found:
+            if entries and not found:
                 self._complain("lost", f"seq {seq} was acknowledged and is not in the ledger", call)
-            elif found != result.rows:
-                text = f"seq {seq} stands in it as {found}, replay gives {result.rows}"
+            elif found != entries:
+                text = f"seq {seq} stands in it as {found}, replay gives {entries}"
                 self._complain("ledger", text, call)
             elif found and ledger.references[seq] != call.reference:
                 text = f"seq {seq} stands in it as {ledger.references[seq]!r}"
@@ -143,9 +182,10 @@ class _Checking:
             if call.operation != "levels" or call.outcome != "value" or call.seq is None:
                 continue
             for sku, location, on_hand, version in call.answer["levels"]:
-                true = self.books.level_at((sku, location), call.seq)
-                if (on_hand, version) != true:
-                    text = f"{sku} at {location} was {true[0]} (version {true[1]}) at {call.seq}"
+                past = self.past.get((sku, location), [(0, 0)])
+                true = past[bisect(past, call.seq, lo=1, key=itemgetter(0)) - 1]
+                if (version, on_hand) != true:
+                    text = f"{sku} at {location} was {true[1]} (version {true[0]}) at {call.seq}"
                     self._complain("read", text, call)
                     break
             if call.seq < call.arguments.get("min_seq", 0):
@@ -211,6 +251,7 @@ class _Checking:
 
     def compare_servers(self) -> None:
         """At the end all servers are in one state, and it is the replay's."""
+        digest = self.model.query("digest")["value"]
         for call in self.evidence.calls:
             if call.operation != "servers" or call.outcome != "value":
                 continue
@@ -219,9 +260,9 @@ class _Checking:
             if len({(each["seq"], each["digest"], each["state_digest"]) for each in servers}) > 1:
                 self._complain("servers", "they are not in the same state", call)
             for each in servers:
-                if each["seq"] == self.evidence.last_seq and each["digest"] != self.books.digest():
+                if each["seq"] == self.evidence.last_seq and each["digest"] != digest:
                     text = f"{each['name']} has other stock than a plain replay: "
-                    self._complain("servers", text + self.books.digest(), call)
+                    self._complain("servers", text + digest, call)
 
     def _complain(self, kind: str, text: str, *calls: Call) -> None:
         self.problems.append(Problem(kind, text, calls))

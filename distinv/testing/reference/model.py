@@ -1,0 +1,320 @@
+"""The part of the reference model that no operation changes: atomicity, keys, time and watches.
+
+`build` and `plain` translate between the model's terms and the product's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from datetime import datetime, timedelta
+from functools import cache
+from inspect import signature
+from typing import Any, TypeAlias
+
+import attrs
+from attrs import Factory, frozen
+
+from distinv import calls
+from distinv.config import Limits
+from distinv.errors import DistinvError
+from distinv.inventory.protocol.commands import parse_session_key
+from distinv.model import EPOCH, Line
+from distinv.testing.reference.operations import (
+    COMMANDS,
+    QUERIES,
+    Draw,
+    Rejection,
+    Row,
+    State,
+    settle,
+    sums,
+)
+from distinv.wire.frame import SPEAKS
+
+Operation: TypeAlias = tuple[str, Row]
+"""The name of a command, and its keyword arguments."""
+
+OPENING: Sequence[Operation] = (
+    *[("put_item", {"sku": sku}) for sku in "ABC"],
+    ("put_location", {"name": "back", "sellable": True}),
+    ("put_location", {"name": "hidden", "sellable": False}),
+    ("receive", {"lines": [Line("A", 9), Line("B", 5, "back")]}),
+)
+"""Creates the items and locations that a `Draw` uses by default, and some stock."""
+
+OPTIONS = ("reason", "reference", "note", "occurred_at")
+"""The keyword arguments that every command takes."""
+
+
+@frozen
+class Result:
+    """The expected outcome of a command. A rejection takes the place of receipt and value."""
+
+    receipt: Row
+    value: Any
+    """The value of the last operation's own method."""
+    subjects: Sequence[tuple[str, Row]] = Factory(list)
+
+    @property
+    def code(self) -> str:
+        """The code of the error; empty if the command is accepted."""
+        return str(self.receipt.get("code", ""))
+
+    @property
+    def replayed(self) -> bool:
+        return bool(self.receipt.get("replayed"))
+
+
+class ReferenceModel:
+    """Executes commands one after the other, and predicts every answer."""
+
+    def __init__(self, limits: Limits | None = None, *, protocol: int = SPEAKS[1]) -> None:
+        self.state = State(limits or Limits(), protocol)
+        self.changes: list[Row] = []
+        """Everything that a watch reports, without the tokens."""
+        self._keys: dict[str, tuple[object, int, Result]] = {}
+        """The payload, the time and the result of the command that used each key."""
+
+    def query(self, name: str, /, **arguments: Any) -> Any:
+        """Return the value of a query, or the code of its error as `{"code": ...}`."""
+        try:
+            return QUERIES[name].run(self.state, **arguments)
+        except Rejection as rejection:
+            return rejection.error
+
+    # --- commands -----------------------------------------------------------------------------
+
+    def execute(
+        self, operations: Sequence[Operation], key: str | None = None, actor: str = "till"
+    ) -> Result:
+        """Apply all operations or none. Only the replay of a key takes no seq."""
+        payload = key and [_payload(*operation) for operation in operations]
+        if key in self._keys and self._keys[key][0] == payload:
+            return self._replay(self._keys[key][2])
+        state = self.state.copy()
+        self.state.seq = state.seq = max(state.seq, state.last_ids.get("seq", 0)) + 1
+        state.actor, effects = actor, state.effects
+        try:
+            self._check_key(key)
+            value = _run(state, operations)
+        except Rejection as rejection:
+            index = max(0, len(effects.operations) - 1)
+            error = rejection.error | {"seq": state.seq, "operation": index}
+            return Result(error, error)
+        self.state, state.history[state.seq] = state, effects
+        self._report_change()
+        self._report_signals()
+        receipt = {
+            "seq": state.seq,
+            "at": state.time_us,
+            "levels": [state.levels[each] for each in effects.moved],
+            "idempotency_key": key,
+            "replayed": False,
+            "reservations": [row for table, row in effects.subjects if table == "reservations"],
+        }
+        result = Result(receipt, receipt if value is None else value, effects.subjects)
+        if key is not None:
+            self._keys[key] = payload, state.time_us, result
+        return result
+
+    def skip(self, **last_ids: int) -> None:
+        """Continue above these numbers: `seq`, and the ids of `reservations` and `counts`."""
+        self.state.last_ids |= last_ids
+
+    def _check_key(self, key: str | None) -> None:
+        if key in self._keys:
+            raise Rejection(
+                "idempotency_key_reused", original_seq=self._keys[key][2].receipt["seq"]
+            )
+        if key is not None and len(self._keys) >= self.state.limits.keys_max:
+            raise Rejection("too_many_keys")
+
+    def _replay(self, first: Result) -> Result:
+        """A method that returns a reservation or a stocktake returns its present state."""
+        receipt = first.receipt | {"replayed": True}
+        value = receipt if first.value is first.receipt else first.value
+        for table, row in first.subjects:
+            if row is first.value and "id" in row:
+                value = getattr(self.state, table)[row["id"]]
+        return Result(receipt, value, first.subjects)
+
+    def example(
+        self, name: str, draw: Draw, wanted: Callable[[Operation], bool] = lambda operation: True
+    ) -> list[Operation]:
+        """Execute and return accepted commands: any that `name` needs first, then one of `name`.
+
+        Raises AssertionError if none is found that is accepted and `wanted`.
+        """
+        steps: list[Operation] = []
+        # If the prerequisite does not help, an item or location is missing or closed.
+        for needed in (COMMANDS[name].after, "put_location", "put_item") * 20:
+            for _ in range(50):
+                operation = name, draw.arguments(name, self.state)
+                if wanted(operation) and self._accepts(operation):
+                    self.execute([operation])
+                    return [*steps, operation]
+            steps += self.example(needed, draw)
+        raise AssertionError(f"the reference model accepts no {name} that it draws")
+
+    def _accepts(self, operation: Operation) -> bool:
+        try:
+            _run(self.state.copy(), [operation])
+        except Rejection:
+            return False
+        return True
+
+    # --- time ---------------------------------------------------------------------------------
+
+    def pass_time(self, time_us: int, expire_at_most: int | None = None) -> None:
+        """Set the clock, and let keys and reservations expire."""
+        if time_us and not self.state.time_us:
+            self._start_clock(time_us)
+        self.state.time_us = time_us
+        oldest_us = time_us - self.state.limits.keys_kept_us
+        self._keys = {key: use for key, use in self._keys.items() if use[1] > oldest_us}
+        due = [row for row in self.state.held() if row["expires_at"] <= time_us]
+        for row in due[:expire_at_most]:
+            self.state = self.state.copy()
+            self.state.effects.operations.append(
+                {"kind": "expire", "reason": "", "reference": None}
+            )
+            settle(self.state, row, "expired")
+            self._report_change()
+        if due:
+            self._report_signals()
+
+    def _start_clock(self, time_us: int) -> None:
+        """A log has no time until a leader's clock is trusted: date what came before to now."""
+        self._keys = {key: (use[0], time_us, use[2]) for key, use in self._keys.items()}
+        for number, row in self.state.reservations.items():
+            if row["state"] in ("held", "committed"):
+                expires_at = row["expires_at"] and row["expires_at"] + time_us
+                later = {"created_at": time_us, "expires_at": expires_at}
+                self.state.reservations[number] = row | later
+
+    # --- watches ------------------------------------------------------------------------------
+
+    def _report_change(self) -> None:
+        """Report the effects as one change, however many operations they come from."""
+        effects = self.state.effects
+        operations = dict(enumerate(effects.operations))
+        if any(each["kind"] == "apply_count" for each in effects.operations):
+            operations = {at: each for at, each in operations.items() if each["kind"] != "release"}
+        moving = [each for at, each in operations.items() if at in effects.touched_by]
+        lines = [self.state.levels[key] | {"delta": delta} for key, delta in effects.moved.items()]
+        for line in lines:
+            del line["version"]
+        self._report(
+            _shared([*operations.values()], "kind", "execute"),
+            [row for _, row in effects.subjects],
+            reason=_shared(moving or [*operations.values()], "reason", ""),
+            reference=_shared(moving or [*operations.values()], "reference", None),
+            lines=lines,
+            entries=effects.entries,
+        )
+
+    def _report_signals(self) -> None:
+        """Report each item that has become low, has run out, or is back in stock."""
+        state = self.state
+        for sku in sorted(state.reorder_points):
+            row = state.threshold(sku)
+            was_low, was_out = state.signals.get(sku, (False, False))
+            low, out = row["available"] <= row["reorder_point"], row["available"] <= 0
+            state.signals[sku] = low, out
+            for kind, raised in (
+                ("low_stock", low and not was_low),
+                ("out_of_stock", out and not was_out),
+                ("back_in_stock", was_out and not out),
+            ):
+                if raised:
+                    self._report(kind, [row], reason="", reference=None, lines=[], entries=[])
+
+    def _report(self, kind: str, subjects: list[Row], **fields: Any) -> None:
+        when = {"seq": self.state.seq, "at": self.state.time_us}
+        self.changes.append({**when, "kind": kind, "subjects": subjects, **fields})
+
+
+def _shared(rows: Sequence[Row], name: str, otherwise: Any) -> Any:
+    return rows[0][name] if all(row[name] == rows[0][name] for row in rows) else otherwise
+
+
+def _split(name: str, arguments: Row) -> tuple[Row, Row]:
+    """Return the options of an operation with its kind, and its own arguments."""
+    definition = COMMANDS[name]
+    options = {each: arguments.get(each) or definition.implied.get(each) for each in OPTIONS}
+    own = {each: value for each, value in arguments.items() if each not in OPTIONS}
+    return options | {"kind": definition.run.__name__}, own
+
+
+def _run(state: State, operations: Sequence[Operation]) -> Any:
+    """Apply operations to a state, and return the value of the last. Raises Rejection."""
+    value = None
+    for name, arguments in operations:
+        about, own = _split(name, arguments)
+        about["reason"] = about["reason"] or COMMANDS[name].reason
+        about["occurred_at"] = plain(about["occurred_at"])
+        state.effects.operations.append(about)
+        value = COMMANDS[name].run(state, **own)
+    return value
+
+
+def _payload(name: str, arguments: Row) -> Row:
+    """Return what two uses of one key must share: not the note, nor how lines are written."""
+    about, own = _split(name, arguments)
+    bound = signature(COMMANDS[name].run).bind(None, **own)
+    bound.apply_defaults()
+    payload: Row = bound.arguments | about | {"note": None, "occurred_at": None}
+    if payload.get("lines") is not None:
+        payload["lines"] = sums(payload["lines"], payload.pop("location", ""))
+    return payload
+
+
+# --- the product's terms ----------------------------------------------------------------------
+
+
+def build(operations: Sequence[Operation], key: str | None = None) -> calls.Call[Any]:
+    """Return the product's call: that of the only operation, or an `execute` of several."""
+    if len(operations) > 1:
+        return calls.execute([build([each]) for each in operations], idempotency_key=key)
+    ((name, arguments),) = operations
+    call: calls.Call[Any] = getattr(calls, name)(**arguments, idempotency_key=key)
+    return call
+
+
+def plain(value: Any) -> Any:
+    """Convert a value or an error of the product to the model's dictionaries and lists."""
+    kind: type = type(value)
+    if kind is int or value is None:
+        return value
+    if kind is str:  # the model does not know the key that a command without one is given
+        return None if ":" in value and parse_session_key(value) else value
+    if kind is tuple or kind is list:
+        return [plain(each) for each in value]
+    if names := _fields(kind):
+        return {name: plain(getattr(value, name)) for name in names}
+    if isinstance(value, DistinvError):
+        return {"code": value.code, **plain(vars(value))}
+    if isinstance(value, Mapping):
+        return {name: plain(each) for name, each in value.items()}
+    if isinstance(value, datetime):
+        return (value - EPOCH) // timedelta(microseconds=1)
+    return value
+
+
+@cache
+def _fields(kind: type) -> list[str]:
+    """Return the attributes of a value class that the model predicts."""
+    fields = attrs.fields(kind) if attrs.has(kind) else ()
+    return [each.name for each in fields if each.eq and each.name != "token"]
+
+
+def all_pages(page: Callable[..., Any], /, **arguments: Any) -> list[Row]:
+    """Call a paged query of the product until it ends, and return all rows."""
+    rows, after = [], None
+    for _ in range(1_000):
+        answer = page(after=after, **arguments)
+        rows += plain(answer.items)
+        after = answer.next
+        if after is None:
+            return rows
+    raise AssertionError("the pages of a query do not end")
