@@ -33,14 +33,14 @@ from distinv.inventory.database.schema import MEMORY
 from distinv.runtime.measuring import Measurements, counters_of, disk_space, tick_of
 from distinv.runtime.observers import LOGGER, Audience, Started, Stopped
 from distinv.runtime.resources import Resources
-from distinv.runtime.snapshots import Snapshots
+from distinv.runtime.snapshots import Snapshots, replace_store
 from distinv.runtime.storage_thread import CommitSignal, Committer, StorageInline, StorageThread
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.dissolving import Dissolved, Past
 from distinv.server.engine import Engine, Turn
 from distinv.server.snapshot_sender import SnapshotSource
 from distinv.sharedlog.api import SharedLog
-from distinv.sharedlog.events import SignOff, SnapshotDiffers
+from distinv.sharedlog.events import SignOff
 from distinv.sharedlog.worker import LogWorker
 from distinv.storage.api import Storage
 from distinv.transport.api import Address, Datagram, GroupListener, Transport
@@ -351,16 +351,9 @@ class Driver:
             while self._jobs:
                 await anyio.sleep(self._timing.tick_us / _SECOND_US)
             engine.exchanging = False
-            if self._log_worker is not None and not snapshots.continues(self._store):
-                snapshots.discard()
-                engine.on_log_event(SnapshotDiffers(), monotonic_us())
-            elif engine.wants(head):
-                engine.machine.abandon()
+            from_log = self._log_worker is not None
+            if replace_store(engine, snapshots, head, monotonic_us(), from_log=from_log):
                 self._unflushed, self._flush_at = 0, None
-                engine.installed(snapshots.install(head), head, monotonic_us())
-            else:
-                snapshots.discard()
-                engine.not_installed()
         self._installing = False
         self._alarm.ring()
 
@@ -403,15 +396,12 @@ class Driver:
     async def sleep(self, duration_us: int) -> None:
         await anyio.sleep(duration_us / _SECOND_US)
 
-    @property
-    def _store(self) -> StateMachine:
-        assert isinstance(self.engine.machine, StateMachine)
-        return self.engine.machine
-
     async def copy_store(self) -> SnapshotSource:
+        machine = self.engine.machine
+        assert isinstance(machine, StateMachine)
         self._jobs += 1
         try:
-            return await self._run_blocking(self._snapshots.maker(self._store), abandon=True)
+            return await self._run_blocking(self._snapshots.maker(machine), abandon=True)
         finally:
             self._jobs -= 1
 
@@ -434,23 +424,23 @@ class Driver:
         """
         if self._status_before is not None or self.failure is not None:
             return
-        engine, now = self.engine, monotonic_us()
+        engine, applier, now = self.engine, self.engine.applier, monotonic_us()
         self._process_input(now)
-        defers = now < self._apply_at and not self._stopping and engine.may_apply_later(now)
-        ended = defers or not engine.apply_waiting or engine.has_output
+        defers = now < self._apply_at and not self._stopping and applier.may_defer(now)
+        ended = defers or not applier.waiting or engine.has_output
         if ended:
             self._answer_and_write(now, group)
         if engine.neighbours.duplicates.displaced is not None:
             raise engine.neighbours.duplicates.displaced
-        if engine.apply_waiting and not defers:
+        if applier.waiting and not defers:
             until = now + self._timing.tick_us
-            while engine.apply_waiting and now < until:
+            while applier.waiting and now < until:
                 self._apply(monotonic_us())
                 now = monotonic_us()
                 if engine.has_output or not ended:
                     ended = True
                     self._carry_out(engine.end_turn(now), group)
-            self._apply_at = 0 if engine.apply_waiting else now + self._timing.heartbeat_us
+            self._apply_at = 0 if applier.waiting else now + self._timing.heartbeat_us
         if self._flush_at is not None and self._flush_at <= now:
             self._flush()
         if engine.leaving.done and not self._stopping:
@@ -468,7 +458,7 @@ class Driver:
 
     def _plan(self, *, defers: bool) -> None:
         """See to it that the next turn is not later than it has to be."""
-        waiting = self.engine.apply_waiting
+        waiting = self.engine.applier.waiting
         if self._inbox or self._refused or (waiting and not defers):
             self._alarm.ring()
         else:
@@ -519,12 +509,12 @@ class Driver:
 
     def _apply(self, now: int) -> None:
         """Apply what is committed, until it is time to answer."""
-        engine, most = self.engine, self._limits.store_flush_entries
+        applier, most = self.engine.applier, self._limits.store_flush_entries
         at, until = now, now + _ANSWER_US
-        while engine.apply_waiting and at < until:
-            engine.apply_more(now)
+        while applier.waiting and at < until:
+            applier.apply_next(now)
             self._unflushed += 1
-            if self._unflushed >= most or engine.machine.flush_due:
+            if self._unflushed >= most or applier.machine.flush_due:
                 self._flush()
             at = monotonic_us()
         self._on_applied()

@@ -25,6 +25,7 @@ from distinv.runtime.measuring import Measurements
 from distinv.runtime.ownership import inherit_owner
 from distinv.runtime.resources import Plan, Resources, begin_anew, blaming, open_resources
 from distinv.runtime.roll_call import call_the_roll
+from distinv.server.cluster_keys import make_endpoint
 from distinv.server.dissolving import Past
 from distinv.server.engine import Engine
 from distinv.server.roll_call import RollCall
@@ -41,7 +42,7 @@ from distinv.transport.api import (
 )
 from distinv.transport.interfaces import ipv4_interfaces
 from distinv.wire.endpoint import Endpoint
-from distinv.wire.keyring import Keyring, seal_for
+from distinv.wire.keyring import Keyring
 
 
 @frozen
@@ -190,18 +191,7 @@ async def _close_shielded(resource: Transport | Discovery | SharedLog) -> None:
 def _make_endpoint(
     plan: Plan, keyring: Keyring | None, node: NodeId, boot: int, transport: Transport
 ) -> Endpoint:
-    endpoint = Endpoint(
-        self_id=node,
-        boot=boot,
-        seal=seal_for(None) if keyring is None else keyring.seals[0],
-        random=plan.random,
-        timing=plan.config.timing,
-        limits=plan.config.limits,
-        payload_bytes=transport.payload_bytes,
-    )
-    if keyring is not None:
-        endpoint.change_seals(keyring.seals)
-    return endpoint
+    return make_endpoint(node, boot, keyring, plan.config, plan.random, transport.payload_bytes)
 
 
 def _make_roll_call(

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Protocol
+from typing import Protocol, cast
 
 import msgspec
 
@@ -29,6 +29,9 @@ from distinv.inventory.database.snapshot import (
     look_at_snapshot,
 )
 from distinv.inventory.state.ledger_table import read_last_record
+from distinv.server.engine import Engine
+from distinv.server.snapshot_fetch import Pieces
+from distinv.sharedlog.events import SnapshotDiffers
 from distinv.storage.failures import disk_failure
 
 STORE_FILE = "store.sqlite3"
@@ -40,16 +43,10 @@ _MADE = re.compile(r"snapshot-\d+\.sqlite3(\.part)?(-\w+)?")
 _head_decoder = msgspec.msgpack.Decoder(SnapshotHead)
 
 
-class Snapshots(Protocol):
+class Snapshots(Pieces, Protocol):
     """Where a server keeps the pieces that it receives, and makes a store of them."""
 
     def maker(self, machine: StateMachine) -> Callable[[], Snapshot]: ...
-
-    def resume(self) -> tuple[SnapshotHead, int] | None: ...
-
-    def begin(self, head: SnapshotHead) -> None: ...
-
-    def write(self, offset: int, data: bytes) -> None: ...
 
     def look(self, head: SnapshotHead) -> None:
         """Read all of it, and make it durable. For a thread. Raises StorageError when it is not
@@ -71,6 +68,26 @@ class Snapshots(Protocol):
     def discard(self) -> None:
         """It is of no use: the next one begins anew."""
         ...
+
+
+def replace_store(
+    engine: Engine, snapshots: Snapshots, head: SnapshotHead, now: int, *, from_log: bool = False
+) -> bool:
+    """Make the snapshot that `look` has accepted the engine's store, or discard it: False.
+
+    A snapshot `from_log` must continue the store, since a shared log may have lost records.
+    """
+    if from_log and not snapshots.continues(cast("StateMachine", engine.machine)):
+        snapshots.discard()
+        engine.on_log_event(SnapshotDiffers(), now)
+    elif engine.wants(head):
+        engine.machine.abandon()
+        engine.installed(snapshots.install(head), head, now)
+        return True
+    else:
+        snapshots.discard()
+        engine.not_installed()
+    return False
 
 
 class FileSnapshots:

@@ -12,11 +12,34 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
+from random import Random
 
+from distinv.config import Config
+from distinv.entry import NodeId
 from distinv.errors import ConfigError
 from distinv.server.context import Context
+from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import KeyAnswer, KeyRequest
+from distinv.wire.seal import PlainSeal
+
+
+def make_endpoint(
+    node: NodeId, boot: int, keyring: Keyring | None, config: Config, random: Random, payload: int
+) -> Endpoint:
+    """Return a server's endpoint for datagrams of `payload` bytes, which accepts all its keys."""
+    endpoint = Endpoint(
+        self_id=node,
+        boot=boot,
+        seal=PlainSeal() if keyring is None else keyring.seals[0],
+        random=random,
+        timing=config.timing,
+        limits=config.limits,
+        payload_bytes=payload,
+    )
+    if keyring is not None:
+        endpoint.change_seals(keyring.seals)
+    return endpoint
 
 
 class ClusterKeys:

@@ -12,11 +12,13 @@ from attrs import define, frozen
 from distinv.config import Config, Limits, Timing
 from distinv.core import events
 from distinv.core.sequencer import Sequencer
-from distinv.entry import NodeId
+from distinv.entry import Entry, NodeId
 from distinv.server.machine import Machine
 from distinv.storage.api import Recovered
+from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.frame import SPEAKS
+from distinv.wire.messages import ORDERED
 
 
 @define
@@ -63,10 +65,19 @@ class Context:
     random: Random
     step: Callable[[events.Event, int], None]
     """`step(event, now)` gives the node an event and carries out its effects."""
-    send: Callable[[NodeId, Any, int], None]
-    """`send(to, message, now)`"""
-    tell: Callable[[str, str], None]
-    """`tell(text, level)` logs a line."""
+    update_situation: Callable[[], None]
+    """Brings `Front.situation` up to date."""
+    read_log: Callable[[int, int, int], list[Entry]]
+    """`read_log(first, last, bytes_max)` reads entries from storage."""
+    lines: list[events.Tell]
+    """The log messages of the current turn."""
+
+    def send(self, to: NodeId, message: Any, now: int) -> None:
+        send = self.endpoint.send if type(message) in ORDERED else self.endpoint.send_now
+        send(to, encode(message), now)
+
+    def tell(self, text: str, level: str = "info") -> None:
+        self.lines.append(events.Tell(level, text))
 
 
 class Situation(msgspec.Struct, frozen=True):

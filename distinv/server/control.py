@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import msgspec
 
 from distinv.entry import NodeId
@@ -36,21 +34,15 @@ _NOT_CURRENT = "it has not read the log to its end: give the command again when 
 
 class Control:
     def __init__(
-        self,
-        context: Context,
-        front: Front,
-        presence: Presence,
-        keyring: Keyring | None,
-        update_situation: Callable[[], None],
+        self, context: Context, front: Front, presence: Presence, keyring: Keyring | None
     ) -> None:
-        """`update_situation` brings `front.situation` up to date."""
         self._node = context.node
         self._step = context.step
         self._send = context.send
         self._front = front
         self._permissions = front.permissions
         self._presence = presence
-        self._update_situation = update_situation
+        self._update_situation = context.update_situation
         self.admin = AdminRequests(
             context.limits, front.permissions, lambda: b"".join(context.endpoint.key_prints[:1])
         )

@@ -21,7 +21,7 @@ from distinv.inventory.database.snapshot import Snapshot
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.fanout import fanout
 from distinv.runtime.reconcile import reconcile
-from distinv.runtime.snapshots import MemorySnapshots
+from distinv.runtime.snapshots import MemorySnapshots, replace_store
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
@@ -208,13 +208,8 @@ class Server(Host):
         except StorageError:
             snapshots.discard()
             engine.refused_snapshot(self.network.now)
-            return
-        if engine.wants(head):
-            engine.machine.close()
-            engine.installed(snapshots.install(head), head, self.network.now)
         else:
-            snapshots.discard()
-            engine.not_installed()
+            replace_store(engine, snapshots, head, self.network.now)
 
 
 class Client(Host):

@@ -73,6 +73,7 @@ class StubEngine:
     def __init__(self) -> None:
         self.node = StubNode()
         self.machine = StubMachine()
+        self.applier = self
         self.leaving = SimpleNamespace(done=False)
         self.neighbours = SimpleNamespace(duplicates=SimpleNamespace(displaced=None))
         self.notes: list[Any] = []
@@ -117,13 +118,13 @@ class StubEngine:
             self.due = monotonic_us() + FAR_US
 
     @property
-    def apply_waiting(self) -> bool:
+    def waiting(self) -> bool:
         return self.to_apply > 0
 
-    def may_apply_later(self, now: int) -> bool:
+    def may_defer(self, now: int) -> bool:
         return self.is_idle_follower
 
-    def apply_more(self, now: int) -> None:
+    def apply_next(self, now: int) -> None:
         self.to_apply -= 1
         self.notes.append(("applied",))
 

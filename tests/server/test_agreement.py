@@ -110,7 +110,7 @@ def test_the_agreement_stands_before_the_first_command() -> None:
     network.run(1_000_000)
     assert batches(server) == [], "nobody wants anything: a cluster without commands has none"
     for nonce in (5, 6):
-        server.engine._on_client_open(NodeId(99), OpenSession(nonce, "till", 1), network.now)
+        server.engine.front.on_open(NodeId(99), OpenSession(nonce, "till", 1))
         server.wake()
         network.run(100_000)
     assert batches(server) == [(Agreement(3), OPEN), (OpenCommand(6, "till"),)]

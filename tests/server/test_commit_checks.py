@@ -7,9 +7,10 @@ from virtual_cluster import MS, VirtualCluster, status
 
 from distinv.api import calls
 from distinv.client.open_calls import Completion
+from distinv.core.events import Effect, Event
+from distinv.core.node import Node
 from distinv.errors import InvalidRequest
 from distinv.server import commit_checks
-from distinv.server.engine import Engine
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.messages import Append
 
@@ -21,13 +22,12 @@ def check(cluster: VirtualCluster) -> Completion:
 
 def drop_appends(monkeypatch: pytest.MonkeyPatch) -> None:
     """Heartbeats still arrive."""
-    step = Engine._step
+    step = Node.step
 
-    def lossy(engine: Engine, event: object, now: int) -> None:
-        if not isinstance(getattr(event, "message", None), Append):
-            step(engine, event, now)  # type: ignore[arg-type]
+    def lossy(node: Node, event: Event, now: int) -> list[Effect]:
+        return [] if isinstance(getattr(event, "message", None), Append) else step(node, event, now)
 
-    monkeypatch.setattr(Engine, "_step", lossy)
+    monkeypatch.setattr(Node, "step", lossy)
 
 
 def monitor(cluster: VirtualCluster, server: Server, seconds: int) -> int:

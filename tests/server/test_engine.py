@@ -83,7 +83,7 @@ def test_a_catch_up_reads_no_further_than_the_disk_has_got() -> None:
     server = start(network, ME, entries).engine
     node = server.node
     node.advance_commit(6)
-    server.commit = 6
+    server.applier.commit = 6
     while server.machine.position.index < 6:
         server.apply_more(0)
     assert node.log.body(3) is None
@@ -92,7 +92,7 @@ def test_a_catch_up_reads_no_further_than_the_disk_has_got() -> None:
     assert node.durability.durable_index == 6
     pull = Pull(Ballot(3, PEER), entries[1].position, 7, Ballot(2, ME))
     for effect in node.step(events.Received(PEER, pull), 0):
-        server._do(effect, 0)
+        server._handlers[type(effect)](effect, 0)
 
 
 def test_a_followers_write_does_not_wait_for_what_is_to_be_applied() -> None:

@@ -88,7 +88,7 @@ def test_only_a_follower_that_serves_nobody_may_apply_later() -> None:
     home, other = (each for each in cluster.servers if each is not leader)
 
     def may(server: Server) -> bool:
-        return server.engine.may_apply_later(cluster.now)
+        return server.engine.applier.may_defer(cluster.now)
 
     assert [may(leader), may(home), may(other)] == [False, True, True]
     cluster.partition([cluster.till], [leader, other])
@@ -101,9 +101,9 @@ def test_only_a_follower_that_serves_nobody_may_apply_later() -> None:
     assert not may(home)
     cluster.run(cluster.timing.client_read_us)
     assert may(home)
-    home.engine.commit += Limits().store_flush_entries
+    home.engine.applier.commit += Limits().store_flush_entries
     assert not may(home), "far behind"
-    home.engine.commit -= Limits().store_flush_entries
+    home.engine.applier.commit -= Limits().store_flush_entries
     cluster.isolate(other)
     cluster.until(lambda: other.engine.node.leader is None)
     assert not may(other)

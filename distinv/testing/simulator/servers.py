@@ -21,13 +21,13 @@ from distinv.multicast.api import MulticastFactory
 from distinv.multicast.group import GroupMulticast
 from distinv.runtime.founding import first_records
 from distinv.runtime.reconcile import reconcile
-from distinv.runtime.snapshots import MemorySnapshots
+from distinv.runtime.snapshots import MemorySnapshots, replace_store
 from distinv.server.backend import Backend
 from distinv.server.background_jobs import BackgroundJob
+from distinv.server.cluster_keys import make_endpoint
 from distinv.server.context import Settings
 from distinv.server.engine import Engine, Turn
 from distinv.server.roll_call import RollCall
-from distinv.sharedlog.events import SnapshotDiffers
 from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.disk import Disk
@@ -36,7 +36,7 @@ from distinv.testing.simulator.world import BROADCAST, EPOCH_US, Process, World
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring, make_box
 from distinv.wire.messages import AdminRequest
-from distinv.wire.seal import KeySeal, PlainSeal
+from distinv.wire.seal import KeySeal
 
 APPLY_PER_TURN = 8
 STALL_GRACE_US = 150_000
@@ -169,19 +169,8 @@ class SimServer(Process):
             self.wake(world.now + 10)
 
     def _endpoint(self, node: NodeId, boot: int, random: Random) -> Endpoint:
-        world = self.world
-        endpoint = Endpoint(
-            self_id=node,
-            boot=boot,
-            seal=PlainSeal() if self._keyring is None else self._keyring.seals[0],
-            random=random,
-            timing=world.timing,
-            limits=world.config.limits,
-            payload_bytes=world.plan.payload_bytes,
-        )
-        if self._keyring is not None:
-            endpoint.change_seals(self._keyring.seals)
-        return endpoint
+        config, payload_bytes = self.world.config, self.world.plan.payload_bytes
+        return make_endpoint(node, boot, self._keyring, config, random, payload_bytes)
 
     def _roll_call(self, random: Random) -> RollCall:
         stranger, boot = self.world.random_id(), self.world.random_id()
@@ -339,7 +328,6 @@ class SimServer(Process):
         return self._open_copy(store.read(0, store.head.size_bytes), store.head)
 
     def _install(self, life: int, head: SnapshotHead) -> None:
-        """As the driver does."""
         engine, snapshots = self.engine, self._snapshots
         if life != self._life or engine is None:
             return
@@ -351,20 +339,12 @@ class SimServer(Process):
             snapshots.discard()
             engine.refused_snapshot(self.now)
         else:
-            assert isinstance(engine.machine, StateMachine)
-            if self.world.plan.shared_log and not snapshots.continues(engine.machine):
-                snapshots.discard()
-                engine.on_log_event(SnapshotDiffers(), self.now)
-            elif engine.wants(head):
+            from_log = self.world.plan.shared_log
+            if replace_store(engine, snapshots, head, self.now, from_log=from_log):
                 self.world.history.on_installed(self.name, head.position)
                 self.world.note(self.name, f"installs a snapshot of entry {head.position.index}")
-                engine.machine.abandon()
-                machine = snapshots.install(head)
-                self._store = machine.snapshot_writer(Path())()
-                engine.installed(machine, head, self.now)
-            else:
-                snapshots.discard()
-                engine.not_installed()
+                assert isinstance(engine.machine, StateMachine)
+                self._store = engine.machine.snapshot_writer(Path())()
         self.wake(self.world.now)
 
     def change_vote(self, server: NodeId, *, votes: bool) -> None:

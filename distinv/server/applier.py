@@ -1,0 +1,92 @@
+"""Applies committed entries to the store, and wakes the parts that wait for them."""
+
+from __future__ import annotations
+
+from distinv.core import events
+from distinv.core.follower import Follower
+from distinv.entry import SnapshotHead
+from distinv.server.context import Context
+from distinv.server.control import Control
+from distinv.server.front import Front
+from distinv.server.machine import Machine
+from distinv.server.maintenance import Maintenance
+from distinv.server.watchers import Watchers
+from distinv.storage.api import BaseRecord
+
+
+class Applier:
+    def __init__(
+        self,
+        context: Context,
+        front: Front,
+        control: Control,
+        maintenance: Maintenance,
+        watchers: Watchers,
+        machine: Machine,
+    ) -> None:
+        self._context = context
+        self._front = front
+        self._control = control
+        self._maintenance = maintenance
+        self._watchers = watchers
+        self.machine = machine
+        self.commit = machine.position.index
+        """The last entry that may be applied: committed, and durable here."""
+        self.waiting = False
+        """Committed entries wait to be applied."""
+        self.has_readers_until = 0
+        """A client has sent a query, and will probably send another before this time."""
+
+    def on_committed(self, effect: events.Committed, now: int) -> None:
+        self.commit = max(self.commit, effect.index)
+        self.waiting = self.machine.position.index < self.commit
+
+    def may_defer(self, now: int) -> bool:
+        """Whether this server follows a leader, serves no client, and is not far behind."""
+        node = self._context.node
+        return (
+            type(node.role) is Follower
+            and node.leader is not None
+            and now >= self.has_readers_until
+            and not self._front.pending
+            and self.commit - self.machine.position.index < self._context.limits.store_flush_entries
+        )
+
+    def apply_next(self, now: int) -> None:
+        """Apply one entry. The driver calls this within its time budget."""
+        context, machine, front, control = self._context, self.machine, self._front, self._control
+        index = machine.position.index + 1
+        entry = context.node.log.body(index)
+        if entry is None:
+            entry = context.read_log(index, index, 1)[0]
+        pending = front.pending > 0
+        applied = machine.apply(entry, answers=pending)
+        if machine.dropped_keys is not control.keys.dropped:
+            control.keys.enforce(machine.dropped_keys)
+        if pending or front.in_log:
+            front.on_applied(applied)
+        if control.admin.naming:
+            control.admin.on_applied()
+        self.waiting = index < self.commit
+        context.step(events.EntryApplied(index), now)
+        if self._watchers.waiting:
+            self._watchers.on_applied()
+        if control.commits.waiting:
+            control.commits.on_applied()
+        if machine.checkpoint_due:
+            self._maintenance.has_work = True
+        if front.reads.linearizable or front.reads.behind:
+            front.reads.serve()
+
+    def on_installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
+        """Continue with `machine`, which is open on a received snapshot."""
+        self.machine, self.commit, self.waiting = machine, head.position.index, False
+        self._control.keys.enforce(machine.dropped_keys)
+        base = BaseRecord(
+            head.position, head.time_us, head.voters_index, head.voters_ballot, head.voters
+        )
+        self._context.step(events.Installed(base, machine.has_client_data), now)
+        self._front.on_installed(machine)
+        self._watchers.on_applied()
+        self._maintenance.has_work = True
+        self._maintenance.fetch.installed()

@@ -1,0 +1,131 @@
+"""Carries out the node's effects: each becomes a message, or a call of another part."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from attrs import define, field
+
+from distinv.core import events
+from distinv.entry import ClusterId, NodeId
+from distinv.server.admin import AdminRequests
+from distinv.server.agreement import AgreementProposer
+from distinv.server.applier import Applier
+from distinv.server.context import Context
+from distinv.server.front import Front
+from distinv.server.leaving import TICKET as LEAVING
+from distinv.server.leaving import Leaving
+from distinv.server.maintenance import Maintenance
+from distinv.server.multicaster import Multicaster
+from distinv.server.presence import Presence
+from distinv.transport.api import Address
+from distinv.wire.batch import Revocation
+from distinv.wire.codec import encode
+from distinv.wire.messages import Append, PullReply
+
+
+@define(eq=False)
+class Effects:
+    context: Context
+    front: Front
+    admin: AdminRequests
+    presence: Presence
+    multicaster: Multicaster
+    maintenance: Maintenance
+    proposer: AgreementProposer
+    leaving: Leaving
+    applier: Applier
+    probes: list[tuple[NodeId, Address]] = field(factory=list)
+    log_requests: list[events.LogRequest] = field(factory=list)
+
+    def handlers(self) -> dict[type, Callable[[Any, int], None]]:
+        """Return the handler of each type of effect. `Write` has none: it ends a turn."""
+        context, reads = self.context, self.front.reads
+        return {
+            events.Send: lambda effect, now: context.send(effect.to, effect.message, now),
+            events.MulticastMessage: self._multicast,
+            events.SendEntries: self._send_entries,
+            events.Committed: self.applier.on_committed,
+            events.FetchSnapshot: lambda effect, now: self.maintenance.want(effect.source, now),
+            events.ReadReady: lambda effect, now: reads.on_ready(effect.tickets, effect.index),
+            events.ReadFailed: self._read_failed,
+            events.NotAppended: self._not_appended,
+            events.DropSubmissions: self._drop_submissions,
+            events.RequestAnswered: self._request_answered,
+            events.Probe: self._probe,
+            events.LeaderChanged: self._leader_changed,
+            events.MembersChanged: lambda effect, now: self.presence.server_list.changed(),
+            events.Born: self._born,
+            events.Tell: lambda effect, now: context.lines.append(effect),
+            **dict.fromkeys(events.LogRequest.__subclasses__(), self._log_request),
+        }
+
+    def _multicast(self, effect: events.MulticastMessage, now: int) -> None:
+        peers, message = effect.peers, effect.message
+        assert isinstance(message, Append), "nothing else is multicast"
+        if self.multicaster.strategy is not None:
+            self.multicaster.send(peers, message, now)
+        else:  # over the links
+            body = encode(message)
+            for peer in peers:
+                self.context.endpoint.send(peer, body, now)
+
+    def _send_entries(self, effect: events.SendEntries, now: int) -> None:
+        node, limit = self.context.node, self.context.limits.pull_bytes
+        first = effect.previous.index + 1
+        entries = node.log.bodies(first, effect.last, limit)
+        if entries is None:
+            # Entries that have left memory are durable; later ones may not be yet.
+            last = min(effect.last, node.durability.durable_index)
+            entries = self.context.read_log(first, last, limit)
+        bodies = tuple(entries)
+        message: Append | PullReply
+        if effect.pulled:
+            message = PullReply(
+                effect.ballot, effect.previous, bodies, True, 0, node.log.base.index
+            )
+        else:
+            message = Append(effect.ballot, effect.previous, bodies, node.commit, 0)
+        self.context.send(effect.to, message, now)
+
+    def _read_failed(self, effect: events.ReadFailed, now: int) -> None:
+        self.context.update_situation()
+        self.front.reads.on_failed(effect.tickets, effect.reason)
+
+    def _not_appended(self, effect: events.NotAppended, now: int) -> None:
+        self.context.update_situation()
+        self.front.on_not_appended(effect.commands, effect.reason)
+        if names := [each.name for each in effect.commands if isinstance(each, Revocation)]:
+            self.admin.on_not_appended(names, self.front.situation)
+
+    def _drop_submissions(self, effect: events.DropSubmissions, now: int) -> None:
+        self.context.update_situation()
+        self.front.on_not_appended(self.front.take_submissions(), "no_leader")
+        self.proposer.forget()
+
+    def _request_answered(self, effect: events.RequestAnswered, now: int) -> None:
+        self.context.update_situation()
+        if effect.ticket == LEAVING and not effect.done:
+            self.leaving.on_refused(effect.detail, effect.detail)
+        self.admin.on_answered(effect, self.front.situation)
+
+    def _probe(self, effect: events.Probe, now: int) -> None:
+        if (address := self.context.endpoint.address_of(effect.peer)) is not None:
+            self.probes.append((effect.peer, address))
+
+    def _leader_changed(self, effect: events.LeaderChanged, now: int) -> None:
+        self.context.update_situation()
+        self.front.on_leadership(effect.serving)
+        self.admin.on_leadership(self.front.situation)
+        server_list = self.presence.server_list
+        server_list.leaderless.on_leader(effect.leader, serving=effect.serving, now=now)
+        server_list.changed()
+        self.presence.announce_by(now + self.context.timing.link_ack_us)
+
+    def _born(self, effect: events.Born, now: int) -> None:
+        self.context.endpoint.cluster_id = ClusterId(effect.cluster_id)
+        self.presence.announce_by(now)
+
+    def _log_request(self, effect: events.LogRequest, now: int) -> None:
+        self.log_requests.append(effect)

@@ -1,0 +1,186 @@
+"""Incoming messages and link events: which part of the server gets each, and from whom."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from attrs import frozen
+from msgspec.structs import replace
+
+from distinv.core import events
+from distinv.entry import NodeId
+from distinv.server.applier import Applier
+from distinv.server.context import Context
+from distinv.server.control import CONTROL_MESSAGES, Control
+from distinv.server.front import Front
+from distinv.server.leaving import Leaving
+from distinv.server.maintenance import Maintenance
+from distinv.server.multicaster import Multicaster
+from distinv.server.neighbours import NEIGHBOUR_MESSAGES, Neighbours
+from distinv.server.watchers import Watchers
+from distinv.wire import messages
+from distinv.wire.endpoint import Incoming, LinkReset
+
+
+@frozen
+class Router:
+    """The engine finds a message's handler in `ROUTES`."""
+
+    context: Context
+    front: Front
+    control: Control
+    neighbours: Neighbours
+    multicaster: Multicaster
+    maintenance: Maintenance
+    watchers: Watchers
+    leaving: Leaving
+    applier: Applier
+
+    # --- from clients -------------------------------------------------------------------------
+
+    def on_client_message(self, incoming: Incoming, message: Any, now: int) -> None:
+        if not incoming.fresh:
+            return
+        client, front, kind = incoming.peer, self.front, type(message)
+        self.context.endpoint.mark_client(client)
+        if front.heard(client, now, incoming.claims):
+            self.neighbours.presence.server_list.welcome(client)
+        if kind is messages.Query:
+            self._on_query(client, message, now)
+            return
+        if kind in CONTROL_MESSAGES:
+            self.control.on_message(client, message, now)
+            return
+        self.context.update_situation()
+        if kind is messages.Request:
+            if message.pass_on and incoming.seal:
+                message = replace(message, key=incoming.seal.key_print)
+            front.on_request(client, message, now)
+        elif kind is messages.OpenSession:
+            front.on_open(client, message)
+        elif kind is messages.EndSession:
+            front.on_end(client, message)
+        else:
+            self.neighbours.presence.histories.on_query(client, message, now)
+
+    def _on_query(self, client: NodeId, query: messages.Query, now: int) -> None:
+        self.applier.has_readers_until = now + self.context.timing.client_read_us
+        reads, claims = self.front.reads, self.front.permissions.holders.get(client)
+        if claims is not None and reads.denies_query(client, query):
+            return
+        if not (query.patience_us and self.watchers.add(client, query, now, claims)):
+            self.context.update_situation()
+            reads.on_query(client, query)
+
+    def on_goodbye(self, incoming: Incoming, message: messages.Goodbye, now: int) -> None:
+        if incoming.fresh:
+            self.context.endpoint.suspend(incoming.peer)
+
+    # --- from servers -------------------------------------------------------------------------
+
+    def on_core_message(self, incoming: Incoming, message: Any, now: int) -> None:
+        """Pass a message to the node. Most messages between servers take this route."""
+        if not incoming.fresh or incoming.peer in self.neighbours.other_limits.servers:
+            return
+        if self.context.node.birth is None or self._takes_part(incoming, type(message)):
+            self.context.step(events.Received(incoming.peer, message), now)
+            if self.multicaster.wants_acks and type(message) is messages.AppendAck:
+                self.multicaster.on_ack(incoming.peer, message, now)
+
+    def on_heartbeat(self, incoming: Incoming, message: messages.Heartbeat, now: int) -> None:
+        self.on_core_message(incoming, message, now)
+        if incoming.fresh and message.ballot == self.context.node.leader_ballot:
+            self.control.commits.leader_last_index = message.last_index
+
+    def on_multicast(self, incoming: Incoming, message: messages.MulticastBody, now: int) -> None:
+        excluded = incoming.peer in self.neighbours.other_limits.servers
+        if incoming.known and not excluded and self._takes_part(incoming, type(message)):
+            self.multicaster.receive(incoming, message.body, now)
+
+    def on_server_message(self, incoming: Incoming, message: Any, now: int) -> None:
+        """Pass another server's message to a part other than the node."""
+        peer = incoming.peer
+        if not incoming.fresh or peer in self.neighbours.other_limits.servers:
+            return
+        match message:
+            case messages.SnapshotPull():
+                self.maintenance.on_pull(peer, message, self.applier.machine.position.index, now)
+            case messages.SnapshotPart():
+                self.maintenance.on_part(peer, message, now)
+            case messages.Servers():
+                self.neighbours.presence.server_list.on_servers(peer, message)
+            case messages.NotTaken():
+                self.context.update_situation()
+                self.front.on_refused(peer, message)
+            case messages.QueryFailed():
+                self.leaving.on_refused(message.reason, message.detail)
+            case messages.NoopRequest():
+                self.context.step(events.AppendNoop(), now)
+            case messages.Dismissed(stop=True):
+                self.leaving.on_dismissed(peer)
+            case _:
+                self.on_core_message(incoming, message, now)
+
+    def on_neighbour_message(self, incoming: Incoming, message: Any, now: int) -> None:
+        self.neighbours.on_message(incoming, message, now)
+
+    def _takes_part(self, incoming: Incoming, kind: type) -> bool:
+        """A blank server takes part only in the cluster that it accepted or wants to join."""
+        birth = self.context.node.birth
+        if birth is None or kind in (messages.BirthOffer, messages.BirthAnswer):
+            return True
+        return incoming.cluster_id != 0 and incoming.cluster_id == birth.cluster_id
+
+    # --- links --------------------------------------------------------------------------------
+
+    def process_link_events(self, now: int) -> None:
+        for event in self.context.endpoint.take_events():
+            if isinstance(event, LinkReset):
+                self._on_link_lost(event.peer, now)
+                self.multicaster.on_peer_lost(event.peer, now)
+            else:
+                self.neighbours.on_event(event, now)
+
+    def reset_links(self, now: int) -> None:
+        """Drop all messages in flight to and from other servers, so that both sides notice."""
+        endpoint, node = self.context.endpoint, self.context.node
+        for peer in getattr(node.role, "peers", node.other_voters()):
+            address = endpoint.address_of(peer)
+            endpoint.forget(peer)
+            if address is not None:
+                endpoint.connect(peer, address, now)
+            self._on_link_lost(peer, now)
+
+    def _on_link_lost(self, peer: NodeId, now: int) -> None:
+        self.context.step(events.LinkLost(peer), now)
+        self.neighbours.presence.server_list.on_link_lost(peer)
+
+
+_FROM_CLIENTS = (
+    messages.OpenSession,
+    messages.Request,
+    messages.EndSession,
+    messages.Query,
+    messages.HistoryQuery,
+    *CONTROL_MESSAGES,
+)
+
+WITH_CREDENTIAL = {*_FROM_CLIENTS, messages.Seek, messages.Goodbye} - {messages.KeyRequest}
+"""The messages that a credential allows. All others need the cluster key."""
+
+ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
+    **dict.fromkeys(_FROM_CLIENTS, Router.on_client_message),
+    **dict.fromkeys(NEIGHBOUR_MESSAGES, Router.on_neighbour_message),
+    messages.Goodbye: Router.on_goodbye,
+    messages.Heartbeat: Router.on_heartbeat,
+    messages.MulticastBody: Router.on_multicast,
+    messages.SnapshotPull: Router.on_server_message,
+    messages.SnapshotPart: Router.on_server_message,
+    messages.Servers: Router.on_server_message,
+    messages.NotTaken: Router.on_server_message,
+    messages.QueryFailed: Router.on_server_message,
+    messages.Dismissed: Router.on_server_message,
+    messages.NoopRequest: Router.on_server_message,
+}
+"""All other messages go to `Router.on_core_message`."""
