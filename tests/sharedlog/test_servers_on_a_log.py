@@ -250,6 +250,34 @@ async def test_the_log_is_trimmed_and_a_server_that_was_away_takes_the_snapshot(
         assert away.cluster.status().seq == 32
 
 
+async def test_no_second_snapshot_is_fetched_before_the_journal_knows_of_the_first():
+    """After a crash in between, the server took its store for one without a journal."""
+    async with shop(2, config=short_log()) as (service, cluster, _):
+        log, away = service.logs["shop"], cluster.servers[1]
+        await cluster.crash(away)
+        last = log.last_index
+        await until(lambda: log.trimmed > last)
+        await cluster._group.start(away.live)
+        engine, connection, held = away.cluster._engine, service.opened[-1], []
+
+        async def follow_when_behind(first, deliver):
+            if engine.node.log.base.index > last:
+                del connection.follow
+                await until(lambda: log.trimmed > first + 5)
+            await MemoryLog.follow(connection, first, deliver)
+
+        connection.follow = follow_when_behind
+        engine.persisted = lambda ticket, now: held.append(ticket)  # No sync ends.
+        await until(lambda: engine.node.log.base.index > last)
+        first = engine.node.log.base.index
+        await until(lambda: log.trimmed > first + 5)
+        await anyio.sleep(5)
+        assert engine.node.log.base.index == first
+        del engine.persisted
+        engine.persisted(held[-1], driver.monotonic_us())
+        await until(lambda: engine.node.log.base.index > first)
+
+
 def lose_first_pieces(log):
     for name in [name for name in log.blobs if name.endswith("-0")]:
         del log.blobs[name]

@@ -7,7 +7,7 @@ from pathlib import Path
 from xml.etree import ElementTree as ET
 
 import pytest
-from attrs import evolve
+from small_plans import MS, calm_plan
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
@@ -15,38 +15,15 @@ from distinv.testing.simulator.faults import Crash, Cut, Fault, Pause
 from distinv.testing.simulator.pictures import diagram
 from distinv.testing.simulator.pictures.diagram import Picture, Window, draw
 from distinv.testing.simulator.pictures.recording import Recording
-from distinv.testing.simulator.plan import Plan, draw_plan
+from distinv.testing.simulator.plan import Plan
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.simulation import simulate
 
-MS = 1_000
 SVG = "{http://www.w3.org/2000/svg}"
 
 
-def plan_with(*faults: Fault, election: str = "bully", servers: int = 3) -> Plan:
-    """A calm world in which only these things go wrong."""
-    return evolve(
-        draw_plan(8, hostile=False),
-        servers=servers,
-        clients=1,
-        callers=1,
-        think_us=100 * MS,
-        late=(),
-        born=True,
-        election=election,
-        loss=0.0,
-        delay_us=20,
-        reaction_us=60,
-        sync_us=100,
-        slow_disk=-1,
-        tight=False,
-        evict_us=600_000 * MS,
-        skew_us=0,
-        rate_ppm=0,
-        heal_all=True,
-        duration_us=1_500 * MS,
-        faults=faults,
-    )
+def plan_with(*faults: Fault, **changes: object) -> Plan:
+    return calm_plan(*faults, duration_us=1_500 * MS, **changes)
 
 
 def record(plan: Plan) -> Recording:
@@ -109,7 +86,7 @@ def test_elections_speak_the_words_of_their_papers(election: str, words: set[str
 
 @pytest.mark.parametrize("multicast", ["fanout", "group"])
 def test_sealed_messages_are_read_whichever_way_they_go(multicast: str) -> None:
-    recording = record(evolve(plan_with(), sealed=True, multicast=multicast))
+    recording = record(calm_plan(sealed=True, multicast=multicast, duration_us=700 * MS))
     tips = " ".join(text_of(picture_of(recording), "title"))
     assert re.search(r"entry \d+;", tips)
     assert re.search(r"has \d+;", tips)

@@ -6,6 +6,7 @@ from typing import Any
 
 from distinv.multicast.api import MulticastContext
 from distinv.multicast.group import GroupMulticast
+from distinv.testing.simulator.drawing import LATER_SEEDS
 from distinv.testing.simulator.simulation import simulate
 
 FAILS = 0.03
@@ -38,7 +39,9 @@ class Brittle(GroupMulticast):
 
 def test_nothing_is_lost_or_doubled_and_the_cluster_goes_on() -> None:
     failures: list[str] = []
-    for seed in range(1_797_866_858, 1_797_866_864):
+    for seed in range(LATER_SEEDS, LATER_SEEDS + 30):
         outcome = simulate(seed, multicast=lambda context: Brittle(context, failures))
         assert outcome.failure == "", f"seed {seed}: {outcome.failure}; failed were {failures}"
-    assert len(failures) >= 3, "they hardly ever failed"
+        if len(failures) >= 5:
+            break
+    assert len(failures) >= 5, "they hardly ever failed"

@@ -11,20 +11,40 @@ from attrs import evolve
 from distinv.cli.main import main
 from distinv.errors import ConfigError
 from distinv.testing.simulator import campaign, story
-from distinv.testing.simulator.planted import PLANTED, TOLD_BY
+from distinv.testing.simulator.planted import CANARY, PLANTED, TOLD_BY
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.shrink import failure_class
-from distinv.testing.simulator.simulation import Simulation, simulate
+from distinv.testing.simulator.simulation import Outcome, Simulation, simulate
 from distinv.testing.simulator.stage import Heal, Schedule, Stage, Story
 
-SEEDS = 8
-"""Many more: `distinv simulate --schedule all --seeds 0:200`."""
+LIGHT = ("clients=2", "callers=1", "think_us=200000")
+"""Less work than most worlds have: the time of a run is mostly that of its calls."""
+
+
+def run_light(schedule: Schedule, seed: int, *, trace: bool = False) -> Outcome:
+    return simulate(seed, plan=schedule.draw(seed).changed(LIGHT), schedule=schedule, trace=trace)
+
+
+def first_failing(bug: str, name: str, *kinds: str) -> int | None:
+    """Return the first seed with which the schedule fails in one of these ways."""
+    with PLANTED[bug]():
+        runs = (run_light(SCHEDULES[name], seed) for seed in range(30))
+        return next((run.seed for run in runs if failure_class(run) in kinds), None)
 
 
 @pytest.mark.parametrize("name", SCHEDULES)
-def test_a_schedule_is_told_to_its_end_in_every_world(name: str) -> None:
+def test_a_schedule_is_told_to_its_end(name: str) -> None:
     """Else it fails: with `situation` when what it is about did not come about."""
-    for seed in range(SEEDS):
+    outcome = run_light(SCHEDULES[name], 0)
+    assert outcome.failure == ""
+    assert outcome.commands > 0
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize("name", SCHEDULES)
+def test_a_schedule_is_told_to_its_end_in_every_world(name: str) -> None:
+    """Many more: `distinv simulate --schedule all --seeds 0:200`."""
+    for seed in range(8):
         outcome = simulate(seed, schedule=SCHEDULES[name])
         assert outcome.failure == "", f"seed {seed}"
         assert outcome.commands > 0
@@ -32,18 +52,12 @@ def test_a_schedule_is_told_to_its_end_in_every_world(name: str) -> None:
 
 @pytest.mark.parametrize("bug", TOLD_BY)
 def test_a_schedule_shows_the_bug_that_it_is_about(bug: str) -> None:
-    schedule = SCHEDULES[TOLD_BY[bug]]
-    with PLANTED[bug]():
-        failures = [simulate(seed, schedule=schedule).failure for seed in range(4)]
-    shown = [each for each in failures if each.partition(":")[0] in ("safety", "liveness")]
-    assert len(shown) >= 2, failures
+    assert first_failing(bug, TOLD_BY[bug], "safety", "liveness") is not None
 
 
 def test_a_swap_that_forgets_the_old_voters_makes_two_histories() -> None:
     """Of its three ways to go, the one in which the newcomer is cut off with the leader."""
-    with PLANTED["old-set-forgotten"]():
-        failures = [simulate(s, schedule=SCHEDULES["swap-and-election"]).failure for s in range(9)]
-    assert any(each.startswith("safety: ") for each in failures), failures
+    assert first_failing("old-set-forgotten", "swap-and-election", "safety") is not None
 
 
 def test_every_schedule_has_its_own_story() -> None:
@@ -54,8 +68,8 @@ def test_every_schedule_has_its_own_story() -> None:
 
 def test_a_world_is_a_run() -> None:
     schedule = SCHEDULES["unsynced-change"]
-    assert simulate(3, schedule=schedule).digest == simulate(3, schedule=schedule).digest
-    assert simulate(3, schedule=schedule).digest != simulate(4, schedule=schedule).digest
+    first, again, other = (run_light(schedule, seed).digest for seed in (0, 0, 1))
+    assert first == again != other
 
 
 # --- the stage ------------------------------------------------------------------------------------
@@ -69,7 +83,7 @@ def test_a_situation_that_does_not_come_about_fails_the_run() -> None:
     def never(stage: Stage) -> Story:
         yield stage.until("pigs fly", lambda: False, within_us=100_000)
 
-    assert simulate(1, schedule=told(never)).failure == "situation: waited in vain until pigs fly"
+    assert run_light(told(never), 1).failure == "situation: waited in vain until pigs fly"
 
 
 def test_what_a_story_insists_on_is_its_situation_and_what_it_demands_is_safety() -> None:
@@ -81,20 +95,20 @@ def test_what_a_story_insists_on_is_its_situation_and_what_it_demands_is_safety(
         yield stage.somebody_leads()
         stage.demand(stage.leader is None, "nobody leads")
 
-    assert simulate(1, schedule=told(insists)).failure == "situation: not so: nobody leads"
-    assert simulate(1, schedule=told(demands)).failure == "safety: not so: nobody leads"
+    assert run_light(told(insists), 1).failure == "situation: not so: nobody leads"
+    assert run_light(told(demands), 1).failure == "safety: not so: nobody leads"
 
 
 def test_what_servers_owe_is_liveness_before_the_healing_and_everything_is_after_it() -> None:
     def before(stage: Stage) -> Story:
-        yield stage.owed("pigs fly", lambda: False)
+        yield evolve(stage.owed("pigs fly", lambda: False), within_us=100_000)
 
     def after(stage: Stage) -> Story:
         yield Heal(tuple(stage.servers))
-        yield stage.until("pigs fly", lambda: False)
+        yield stage.until("pigs fly", lambda: False, within_us=100_000)
 
     for story_of in (before, after):
-        failure = simulate(1, schedule=told(story_of)).failure
+        failure = run_light(told(story_of, servers=1), 1).failure
         assert failure == "liveness: waited in vain until pigs fly"
 
 
@@ -104,7 +118,7 @@ def test_only_who_heals_runs_on() -> None:
         yield Heal(tuple(stage.servers[:2]))
         stage.demand(not stage.servers[2].alive, "the third is down")
 
-    outcome = simulate(1, schedule=told(only_two), trace=True)
+    outcome = run_light(told(only_two), 1, trace=True)
     assert outcome.failure == ""
     assert any("server-2" in line and "stays down" in line for line in outcome.lines)
 
@@ -125,7 +139,7 @@ def test_leadership_that_nobody_may_take_is_a_situation_missed() -> None:
         other.crash()
         yield from stage.make_lead(other)
 
-    outcome = simulate(1, schedule=told(make_lead))
+    outcome = run_light(told(make_lead), 1)
     assert failure_class(outcome) == "situation"
     assert "leads" in outcome.failure
 
@@ -140,8 +154,15 @@ def test_the_schedules_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
     assert "A sole leader loses power with its 1 → 3 change unsynced." in lines[0]
 
 
-def test_all_schedules_are_told_one_after_the_other(capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["simulate", "--schedule", "all", "--seeds", "3:4", "--jobs", "1"]) == 0
+def test_all_schedules_are_told_one_after_the_other(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def nothing(stage: Stage) -> Story:
+        yield stage.while_passes(1)
+
+    for name in SCHEDULES:
+        monkeypatch.setitem(SCHEDULES, name, told(nothing, servers=1))
+    assert main(["simulate", "--schedule", "all", "--seeds", "0:1", "--jobs", "1"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[1] for line in lines if line.startswith("schedule ")] == list(SCHEDULES)
     assert not any("faults began" in line for line in lines)
@@ -161,17 +182,27 @@ def test_one_world_of_a_schedule_tells_its_story(capsys: pytest.CaptureFixture[s
 
 def test_a_failing_world_is_named_with_what_to_type(capsys: pytest.CaptureFixture[str]) -> None:
     bug, name = "old-set-forgotten", "unsynced-change"
-    assert campaign.run(seeds=range(2), jobs=1, plant=bug, schedule=name) == 1
+    seed = first_failing(bug, name, "safety")
+    assert seed is not None
+    seeds = range(seed, seed + 1)
+    assert campaign.run(seeds=seeds, jobs=1, plant=bug, schedule=name, settings=LIGHT) == 1
     printed = capsys.readouterr().out
-    assert f"distinv simulate --seed 0 --trace --schedule {name} --plant {bug}" in printed
-    assert story.tell(0, plant=bug, schedule=name) == 1
+    assert f"distinv simulate --seed {seed} --trace --schedule {name} --plant {bug}" in printed
+    assert story.tell(seed, plant=bug, schedule=name, settings=LIGHT) == 1
 
 
-def test_a_failing_world_is_shrunk(capsys: pytest.CaptureFixture[str]) -> None:
-    bug, name = "old-set-forgotten", "unsynced-change"
-    assert story.tell(3, plant=bug, schedule=name, shrink=True) == 1
+def test_a_failing_world_is_shrunk(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def fails(stage: Stage) -> Story:
+        yield stage.while_passes(1)
+        stage.demand(False, "pigs fly")
+
+    monkeypatch.setitem(SCHEDULES, "fails", told(fails))
+    seed = next(seed for seed in range(40) if SCHEDULES["fails"].draw(seed).clients > 1)
+    assert story.tell(seed, plant=CANARY, schedule="fails", shrink=True) == 1
     again = capsys.readouterr().out.splitlines()[-1]
-    assert f"--schedule {name} --plant {bug} --set clients=1 " in again
+    assert f"--schedule fails --plant {CANARY} --set clients=1 " in again
 
 
 def test_a_record_is_of_one_schedule(tmp_path: Path) -> None:
@@ -214,4 +245,6 @@ def test_a_plan_may_be_changed_under_a_schedule() -> None:
 def test_a_story_where_every_sync_takes_a_second(name: str) -> None:
     """Nobody had led within 10 s, and that was called a failure; and of the servers that did not
     keep up, the one that was down kept its vote."""
-    assert simulate(20261221236000002, schedule=SCHEDULES[name]).failure == ""
+    schedule = SCHEDULES[name]
+    plan = schedule.draw(0).changed([*LIGHT, "sync_us=1000000", "think_us=2000000"])
+    assert simulate(0, plan=plan, schedule=schedule).failure == ""

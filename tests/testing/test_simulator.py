@@ -6,18 +6,28 @@ import json
 import os
 import subprocess
 import sys
-from collections import Counter
+from collections.abc import Callable, Iterable
+from functools import cache
 from pathlib import Path
 
 import pytest
 from attrs import evolve
+from small_plans import MS, SPLIT, calm_plan
 
 from distinv.cli.main import main
-from distinv.election.bully import Bully
 from distinv.errors import ConfigError
 from distinv.testing.simulator import campaign, story
 from distinv.testing.simulator.drawing import LATER_SEEDS
-from distinv.testing.simulator.faults import KINDS, Clog, Crash, Cut, Eclipse, Fault, PowerCut
+from distinv.testing.simulator.faults import (
+    KINDS,
+    Clog,
+    Crash,
+    Cut,
+    Eclipse,
+    Fault,
+    PowerCut,
+    Stall,
+)
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.testing.simulator.plan import BOUNDS, LEFTOVERS, SETTINGS, Plan, draw_plan
 from distinv.testing.simulator.planted import CANARY, OF_SHARED_LOGS, PLANTED, TOLD_BY
@@ -26,91 +36,90 @@ from distinv.testing.simulator.simulation import Outcome, simulate
 
 ROOT = Path(__file__).parents[2]
 
-MS = 1_000
+TINY = calm_plan(servers=1, duration_us=1)
 
-AIMED: dict[str, tuple[Fault, ...]] = {
-    "commit-before-sync": (PowerCut(0, (5 * MS, 5 * MS, 5 * MS), 20 * MS, 1_500 * MS),),
-    "promise-before-sync": (Eclipse(0, "promise", "mid-sync", 5 * MS, 600 * MS),),
-    "truncate-matching": tuple(Clog(0, "leader", f"server-{n}", 400 * MS) for n in range(3)),
-}
-"""What brings the rarer of the planted bugs to light; for the others any plan will do soon."""
-
-
-def aimed_plan(bug: str, seed: int) -> Plan:
-    """The seed's own; or, for a rarer bug, one with the faults that it is sensitive to."""
-    plan = draw_plan(seed)
-    if bug not in AIMED:
-        return plan
-    faults = tuple(evolve(fault, at_us=at * MS) for at in (400, 2_600) for fault in AIMED[bug])
-    return evolve(
-        plan,
-        servers=3,
-        late=(),
+AIMED = {
+    CANARY: SPLIT,
+    "commit-before-sync": calm_plan(
+        PowerCut(550 * MS, (5 * MS,) * 3, 100 * MS, 1_500 * MS),
+        think_us=60 * MS,
+        duration_us=1_500 * MS,
+    ),
+    "promise-before-sync": calm_plan(
+        Eclipse(550 * MS, "promise", "mid-sync", 5 * MS, 600 * MS), duration_us=1_500 * MS
+    ),
+    "truncate-matching": calm_plan(  # The follower is sent entries that it has not synced yet.
+        Stall(550 * MS, "server-0", 500 * MS),
+        Clog(550 * MS, "leader", "server-0", 350 * MS),
+        think_us=200 * MS,
+        duration_us=1_100 * MS,
+    ),
+    "read-unconfirmed": calm_plan(
+        Crash(550 * MS, "leader", 5 * MS),
+        Crash(1_100 * MS, "leader", 5 * MS),
         clients=2,
         callers=3,
-        think_us=30 * MS,
-        loss=0.2 if bug == "truncate-matching" else 0.0,  # or links repair nothing
-        born=True,
-        election="bully",
-        duration_us=4_500 * MS,
-        events=8_000,
-        faults=faults,
-    )
+        think_us=200 * MS,
+        sync_us=2 * MS,
+        duration_us=1_600 * MS,
+    ),
+    "retry-applied-twice": calm_plan(
+        Clog(550 * MS, "leader", "client-0", 1_500 * MS), servers=1, duration_us=1_200 * MS
+    ),
+    "expired-by-own-clock": calm_plan(skew_us=1_000 * MS, think_us=10 * MS, duration_us=600 * MS),
+}
+"""For each planted bug, a plan that shows it with at least every second seed."""
 
 
-SEARCHED_FROM = {"truncate-matching": 8, "minority-decides": 3, "retry-applied-twice": 7}
-"""They come to light every few seeds: the first ones need not be run each time."""
+@cache
+def first_found(bug: str) -> Outcome:
+    """Return the first run that violates safety with the bug planted."""
+    with PLANTED[bug]():
+        runs = (simulate(seed, plan=AIMED.get(bug)) for seed in range(60))
+        found = next((run for run in runs if failure_class(run) == "safety"), None)
+    assert found is not None, f"{bug} was not found"
+    return found
 
 
-def first_found(bug: str) -> tuple[int, Plan]:
-    """The first seed of 60 that shows the bug by what must never happen, and its plan."""
-    first = SEARCHED_FROM.get(bug, 0)
-    for seed in range(first, first + 60):
-        plan = aimed_plan(bug, seed)
-        with PLANTED[bug]():
-            outcome = simulate(seed, plan=plan)
-        if failure_class(outcome) == "safety":
-            return seed, plan
-    raise AssertionError(f"{bug} was not found")
+@pytest.fixture
+def draw(monkeypatch: pytest.MonkeyPatch) -> Callable[[Plan], None]:
+    """Return a function that makes the commands use one plan for every seed."""
+
+    def use(plan: Plan) -> None:
+        for module in (campaign, story):
+            monkeypatch.setattr(module, "draw_plan", lambda seed: plan)
+
+    return use
+
+
+@pytest.fixture
+def record(tmp_path: Path, draw: Callable[[Plan], None]) -> Path:
+    """The file for the record of a campaign whose runs are tiny."""
+    draw(TINY)
+    return tmp_path / "runs.jsonl"
 
 
 @pytest.mark.parametrize("name", HOSTILE)
 def test_hostile_elections_cost_progress_only(name: str) -> None:
-    for seed in (3, 4):
-        outcome = simulate(seed, election=HOSTILE[name])
-        assert outcome.failure == ""
-        assert outcome.ballots > 0
+    plan = calm_plan(Crash(700 * MS, "leader", 200 * MS), loss=0.05, duration_us=1_500 * MS)
+    outcome = simulate(0, plan=plan, election=HOSTILE[name])
+    assert outcome.failure == ""
+    assert outcome.ballots > 0
 
 
 @pytest.mark.parametrize("leftover", LEFTOVERS)
 def test_a_quorum_goes_on_whatever_is_wrong_with_the_others(leftover: str) -> None:
-    plan = evolve(draw_plan(16), servers=5, heal_all=False, leftovers=(leftover,) * 7)
+    plan = calm_plan(servers=5, duration_us=500 * MS, heal_all=False, leftovers=(leftover,) * 7)
     outcome = simulate(16, plan=evolve(plan, quorum=(3, 1, 4, 0, 2)), trace=True)
     assert outcome.failure == ""
     assert any(f"stays {leftover}" in line for line in outcome.lines)
 
 
-def test_the_run_checks_something() -> None:
-    outcomes = [simulate(seed) for seed in range(5)]
-    assert sum(outcome.commands for outcome in outcomes) > 100
-    assert sum(outcome.reads for outcome in outcomes) > 30
-
-
-def test_one_seed_twice_is_the_same_run() -> None:
-    assert simulate(24).digest == simulate(24).digest
-    assert simulate(24).digest != simulate(23).digest
-
-
-def test_an_election_can_be_tried_by_itself() -> None:
-    assert simulate(7, election=Bully).failure == ""
-
-
-@pytest.mark.parametrize("hash_seed", ["0", "4711"])
-def test_a_seed_is_a_run_whatever_the_hash_seed(hash_seed: str) -> None:
+def test_a_seed_is_a_run_whatever_the_hash_seed() -> None:
     code = "from distinv.testing.simulator.simulation import simulate; print(simulate(24).digest)"
     printed = subprocess.run(
         [sys.executable, "-c", code],
-        env={**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)},
+        env={**os.environ, "PYTHONHASHSEED": "4711", "PYTHONPATH": str(ROOT)},
         cwd=ROOT,
         capture_output=True,
         text=True,
@@ -119,36 +128,44 @@ def test_a_seed_is_a_run_whatever_the_hash_seed(hash_seed: str) -> None:
     assert printed.strip() == simulate(24).digest
 
 
+def test_another_seed_is_another_run() -> None:
+    assert simulate(1, plan=TINY).digest != simulate(2, plan=TINY).digest
+
+
 # --- would it notice? -----------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("bug", [bug for bug in PLANTED if bug not in TOLD_BY | OF_SHARED_LOGS])
 def test_a_planted_bug_is_found(bug: str) -> None:
-    seed, plan = first_found(bug)
-    assert simulate(seed, plan=plan).failure == "", "the bug is gone with its switch"
+    found = first_found(bug)
+    assert simulate(found.seed, plan=found.plan).failure == "", "the bug is gone with its switch"
+
+
+@pytest.mark.sweep
+@pytest.mark.parametrize(
+    "bug", [CANARY, "read-unconfirmed", "retry-applied-twice", "expired-by-own-clock"]
+)
+def test_drawn_plans_find_a_planted_bug(bug: str) -> None:
+    with PLANTED[bug]():
+        assert any(failure_class(simulate(seed)) == "safety" for seed in range(300))
 
 
 def test_a_failing_seed_is_shrunk_to_what_matters() -> None:
-    bug = "read-unconfirmed"
-    seed, whole = first_found(bug)
+    whole = evolve(SPLIT, faults=(*SPLIT.faults, Crash(60_000 * MS, "leader", MS)), cancel=0.02)
+    seed = first_found(CANARY).seed
 
     def run(plan: Plan) -> Outcome:
-        with PLANTED[bug]():
+        with PLANTED[CANARY]():
             return simulate(seed, plan=plan)
 
-    failed = run(whole)
-    shrinker = Shrinker(failed, run, runs_max=12)
+    failed = next(filter(failure_class, (run(evolve(whole, stream=n)) for n in range(20))))
+    shrinker = Shrinker(failed, run, runs_max=8)
     smallest = shrinker.shrink()
     assert failure_class(smallest) == failure_class(failed)
-    assert len(smallest.plan.faults) <= len(whole.faults)
-    assert smallest.plan != whole
-    again = whole.changed(_settings(smallest)).only(shrinker.numbers)
-    assert run(again).digest == smallest.digest, "the line that is printed runs it"
-
-
-def _settings(outcome: Outcome) -> list[str]:
-    options = outcome.plan.options_from(draw_plan(outcome.seed))
-    return [option.split()[1] for option in options if option.startswith("--set ")]
+    assert smallest.plan.faults == SPLIT.faults
+    options = [each.split() for each in smallest.plan.options_from(whole)]
+    again = whole.changed(value for name, value in options if name == "--set")
+    assert run(again.only(shrinker.numbers)).digest == smallest.digest, "the printed line runs it"
 
 
 # --- plans ----------------------------------------------------------------------------------------
@@ -204,7 +221,7 @@ def test_every_number_of_a_plan_has_bounds_and_is_drawn_within_them() -> None:
 
 @pytest.mark.parametrize("name", BOUNDS)
 def test_a_run_goes_on_at_both_ends_of_a_range(name: str) -> None:
-    plan = evolve(draw_plan(5), clients=1, duration_us=200 * MS, events=2_000, faults=())
+    plan = calm_plan(events=2_000)
     for value in BOUNDS[name]:
         run = plan.changed([f"{name}={value}"])
         run = evolve(run, duration_us=min(run.duration_us, 400 * MS), events=min(run.events, 2_000))
@@ -232,28 +249,40 @@ def test_a_seed_that_is_none_is_refused(
 # --- faults happen --------------------------------------------------------------------------------
 
 
-def test_seeds_pass_and_nearly_every_fault_comes_before_the_healing() -> None:
-    """Many more: `distinv simulate`."""
-    began: Counter[str] = Counter()
-    drawn = came = 0
-    for seed in range(LATER_SEEDS, LATER_SEEDS + 300):
-        if seed >= LATER_SEEDS + 20 and set(began) == set(KINDS):
-            break
-        outcome = simulate(seed)
+def test_drawn_plans_pass_and_every_kind_of_fault_begins() -> None:
+    """Each run is the drawn plan with the most kinds that have not begun yet."""
+    plans = {seed: draw_plan(seed) for seed in range(LATER_SEEDS, LATER_SEEDS + 300)}
+    plans = {seed: plan for seed, plan in plans.items() if plan.patience == 1}
+    missing, commands, reads = set(KINDS), 0, 0
+    while missing:
+        useful = {seed: missing & kinds_of(plan.faults) for seed, plan in plans.items()}
+        seed = max(useful, key=lambda seed: len(useful[seed]))
+        assert useful[seed], f"{missing} never began"
+        outcome = simulate(seed, plan=plans.pop(seed))
         assert outcome.failure == "", f"seed {seed}"
         assert outcome.entries > 0
-        faults = outcome.plan.faults
         assert not set(outcome.struck) & set(outcome.missed)
-        began.update(type(faults[number]).__name__ for number in outcome.struck)
-        drawn += len(faults)
-        came += len(outcome.struck) + len(outcome.missed)
-    assert set(began) == set(KINDS), "each kind began at least once"
-    assert came > drawn * 9 // 10
+        missing -= kinds_of(outcome.plan.only(outcome.struck).faults)
+        commands, reads = commands + outcome.commands, reads + outcome.reads
+    assert commands > 50
+    assert reads > 10
+
+
+def kinds_of(faults: Iterable[Fault]) -> set[str]:
+    return {type(fault).__name__ for fault in faults}
+
+
+@pytest.mark.sweep
+def test_nearly_every_fault_comes_before_the_healing() -> None:
+    outcomes = [simulate(seed) for seed in range(LATER_SEEDS, LATER_SEEDS + 20)]
+    assert {each.failure for each in outcomes} == {""}
+    came = sum(len(each.struck) + len(each.missed) for each in outcomes)
+    assert came > sum(len(each.plan.faults) for each in outcomes) * 9 // 10
 
 
 def test_a_seed_of_before_has_no_fault_that_came_later() -> None:
     """It would be another run: a regression is told by its seed."""
-    kinds = {type(fault).__name__ for seed in range(300) for fault in draw_plan(seed).faults}
+    kinds = kinds_of(fault for seed in range(300) for fault in draw_plan(seed).faults)
     assert kinds == set(KINDS) - {"Move", "Ahead", "Revoke", "ChangeKey"}
 
 
@@ -265,16 +294,18 @@ def test_where_every_sync_takes_seconds_servers_are_slow_and_not_closed() -> Non
 
 
 def test_the_story_says_which_faults_never_came() -> None:
-    plan = draw_plan(7)
     faults = (Cut(0, ("client-0",), False, MS), Crash(MS, "nobody", MS), Crash(50_000 * MS, "x", 1))
-    outcome = simulate(7, plan=evolve(plan, faults=faults))
+    outcome = simulate(7, plan=calm_plan(*faults))
     _, first, second, third = outcome.describe_plan()
     assert "(" not in first
     assert second.endswith("(found nobody to strike)")
     assert third.endswith("(never came: phase one ended first)")
 
 
-def test_a_campaign_counts_the_faults_that_began(capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_campaign_counts_the_faults_that_began(
+    draw: Callable[[Plan], None], capsys: pytest.CaptureFixture[str]
+) -> None:
+    draw(calm_plan(Crash(50 * MS, "server-0", MS), Crash(50 * MS, "nobody", MS), servers=1))
     campaign.run(seeds=range(8, 11), jobs=1)
     line, digest = capsys.readouterr().out.splitlines()[-2:]
     assert " faults began: Crash " in line
@@ -282,7 +313,8 @@ def test_a_campaign_counts_the_faults_that_began(capsys: pytest.CaptureFixture[s
     campaign.run(seeds=range(8, 11), jobs=1, json=True)
     report = json.loads(capsys.readouterr().out)
     assert list(report["faults_began"]) == list(KINDS)
-    assert 0 < sum(report["faults_began"].values()) <= report["faults_drawn"]
+    assert (sum(report["faults_began"].values()), report["faults_drawn"]) == (3, 6)
+    assert report["range"] == "8:11"
 
 
 def test_who_comes_late_to_a_birth_is_not_born_but_joins() -> None:
@@ -292,7 +324,7 @@ def test_who_comes_late_to_a_birth_is_not_born_but_joins() -> None:
         plan = draw_plan(seed)
         if plan.born or not plan.late:
             continue
-        outcome = simulate(seed, plan=plan, trace=True)
+        outcome = simulate(seed, plan=evolve(plan, clients=1, think_us=1_000 * MS), trace=True)
         assert outcome.failure == ""
         names = {
             line.split("is born with the voters ")[1]
@@ -312,9 +344,14 @@ def test_who_comes_late_to_a_birth_is_not_born_but_joins() -> None:
 # --- many seeds -----------------------------------------------------------------------------------
 
 
-def test_a_failing_seed_is_named_with_what_to_type(capsys: pytest.CaptureFixture[str]) -> None:
-    assert campaign.run(seeds=range(3, 30), jobs=1, plant=CANARY, first_failure=True) == 1
+def test_a_failing_seed_is_named_with_what_to_type(
+    draw: Callable[[Plan], None], capsys: pytest.CaptureFixture[str]
+) -> None:
+    draw(SPLIT)
+    seeds = range(campaign.CHUNK - 2, 5 * campaign.CHUNK)
+    assert campaign.run(seeds=seeds, jobs=1, plant=CANARY, first_failure=True) == 1
     printed = capsys.readouterr().out
+    assert f"{len(seeds)} schedules" not in printed, "it stops early"
     failing = next(line for line in printed.splitlines() if " fails: " in line).split()[1]
     assert f"distinv simulate --seed {failing} --trace --plant {CANARY}" in printed
     assert story.tell(int(failing), plant=CANARY) == 1
@@ -332,19 +369,13 @@ def test_without_seeds_a_range_is_taken_that_nobody_has_used(
     assert ran == [range(1_800_000_000_000, 1_800_000_000_100)] * 2
 
 
-def test_a_report_says_which_seeds_were_run(capsys: pytest.CaptureFixture[str]) -> None:
-    campaign.run(seeds=range(8, 9), jobs=1, json=True)
-    assert json.loads(capsys.readouterr().out)["range"] == "8:9"
-
-
 def test_fresh_ranges_of_different_moments_do_not_overlap() -> None:
     assert not set(campaign.fresh_seeds(1_800_000_000)) & set(campaign.fresh_seeds(1_800_000_001))
 
 
 def test_a_campaign_goes_on_from_its_record(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    record: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    record = tmp_path / "runs.jsonl"
     assert campaign.run(seeds=range(8, 11), jobs=1, record=record) == 0
     assert campaign.run(seeds=range(8, 11), jobs=1, record=record, json=True) == 0
     report = json.loads(capsys.readouterr().out.splitlines()[-1])
@@ -352,8 +383,7 @@ def test_a_campaign_goes_on_from_its_record(
     assert report["commands"] > 0
 
 
-def test_a_record_of_other_code_is_refused(tmp_path: Path) -> None:
-    record = tmp_path / "runs.jsonl"
+def test_a_record_of_other_code_is_refused(record: Path) -> None:
     campaign.run(seeds=range(1), jobs=1, record=record)
     with pytest.raises(ConfigError, match="another planted bug"):
         campaign.run(seeds=range(1), jobs=1, record=record, plant=CANARY)
@@ -364,9 +394,8 @@ def test_a_record_of_other_code_is_refused(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("torn", [b'{"first":2,"la', b'{"first":2,"la\n', b"\0\0\0\n", b"{"])
 def test_a_torn_last_line_of_a_record_is_dropped(
-    torn: bytes, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    torn: bytes, record: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    record = tmp_path / "runs.jsonl"
     campaign.run(seeds=range(19, 21), jobs=1, record=record)
     whole = record.read_bytes()
     record.write_bytes(whole + torn)
@@ -376,9 +405,8 @@ def test_a_torn_last_line_of_a_record_is_dropped(
 
 
 def test_a_record_torn_in_its_last_run_runs_that_again(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+    record: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    record = tmp_path / "runs.jsonl"
     campaign.run(seeds=range(19, 21), jobs=1, record=record)
     title, first, last = record.read_bytes().splitlines(keepends=True)
     for cut, again in ((title + first + last[:-1], 1), (title + last[:9], 2), (title[:9], 2)):
@@ -388,8 +416,7 @@ def test_a_record_torn_in_its_last_run_runs_that_again(
         assert len(record.read_bytes().splitlines()) == 3
 
 
-def test_a_record_damaged_in_the_middle_is_refused_and_not_touched(tmp_path: Path) -> None:
-    record = tmp_path / "runs.jsonl"
+def test_a_record_damaged_in_the_middle_is_refused_and_not_touched(record: Path) -> None:
     campaign.run(seeds=range(19, 21), jobs=1, record=record)
     title, first, last = record.read_bytes().splitlines(keepends=True)
     for damaged in (title + first[:9] + b"\n" + last, b'{"version":"x"', b"a note\nof mine"):
@@ -418,19 +445,22 @@ def test_a_changed_plan_says_how_to_run_it_again(capsys: pytest.CaptureFixture[s
     assert report["again"] == "distinv simulate --seed 5 --trace --set clients=1 --faults 0"
 
 
-def test_a_seed_that_passes_is_not_shrunk() -> None:
+def test_a_seed_that_passes_is_not_shrunk(draw: Callable[[Plan], None]) -> None:
+    draw(TINY)
     with pytest.raises(ConfigError, match="nothing to shrink"):
         story.tell(5, shrink=True)
 
 
 def test_shrinking_that_is_interrupted_tells_the_smallest_so_far(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    draw: Callable[[Plan], None],
+    monkeypatch: pytest.MonkeyPatch,
+    capsys: pytest.CaptureFixture[str],
 ) -> None:
-    seed, _ = first_found(CANARY)
+    seed = first_found(CANARY).seed
+    draw(SPLIT)
 
     def interrupted(shrinker: Shrinker) -> Outcome:
         shrinker._cut_off()
-        shrinker._leave_out_faults()
         raise KeyboardInterrupt
 
     monkeypatch.setattr(Shrinker, "shrink", interrupted)

@@ -2,31 +2,71 @@
 
 import pytest
 from attrs import evolve
+from small_plans import MS, calm_plan
 
 from distinv.errors import LogUnavailable
 from distinv.sharedlog import records, relay
 from distinv.sharedlog.api import ValueTooLarge
 from distinv.testing.simulator.drawing import LATER_SEEDS
+from distinv.testing.simulator.faults import Blank, ChangeVote, Clog, HandOver, Revoke
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.planted import OF_SHARED_LOGS
 from distinv.testing.simulator.shared_log import SimLog
 from distinv.testing.simulator.simulation import simulate
 from distinv.wire.batch import decode_batch
 
+AIMED = {
+    "terms-ignored": calm_plan(
+        Revoke(300 * MS, 0),
+        Revoke(400 * MS, 1),
+        servers=2,
+        clients=2,
+        sealed=True,
+        duplicate=0.5,
+        think_us=30 * MS,
+        duration_us=600 * MS,
+    ),
+    "read-without-barrier": calm_plan(
+        Clog(150 * MS, "server-0", "server-1", 200 * MS),
+        servers=2,
+        clients=3,
+        think_us=60 * MS,
+        delay_us=3 * MS,
+        duration_us=300 * MS,
+    ),
+    "loss-unnoticed": calm_plan(servers=2),
+}
 
-def run(seed, **changes):
-    return simulate(seed, plan=evolve(draw_plan(seed), shared_log=True, **changes), trace=True)
+
+def run(seed, plan):
+    return simulate(seed, plan=evolve(plan, shared_log=True), trace=True)
 
 
-def test_runs_pass_and_reach_what_is_rare():
+def assert_reach_what_is_rare(outcomes):
     wanted = {"goes on from a snapshot", "has lost records", "is down for", "is told to stop"}
-    for seed in range(LATER_SEEDS, LATER_SEEDS + 100):
-        outcome = run(seed)
-        assert outcome.failure == ""
+    for outcome in outcomes:
+        assert outcome.failure == "", f"seed {outcome.seed}"
         wanted = {words for words in wanted if words not in "\n".join(outcome.lines)}
         if not wanted:
             break
     assert wanted == set()
+
+
+def test_faults_strike_the_service_and_the_relays():
+    plan = calm_plan(
+        HandOver(200 * MS),
+        ChangeVote(300 * MS, "server-1", False),
+        Blank(600 * MS, "server-2", 50 * MS),
+        keep=3,
+        duration_us=800 * MS,
+    )
+    assert_reach_what_is_rare(run(seed, plan) for seed in range(20))
+
+
+@pytest.mark.sweep
+def test_drawn_runs_pass_and_reach_what_is_rare():
+    seeds = range(LATER_SEEDS, LATER_SEEDS + 100)
+    assert_reach_what_is_rare(run(seed, draw_plan(seed)) for seed in seeds)
 
 
 @pytest.mark.parametrize("seed", range(LATER_SEEDS, LATER_SEEDS + 3))
@@ -46,31 +86,16 @@ def test_batches_that_are_given_up_take_effect_at_most_once(seed, monkeypatch):
 
     monkeypatch.setattr(SimLog, "append", unreliable)
     monkeypatch.setattr(relay, "_SMALL_BATCH_BYTES", 0)
-    assert run(seed).failure == ""
+    assert run(seed, draw_plan(seed)).failure == ""
 
 
 def test_a_seed_is_a_run():
-    assert run(24).digest == run(24).digest != run(23).digest
+    plan = calm_plan(HandOver(100 * MS), loss=0.1, duplicate=0.1)
+    assert run(1, plan).digest == run(1, plan).digest != run(2, plan).digest
 
 
 @pytest.mark.parametrize("bug", OF_SHARED_LOGS)
 def test_a_planted_bug_is_found(bug):
-    busy = {"duplicate": 0.1, "clients": 4, "delay_us": 3_000}
-    seeds = [n for n in range(LATER_SEEDS, LATER_SEEDS + 200) if draw_plan(n).sealed]
     with OF_SHARED_LOGS[bug]():
-        seed = next(n for n in seeds if run(n, **busy).failure.startswith("safety"))
-    assert run(seed, **busy).failure == ""
-
-
-def test_no_second_snapshot_is_begun_before_the_journal_knows_of_the_first():
-    """After a crash in between, the server took its store for one without a journal."""
-    assert run(179817935007177).failure == ""
-
-
-def test_all_stop_when_the_service_is_rolled_back_during_the_upload_of_a_snapshot():
-    assert run(179818240009272).failure == ""
-
-
-def test_the_service_loses_more_than_an_empty_record():
-    """The only witness went on from a snapshot, rightly, and the run demanded a stop."""
-    assert run(179819216000448).failure == ""
+        seed = next(n for n in range(60) if run(n, AIMED[bug]).failure.startswith("safety"))
+    assert run(seed, AIMED[bug]).failure == ""

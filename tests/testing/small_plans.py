@@ -1,0 +1,54 @@
+"""Small simulator plans, for tests that must not depend on what a particular seed does."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import evolve
+
+from distinv.testing.simulator.faults import Cut, Fault
+from distinv.testing.simulator.plan import Plan, draw_plan
+
+MS = 1_000
+
+CALM: dict[str, Any] = {
+    "servers": 3,
+    "clients": 1,
+    "callers": 1,
+    "think_us": 100 * MS,
+    "election": "bully",
+    "sealed": False,
+    "loss": 0.0,
+    "duplicate": 0.0,
+    "delay_us": 20,
+    "latency_us": 100,
+    "reaction_us": 60,
+    "sync_us": 100,
+    "born": True,
+    "starts_us": MS,
+    "slow_disk": -1,
+    "cancel": 0.0,
+    "skew_us": 0,
+    "rate_ppm": 0,
+    "payload_bytes": 1_200,
+    "tight": False,
+    "duration_us": 200 * MS,
+    "events": 20_000,
+    "keep": 1_000,
+    "evict_us": 600_000 * MS,
+    "heal_all": True,
+}
+
+
+def calm_plan(*faults: Fault, **changes: Any) -> Plan:
+    """Return a short run in which nothing goes wrong except `faults`.
+
+    A leader is elected within 500 ms.
+    """
+    return evolve(draw_plan(0), **{**CALM, "late": (), "faults": faults, **changes})
+
+
+SPLIT = calm_plan(
+    Cut(550 * MS, ("leader", "client-0"), False, 1_000 * MS), clients=2, duration_us=1_300 * MS
+)
+"""The leader and one client against the others: with the canary planted, both sides decide."""
