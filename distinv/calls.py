@@ -7,56 +7,8 @@
 Each takes what the method of its name does, but for `timeout` and `idempotency_key`.
 """
 
-from __future__ import annotations
+from distinv.api import calls as _calls
+from distinv.api.calls import *  # noqa: F403
 
-from distinv.api.calls import (
-    Call,
-    adjust,
-    apply_count,
-    commit,
-    delete_item,
-    delete_location,
-    discard_count,
-    execute,
-    extend,
-    fulfill,
-    open_count,
-    purchase,
-    put_item,
-    put_location,
-    receive,
-    record_count,
-    release,
-    reserve,
-    reverse,
-    set_on_hand,
-    set_thresholds,
-    ship,
-    transfer,
-)
-
-__all__ = [
-    "Call",
-    "adjust",
-    "apply_count",
-    "commit",
-    "delete_item",
-    "delete_location",
-    "discard_count",
-    "execute",
-    "extend",
-    "fulfill",
-    "open_count",
-    "purchase",
-    "put_item",
-    "put_location",
-    "receive",
-    "record_count",
-    "release",
-    "reserve",
-    "reverse",
-    "set_on_hand",
-    "set_thresholds",
-    "ship",
-    "transfer",
-]
+__all__: list[str] = []
+__all__ += _calls.__all__

@@ -76,6 +76,7 @@ def test_anyio_is_at_the_edge_only() -> None:
         "runtime",
         "transport",
         "discovery",
+        "client.backend",
         "client.client",
         "client.driver",
         "client.live",

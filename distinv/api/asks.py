@@ -1,16 +1,20 @@
-"""From Python arguments to questions, and from their answers to values and errors.
+"""The queries: one function each, from Python arguments to an `Ask`.
 
-What `calls` is for commands: an *ask* is a question ready to be sent; `ask.encode()` makes the
-bytes, `ask.value(answer)` the method's value. Nothing here does I/O.
+As in `calls`, a builder has the only signature and docstring of its query, and the end of this file
+derives the methods from it. To add a query, write its builder and name it in `AsyncQueries` and
+`BlockingQueries`. Builders that are not named there are for distinv's own use.
+
+An *ask* is a query ready to be sent: `ask.encode()` makes the bytes, and `ask.value(answer)` the
+method's value.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
-from typing import Any, Generic, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypedDict, TypeVar, Unpack
 
-from attrs import frozen
+from attrs import field, frozen
 
 from distinv.api.arguments import (
     check_keywords,
@@ -22,6 +26,7 @@ from distinv.api.arguments import (
     time_us_of,
     whole,
 )
+from distinv.api.binding import AsyncMethod, blocking, described_as, value_type
 from distinv.api.values import (
     Resolution,
     class_of,
@@ -51,8 +56,13 @@ from distinv.model import (
     Page,
     Read,
     Reservation,
+    ReservationState,
 )
 
+if TYPE_CHECKING:  # A backend answers the asks of this module.
+    from distinv.api.backend import Backend
+
+P = ParamSpec("P")
 T = TypeVar("T")
 T_co = TypeVar("T_co", covariant=True)
 
@@ -80,6 +90,7 @@ class Ask(Generic[T_co]):
 
     query: queries.Query
     read: Callable[[Any], T_co]
+    options: ReadOptions = field(factory=ReadOptions, eq=False)
 
     def encode(self) -> bytes:
         return queries.encode_query(self.query)
@@ -95,17 +106,24 @@ class Ask(Generic[T_co]):
             raise InvalidRequest("Unexpected type of reply.") from None
 
 
-def level(sku: str, location: str = MAIN) -> Ask[Level]:
+def level(sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> Ask[Level]:
+    """The stock of one sku at one location. Raises UnknownItem, UnknownLocation."""
     query = queries.AskLevels(((text(sku), text(location)),))
-    return _ask(query, lambda answer: level_of(answer.levels[0], answer.seq))
+    return _ask(query, options, lambda answer: level_of(answer.levels[0], answer.seq))
 
 
-def levels(keys: Iterable[str | tuple[str, str]]) -> Ask[tuple[Level, ...]]:
-    """`keys` are skus (at `main`) or (sku, location)."""
+def levels(
+    keys: Iterable[str | tuple[str, str]], **options: Unpack[ReadOptions]
+) -> Ask[tuple[Level, ...]]:
+    """Levels in one consistent cut, in the order of `keys`.
+
+    A key is a sku (at `main`) or (sku, location). Raises UnknownItem, UnknownLocation.
+    """
     _check_several("keys", keys)
     pairs = tuple((key, MAIN) if isinstance(key, str) else pair_of(key) for key in keys)
     return _ask(
         queries.AskLevels(pairs),
+        options,
         lambda answer: tuple(level_of(row, answer.seq) for row in answer.levels),
     )
 
@@ -117,35 +135,52 @@ def _check_several(what: str, given: object) -> None:
 
 
 def available(
-    sku: str, *, location: str | None = None, locations: Sequence[str] | None = None
+    sku: str,
+    *,
+    location: str | None = None,
+    locations: Sequence[str] | None = None,
+    **options: Unpack[ReadOptions],
 ) -> Ask[int]:
+    """The units that may be sold: at `location`, over `locations`, or over all locations.
+
+    A location that is not sellable counts as 0. Raises UnknownItem, UnknownLocation.
+    """
     if location is not None:
         if locations is not None:
             raise InvalidRequest("Give either location or locations, not both.")
         locations = (location,)
     _check_several("locations", locations)
     names = None if locations is None else tuple(text(name) for name in locations)
-    return _ask(queries.AskAvailable(text(sku), names), lambda answer: int(answer.value))
+    return _ask(queries.AskAvailable(text(sku), names), options, lambda answer: int(answer.value))
 
 
-def get_item(sku: str) -> Ask[Item]:
-    return _ask(queries.AskItem(text(sku)), lambda answer: item_of(answer.items[0], answer.seq))
+def get_item(sku: str, **options: Unpack[ReadOptions]) -> Ask[Item]:
+    """The catalogue entry. Raises UnknownItem."""
+    return _ask(
+        queries.AskItem(text(sku)), options, lambda answer: item_of(answer.items[0], answer.seq)
+    )
 
 
-def list_items(prefix: str = "", after: Cursor | None = None, limit: int = 100) -> Ask[Page[Item]]:
+def list_items(
+    prefix: str = "", after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
+) -> Ask[Page[Item]]:
+    """Items whose sku begins with `prefix`, in the order of their skus."""
     if after is not None and not isinstance(after, str):
         raise InvalidRequest("after must be a sku or the `next` of a page of items.")
     return _ask(
         queries.AskItems(text(prefix), text(after), whole(limit)),
+        options,
         lambda answer: Page(
             tuple(item_of(row, answer.seq) for row in answer.items), answer.next, answer.seq
         ),
     )
 
 
-def list_locations() -> Ask[tuple[Location, ...]]:
+def list_locations(**options: Unpack[ReadOptions]) -> Ask[tuple[Location, ...]]:
+    """All locations, in the order of their names."""
     return _ask(
         queries.AskLocations(),
+        options,
         lambda answer: tuple(location_of(row) for row in answer.locations),
     )
 
@@ -156,8 +191,9 @@ def list_levels(
     below: int | None = None,
     after: Cursor | None = None,
     limit: int = 100,
+    **options: Unpack[ReadOptions],
 ) -> Ask[Page[Level]]:
-    """`below`: only levels of which less than this is available."""
+    """Levels by sku and location; with `below`, where less than that is available."""
     query = queries.AskLevelList(
         text(prefix),
         text(location),
@@ -167,6 +203,7 @@ def list_levels(
     )
     return _ask(
         query,
+        options,
         lambda answer: Page(
             tuple(level_of(row, answer.seq) for row in answer.levels), answer.next, answer.seq
         ),
@@ -182,8 +219,9 @@ def ledger(
     after: Cursor | None = None,
     limit: int = 100,
     newest_first: bool = False,
+    **options: Unpack[ReadOptions],
 ) -> Ask[Page[LedgerEntry]]:
-    """`since` is a seq or a time, both included; `after` is a page's `next`, or a seq."""
+    """What happened, by seq. `since` is a seq or a time, `after` a page's `next` or a seq."""
     at = isinstance(since, datetime)
     query = queries.AskLedger(
         text(sku),
@@ -197,38 +235,46 @@ def ledger(
     )
     return _ask(
         query,
+        options,
         lambda answer: Page(
             tuple(ledger_entry_of(row) for row in answer.entries), answer.next, answer.seq
         ),
     )
 
 
-def digest() -> Ask[Digest]:
-    return _ask(queries.AskDigest(), lambda answer: Digest(answer.seq, answer.value))
+def digest(**options: Unpack[ReadOptions]) -> Ask[Digest]:
+    """The fingerprint of all stock: equal wherever the stock is equal."""
+    return _ask(queries.AskDigest(), options, lambda answer: Digest(answer.seq, answer.value))
 
 
-def resolve(key: str) -> Ask[Resolution]:
+def resolve(key: str, **options: Unpack[ReadOptions]) -> Ask[Resolution]:
     """Ask what became of a command. See `Resolution.session` for the one case with a sequel."""
     plain = text(key)
-    return _ask(queries.AskResolve(plain), lambda answer: resolution_of(plain, answer))
+    return _ask(queries.AskResolve(plain), options, lambda answer: resolution_of(plain, answer))
 
 
-def get_reservation(reservation: int | Reservation) -> Ask[Reservation]:
+def get_reservation(
+    reservation: int | Reservation, **options: Unpack[ReadOptions]
+) -> Ask[Reservation]:
+    """A reservation as it is now, or as it ended. Raises UnknownReservation."""
     return _ask(
         queries.AskReservations(number_of(reservation)),
+        options,
         lambda answer: reservation_of(answer.reservations[0], answer.seq),
     )
 
 
 def list_reservations(
-    state: str | None = None,
+    state: ReservationState | None = None,
     *,
     sku: str | None = None,
     reference: str | None = None,
     after: Cursor | None = None,
     limit: int = 100,
     newest_first: bool = False,
+    **options: Unpack[ReadOptions],
 ) -> Ask[Page[Reservation]]:
+    """Reservations in the order in which they were made, also those that are over."""
     query = queries.AskReservations(
         None,
         None if state is None else state_number(state),
@@ -240,6 +286,7 @@ def list_reservations(
     )
     return _ask(
         query,
+        options,
         lambda answer: Page(
             tuple(reservation_of(row, answer.seq) for row in answer.reservations),
             answer.next,
@@ -248,17 +295,23 @@ def list_reservations(
     )
 
 
-def get_count(count: int | Count) -> Ask[Count]:
+def get_count(count: int | Count, **options: Unpack[ReadOptions]) -> Ask[Count]:
+    """A stocktake with all its lines. Raises UnknownCount."""
     return _ask(
         queries.AskCounts(number_of(count)),
+        options,
         lambda answer: count_of(answer.counts[0], answer.seq),
     )
 
 
-def list_counts(after: Cursor | None = None, limit: int = 100) -> Ask[Page[Count]]:
+def list_counts(
+    after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
+) -> Ask[Page[Count]]:
+    """Stocktakes in the order in which they were opened, without their lines."""
     query = queries.AskCounts(None, None if after is None else number_of(after), whole(limit))
     return _ask(
         query,
+        options,
         lambda answer: Page(
             tuple(count_of(row, answer.seq) for row in answer.counts), answer.next, answer.seq
         ),
@@ -266,19 +319,21 @@ def list_counts(after: Cursor | None = None, limit: int = 100) -> Ask[Page[Count
 
 
 def list_low_stock(
-    prefix: str = "", after: Cursor | None = None, limit: int = 100
+    prefix: str = "", after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
 ) -> Ask[Page[LowStock]]:
+    """Items at or below their reorder point, in the order of their skus."""
     if after is not None and not isinstance(after, str):
         raise InvalidRequest("after must be a sku or the `next` of a page of low stock.")
     return _ask(
         queries.AskLowStock(text(prefix), text(after), whole(limit)),
+        options,
         lambda answer: Page(tuple(map(low_stock_of, answer.rows)), answer.next, answer.seq),
     )
 
 
 def history(after: tuple[int, int] | None, limit: int) -> Ask[queries.History]:
     """The raw history behind a place; see `watching` for what it is made into."""
-    return _ask(queries.AskHistory(after, limit), _same(queries.History))
+    return _ask(queries.AskHistory(after, limit), {}, _same(queries.History))
 
 
 def command_at(seq: int) -> Ask[queries.History]:
@@ -291,19 +346,21 @@ def item_rows(
 ) -> Ask[tuple[tuple[ItemRow, ...], str | None]]:
     """A page of the catalogue as it is, and where the next one begins."""
     return _ask(
-        queries.AskItems(prefix, after, limit), lambda answer: (tuple(answer.items), answer.next)
+        queries.AskItems(prefix, after, limit),
+        {},
+        lambda answer: (tuple(answer.items), answer.next),
     )
 
 
 def level_rows(keys: Sequence[tuple[str, str]]) -> Ask[tuple[LevelRow, ...]]:
     """The levels of (sku, location) as they are."""
-    return _ask(queries.AskLevels(tuple(keys)), lambda answer: tuple(answer.levels))
+    return _ask(queries.AskLevels(tuple(keys)), {}, lambda answer: tuple(answer.levels))
 
 
 def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> Ask[queries.Unknown]:
     """Which of these names mean nothing, or nothing more."""
     names = tuple(map(text, skus)), tuple(map(text, locations))
-    return _ask(queries.AskUnknown(*names), _same(queries.Unknown))
+    return _ask(queries.AskUnknown(*names), {}, _same(queries.Unknown))
 
 
 def _same(kind: type[T]) -> Callable[[Any], T]:
@@ -317,6 +374,78 @@ def _same(kind: type[T]) -> Callable[[Any], T]:
     return read
 
 
-def _ask(query: queries.Query, read: Callable[[Any], T]) -> Ask[T]:
+def _ask(query: queries.Query, options: ReadOptions, read: Callable[[Any], T]) -> Ask[T]:
     queries.check_query(query)
-    return Ask(query, read)
+    return Ask(query, read, checked(options))
+
+
+# --- the methods ------------------------------------------------------------------------------
+
+
+def _method(build: Callable[P, Ask[T]]) -> AsyncMethod[P, T]:
+    """Derive the method that builds a query and returns its value."""
+
+    async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> T:
+        return await self._backend.ask(build(*args, **kwargs))
+
+    method: AsyncMethod[P, T] = described_as(build, query, value_type(build))
+    return method
+
+
+def _log_method(build: Callable[P, Ask[Page[T]]]) -> AsyncMethod[P, Page[T]]:
+    """Derive the method for a list in log order, whose keyword `after` the backend interprets."""
+
+    async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> Page[T]:
+        def ask_after(cursor: Cursor | None) -> Ask[Page[T]]:
+            kwargs["after"] = cursor
+            return build(*args, **kwargs)
+
+        return await self._backend.ask_page(ask_after, kwargs.get("after"))
+
+    method: AsyncMethod[P, Page[T]] = described_as(build, query, value_type(build))
+    return method
+
+
+class AsyncQueries:
+    """The queries as methods of the asynchronous clients."""
+
+    _backend: Backend
+
+    level = _method(level)
+    levels = _method(levels)
+    available = _method(available)
+    get_item = _method(get_item)
+    list_items = _method(list_items)
+    list_locations = _method(list_locations)
+    list_levels = _method(list_levels)
+    ledger = _log_method(ledger)
+    digest = _method(digest)
+    get_reservation = _method(get_reservation)
+    list_reservations = _log_method(list_reservations)
+    get_count = _method(get_count)
+    list_counts = _method(list_counts)
+    list_low_stock = _method(list_low_stock)
+
+
+class BlockingQueries:
+    """The queries as methods of the blocking clients and the store."""
+
+    level = blocking(AsyncQueries.level)
+    levels = blocking(AsyncQueries.levels)
+    available = blocking(AsyncQueries.available)
+    get_item = blocking(AsyncQueries.get_item)
+    list_items = blocking(AsyncQueries.list_items)
+    list_locations = blocking(AsyncQueries.list_locations)
+    list_levels = blocking(AsyncQueries.list_levels)
+    ledger = blocking(AsyncQueries.ledger)
+    digest = blocking(AsyncQueries.digest)
+    get_reservation = blocking(AsyncQueries.get_reservation)
+    list_reservations = blocking(AsyncQueries.list_reservations)
+    get_count = blocking(AsyncQueries.get_count)
+    list_counts = blocking(AsyncQueries.list_counts)
+    list_low_stock = blocking(AsyncQueries.list_low_stock)
+
+
+BUILDERS: dict[str, Callable[..., Ask[Any]]] = {
+    name: globals()[name] for name in vars(AsyncQueries) if not name.startswith("_")
+}

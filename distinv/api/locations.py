@@ -5,13 +5,13 @@ Nothing here does I/O.
 
 from __future__ import annotations
 
+import inspect
 import warnings
 from collections.abc import Iterable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from attrs import evolve
 
-from distinv.api.calls import Call
 from distinv.errors import DistinvError, VersionMismatch
 from distinv.inventory.protocol.commands import (
     DeleteLocation,
@@ -22,6 +22,9 @@ from distinv.inventory.protocol.commands import (
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.refusals import Reason, text_of
 from distinv.model import Location
+
+if TYPE_CHECKING:  # The methods in `calls` use this module.
+    from distinv.api.calls import Call
 
 T = TypeVar("T")
 
@@ -54,11 +57,8 @@ def without_ensure(call: Call[T], existing: Iterable[Location]) -> Call[T]:
 
 def with_outcome(call: Call[T]) -> Call[tuple[T, Accepted]]:
     """The same command, whose value comes with the outcome that it was made from."""
-    return Call(
-        call.operations,
-        call.idempotency_key,
-        lambda accepted, key: (call.read(accepted, key), accepted),
-    )
+    changed: Call[Any] = call
+    return evolve(changed, read=lambda accepted, key: (call.read(accepted, key), accepted))
 
 
 def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
@@ -74,4 +74,12 @@ def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
                 "Pass sellable=None to leave an existing location as it is, or sellable=True to "
                 "open it on purpose."
             )
-            warnings.warn(message, LocationReopenedWarning, stacklevel=3)
+            warnings.warn(message, LocationReopenedWarning, stacklevel=_frames_to_caller())
+
+
+def _frames_to_caller() -> int:
+    """Return the `stacklevel` of the first frame outside this package, for any kind of method."""
+    level, frame = 0, inspect.currentframe()
+    while frame is not None and frame.f_globals.get("__package__") == __package__:
+        level, frame = level + 1, frame.f_back
+    return level

@@ -4,27 +4,27 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from threading import Condition
 from types import TracebackType
 from typing import Self, TypeVar
 
 from distinv.api import asks
-from distinv.api.asks import Ask, ReadOptions
-from distinv.api.blocking import BlockingInventory
+from distinv.api.asks import Ask
+from distinv.api.backend import Backend
 from distinv.api.calls import Call
+from distinv.api.methods import BlockingInventory
 from distinv.api.store_clock import StoreClock, system_clock_us
 from distinv.api.values import Refusal
 from distinv.api.watching import Watch
 from distinv.config import Limits
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
-from distinv.errors import DistinvError, InvalidRequest, StorageError
+from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.schema import MEMORY
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.protocol.queries import Fate, History
 from distinv.inventory.protocol.rules import LIMITS, check_text
-from distinv.model import Receipt, Reservation
+from distinv.model import Receipt
 from distinv.wire.batch import (
     Agreement,
     CloseSession,
@@ -51,6 +51,8 @@ class InventoryStore(BlockingInventory):
     file again.
     """
 
+    _backend: StoreBackend
+
     def __init__(
         self,
         path: str | os.PathLike[str] = MEMORY,
@@ -63,15 +65,8 @@ class InventoryStore(BlockingInventory):
 
         Raises StorageError when the file is no store, is of another version, or is in use.
         """
-        check_text("A name", name, LIMITS.name_chars)
-        self.machine = StateMachine(os.fspath(path), limits, durable=True)
-        self._agreement = Agreement(SPEAKS[1], told(limits or LIMITS))
-        self._name = name
-        self._clock = StoreClock(clock)
-        self._changed = Condition()
-        """Guards all of it; whoever watches waits for it."""
-        self._process = os.getpid()
-        self._session: int | None = None
+        self._backend = StoreBackend(os.fspath(path), name, clock, limits)
+        self.machine = self._backend.machine
 
     def __enter__(self) -> Self:
         return self
@@ -85,18 +80,40 @@ class InventoryStore(BlockingInventory):
         self.close()
 
     def close(self) -> None:
-        if self._is_of_another_process:
-            self.machine.abandon()
-            return
-        with self._changed:
-            self.machine.close()
+        self._backend.close()
 
     @property
     def seq(self) -> int:
         """The place of the last command in the total order."""
         return self.machine.seq
 
-    # --- what it does for the methods ---------------------------------------------------------
+    def state_digest(self) -> str:
+        """What servers compare: see `StateMachine.state_digest`."""
+        return self._backend.state_digest()
+
+
+class StoreBackend(Backend):
+    """Applies commands to a state machine of its own. Its methods block, and never suspend."""
+
+    def __init__(
+        self, path: str, name: str, clock: Callable[[], int], limits: Limits | None
+    ) -> None:
+        check_text("A name", name, LIMITS.name_chars)
+        self.machine = StateMachine(path, limits, durable=True)
+        self._agreement = Agreement(SPEAKS[1], told(limits or LIMITS))
+        self._name = name
+        self._clock = StoreClock(clock)
+        self._changed = Condition()
+        """Guards all of it; whoever watches waits for it."""
+        self._process = os.getpid()
+        self._session: int | None = None
+
+    def close(self) -> None:
+        if self._is_of_another_process:
+            self.machine.abandon()
+            return
+        with self._changed:
+            self.machine.close()
 
     def _turn(self) -> Condition:
         """What to hold while the store is used. Raises StorageError in a forked process.
@@ -114,7 +131,10 @@ class InventoryStore(BlockingInventory):
     def _is_of_another_process(self) -> bool:
         return os.getpid() != self._process and self.machine.path != MEMORY
 
-    def _begin(self, call: Call[T], timeout: float | None) -> tuple[Call[T], Applied]:
+    async def send(self, call: Call[T], timeout: float | None) -> T:
+        return await self.end(await self.begin(call, timeout))
+
+    async def begin(self, call: Call[T], timeout: float | None) -> tuple[Call[T], Applied]:
         command = call.encode()
         with self._turn():
             self._tick()
@@ -123,15 +143,12 @@ class InventoryStore(BlockingInventory):
             self._changed.notify_all()
         return call, applied
 
-    def _end(self, begun: tuple[Call[T], Applied]) -> T:
+    async def end(self, begun: tuple[Call[T], Applied]) -> T:
         call, applied = begun
         return call.value(applied.result, session_key(applied.session, applied.number))
 
-    def _run_blocking(self, work: Callable[[], T]) -> T:
-        return work()
-
-    def _ask(self, ask: Ask[T], options: ReadOptions) -> T:
-        read = options.get("read", "linearizable")
+    async def ask(self, ask: Ask[T]) -> T:
+        read = ask.options.get("read", "linearizable")
         if read not in ("linearizable", "local"):
             raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
         with self._turn():
@@ -139,7 +156,7 @@ class InventoryStore(BlockingInventory):
             answer = self.machine.query(ask.encode())
         return ask.value(answer)
 
-    def _next_history(self, watch: Watch) -> History:
+    async def next_history(self, watch: Watch) -> History:
         ask = watch.ask()
         with self._turn():
             self._tick()
@@ -148,18 +165,11 @@ class InventoryStore(BlockingInventory):
                 self._tick()
             return ask.value(self.machine.query(ask.encode()))
 
-    def _give_back(self, reservation: Reservation) -> None:
-        with suppress(DistinvError):
-            self.release(reservation)
-
-    # --- the store itself ---------------------------------------------------------------------
-
     def state_digest(self) -> str:
-        """What servers compare: see `StateMachine.state_digest`."""
         with self._turn():
             return self.machine.state_digest()
 
-    def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
+    async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
         ask = asks.resolve(key)
         with self._turn():
             found = ask.value(self.machine.query(ask.encode()))

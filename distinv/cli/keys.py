@@ -105,11 +105,12 @@ def _run_change(options: argparse.Namespace) -> int:
 
 
 async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[str, Any]:
+    from distinv.api.backend import backend_of
     from distinv.credentials.key_file import fingerprint_of
 
     step, file = options.step, options.file
     if step is None:
-        if client._claims is not None:
+        if backend_of(client).claims is not None:
             raise PermissionDenied("Only who has the cluster key is told who uses it.")
         keys = (await client.cluster()).keys
         if not options.json:

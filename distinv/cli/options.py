@@ -218,6 +218,7 @@ def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], A
 async def _with_client(
     options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]
 ) -> T:
+    from distinv.api.backend import backend_of
     from distinv.cli.other_clusters import naming_others  # it uses this module
 
     client = make_client(options, secret_of(options))
@@ -225,8 +226,8 @@ async def _with_client(
         async with client:
             return await naming_others(options, lambda: work(client))
     finally:
-        if client._driver is not None:
-            options.left = client._driver.left
+        if (driver := backend_of(client).driver) is not None:
+            options.left = driver.left
 
 
 def secret_of(options: argparse.Namespace) -> bytes | Credential | None:

@@ -12,11 +12,11 @@ sent. Commands take effect in the order in which they were called, each at most 
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
-from contextlib import AbstractContextManager, AsyncExitStack, suppress
+from collections.abc import Iterable
+from contextlib import AsyncExitStack
 from functools import partial
 from types import TracebackType
-from typing import Any, Protocol, Self, TypeAlias, TypeVar
+from typing import Any, Self
 
 import anyio
 import anyio.to_thread
@@ -24,15 +24,10 @@ from attrs import evolve
 
 from distinv._util.entropy import random_id, randomness
 from distinv._util.eventloop import Detached, close_stack, task_check
-from distinv.api import asks
-from distinv.api.asks import Ask, ReadOptions
-from distinv.api.calls import Call
 from distinv.api.methods import AsyncInventory
-from distinv.api.values import Refusal, Resolution
-from distinv.api.watching import Watch
-from distinv.client.attempts import Attempt, Attempts, is_refusal, still_unknown
-from distinv.client.availability import RETRY_AFTER
-from distinv.client.driver import SECOND_US, ClientDriver, Waiter, complain, monotonic_us
+from distinv.client.backend import ClientBackend, called_outside
+from distinv.client.backend import Tracer as Tracer
+from distinv.client.driver import SECOND_US, ClientDriver, complain, monotonic_us
 from distinv.client.key_change import Ask as AskServer
 from distinv.client.key_change import KeyChange
 from distinv.client.session import ClientSession
@@ -56,21 +51,12 @@ from distinv.discovery.api import DiscoveryContext, DiscoveryFactory
 from distinv.discovery.guarded import GuardedDiscovery
 from distinv.errors import (
     ConfigError,
-    DistinvError,
-    HistoryMismatch,
-    IdempotencyKeyReused,
     InvalidRequest,
     NotFound,
     OutcomeUnknown,
     PermissionDenied,
     TimedOut,
-    Unavailable,
-    WrongEventLoop,
 )
-from distinv.inventory.protocol.commands import kind_of, parse_session_key, session_key
-from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.inventory.protocol.queries import Fate, History
-from distinv.model import Receipt, Reservation
 from distinv.plugins.manager import plugins_with
 from distinv.transport.addresses import choose_binding, parse_addresses
 from distinv.transport.api import Address, TransportContext, TransportFactory
@@ -79,21 +65,7 @@ from distinv.wire.events import Notice
 from distinv.wire.keyring import seal_for
 from distinv.wire.messages import KeyAnswer, StatusReply
 
-T = TypeVar("T")
-_Begun: TypeAlias = tuple[Call[T], Waiter, Attempt | None, int]
-"""A command that was taken in; the last part is its deadline."""
-
 _NO_COMMIT = "The cluster did not commit a log entry in time."
-_TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND_US
-
-
-class Tracer(Protocol):
-    """Records the commands of a client."""
-
-    def command(self, cluster_name: str, kind: str) -> AbstractContextManager[bytes]:
-        """Entered for the time of a command. Its value, at most 64 bytes, goes to the observers
-        of the leader."""
-        ...
 
 
 class InventoryClient(AsyncInventory):
@@ -117,6 +89,8 @@ class InventoryClient(AsyncInventory):
     After an unknown outcome only a receipt or a refusal settles an idempotency key. Until then a
     retry with the key that fails raises `OutcomeUnknown` again, in every client of this process.
     """
+
+    _backend: ClientBackend
 
     def __init__(
         self,
@@ -158,25 +132,18 @@ class InventoryClient(AsyncInventory):
                 f"who has the credential of {self._key.claims.name!r} cannot sign as "
                 f"{self._name!r}: leave the name out"
             )
-        self._claims = self._key.claims if isinstance(self._key, Credential) else None
+        claims = self._key.claims if isinstance(self._key, Credential) else None
         self._insecure = insecure
-        self._tracer = tracer
         self._servers = parse_addresses(servers or (), self._config.network)
-        self._timeout_us = self._config.timing.client_deadline_us
-        if timeout is not None:
-            self._timeout_us = _span_us(timeout)
+        self._backend = ClientBackend(
+            self._cluster_name, claims, self._config.timing, timeout, tracer
+        )
         registry = plugins_with(plugins)
         self._discovery = registry.discovery(discovery or ("static" if self._servers else "beacon"))
         self._transport = registry.transport(transport)
         self._random = randomness(seed)
         self._stack = AsyncExitStack()
-        self._driver: ClientDriver | None = None
-        self._is_called_inside: Callable[[], bool] = lambda: True
-        """Whether a task of the event loop calls in which it was entered."""
-        self._left = False
         self._detached: Detached | None = None
-        self._endpoint: Endpoint | None = None
-        self._attempts = Attempts(self._cluster_name, self._cluster_id)
 
     # --- the context --------------------------------------------------------------------------
 
@@ -185,13 +152,13 @@ class InventoryClient(AsyncInventory):
 
         Raises ConfigError for an address that cannot be had.
         """
-        if self._driver is not None:
+        if self._backend.driver is not None:
             raise ConfigError("an InventoryClient can be entered only once: make another one")
-        self._is_called_inside = task_check()
+        self._backend.is_called_inside = task_check()
         async with AsyncExitStack() as stack:
-            self._driver = await self._open(stack)
+            self._backend.driver = await self._open(stack)
             self._stack = stack.pop_all()
-        self._driver.start()
+        self._backend.driver.start()
         return self
 
     async def __aexit__(
@@ -204,11 +171,11 @@ class InventoryClient(AsyncInventory):
 
         What the body raised is its own affair: it goes on as it is, and in no group.
         """
-        if not self._is_called_inside():
-            raise _called_outside()
-        self._left = True
-        if self._driver is not None:
-            self._driver.close()
+        if not self._backend.is_called_inside():
+            raise called_outside()
+        self._backend.is_closed = True
+        if self._backend.driver is not None:
+            self._backend.driver.close()
         await close_stack(self._stack, error)
 
     async def open(self) -> Self:
@@ -227,12 +194,12 @@ class InventoryClient(AsyncInventory):
 
         Raises ConfigError inside `async with`, which closes the client itself.
         """
-        if self._left or self._driver is None:
+        if self._backend.is_closed or self._backend.driver is None:
             return
         if self._detached is None:
             raise ConfigError("aclose() is for a client from open(): leave `async with` instead")
-        if not self._is_called_inside():
-            raise _called_outside()
+        if not self._backend.is_called_inside():
+            raise called_outside()
         await self._detached.aclose()
 
     async def _open(self, stack: AsyncExitStack) -> ClientDriver:
@@ -259,7 +226,7 @@ class InventoryClient(AsyncInventory):
         )
         discovery = GuardedDiscovery(found, config, complain)
         stack.push_async_callback(_close_shielded, discovery)
-        endpoint = self._endpoint = Endpoint(
+        endpoint = self._backend.endpoint = Endpoint(
             self_id=random_id(),
             boot=random_id(),
             seal=seal_for(self._key),
@@ -284,47 +251,6 @@ class InventoryClient(AsyncInventory):
         group.start_soon(discovery.listen, driver.hear)
         return driver
 
-    async def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
-        deadline = self._deadline(timeout)
-        self._require_driver()
-        asks.resolve(key)  # raises InvalidRequest
-
-        async def look() -> Receipt | Refusal | None:
-            return (await self._decide(key, deadline)).conclude()
-
-        return await self._attempts.resolve(key, partial(self._fence, key, deadline), look)
-
-    async def _fence(self, key: str, deadline: int) -> bool:
-        """Have the log decide the abandoned attempts with a key; False if that is not permitted."""
-        if not self._cluster_id():  # Session ids mean something only in their own cluster.
-            await self._ask_until(asks.resolve(key), deadline)
-        try:
-            for abandoned in self._attempts.abandoned(key):
-                await self._decide(abandoned, deadline)
-        except PermissionDenied:
-            return False
-        except OutcomeUnknown as error:
-            error.idempotency_key = key
-            raise
-        return True
-
-    async def _decide(self, key: str, deadline: int) -> Resolution:
-        """Look a key up. For a session's key, first have the log decide its number."""
-        driver = self._require_driver()
-        session = driver.session
-        own = parse_session_key(key)
-        if own is not None and session.knows(*own):
-            ended = await driver.call(lambda now: session.outcome_of(*own, deadline))
-            assert ended.value is not None
-            return Resolution(key, Fate.DECIDED, 0, decode_outcome(ended.value))
-        ask = asks.resolve(key)
-        found = await self._ask_until(ask, deadline)
-        if found.fate is Fate.UNDECIDED:
-            undecided = found.session
-            await driver.call(lambda now: session.end_session(undecided, now, deadline))
-            found = await self._ask_until(ask, deadline)
-        return found
-
     # --- the cluster --------------------------------------------------------------------------
 
     async def cluster(self, *, digest: bool = False, timeout: float | None = None) -> ClusterStatus:
@@ -334,7 +260,7 @@ class InventoryClient(AsyncInventory):
         all of its stock for it, seconds for a million levels.
         """
         replies = await self.status(digest=digest, timeout=timeout)
-        known = self._opened().session.servers
+        known = self._backend.opened().session.servers
         return cluster_status(replies, {server.node: server.address for server in known})
 
     @property
@@ -344,17 +270,17 @@ class InventoryClient(AsyncInventory):
         Nobody is asked: before the first call it may be empty, and a client that has said nothing
         for 30 s is told again with its next call. `cluster()` asks.
         """
-        session = self._opened().session
+        session = self._backend.opened().session
         return known_servers(session.servers, session.home, monotonic_us())
 
     @property
     def noticed(self) -> tuple[Notice, ...]:
         """What this client has heard and a person should know: other keys, versions, clusters."""
-        return tuple(self._opened().noticed)
+        return tuple(self._backend.opened().noticed)
 
     def counters(self) -> dict[str, int]:
         """Counts since the start: `command_retries`, datagrams, repairs."""
-        return (self._driver or self._opened()).session.counters()
+        return (self._backend.driver or self._backend.opened()).session.counters()
 
     async def status(
         self, *, digest: bool = True, timeout: float | None = None
@@ -363,8 +289,8 @@ class InventoryClient(AsyncInventory):
 
         Without the inventory's `digest` they answer at once.
         """
-        driver = self._require_driver()
-        deadline = self._deadline(timeout)
+        driver = self._backend.require_driver()
+        deadline = self._backend.deadline(timeout)
         completion = await driver.call(
             lambda now: driver.session.status(now, deadline, digest=digest)
         )
@@ -377,7 +303,7 @@ class InventoryClient(AsyncInventory):
         Raises Unavailable if nothing commits. A leader of an earlier release appends no entry for
         it: then it waits only for those that the log already holds, and returns False.
         """
-        deadline = self._deadline(timeout)
+        deadline = self._backend.deadline(timeout)
         try:
             await self._admin_request("check", None, timeout)
             return True
@@ -497,7 +423,7 @@ class InventoryClient(AsyncInventory):
     def _key_change(self, timeout: float | None) -> KeyChange:
         if isinstance(self._key, Credential):
             raise PermissionDenied("Only who has the cluster key may change it.")
-        driver, deadline = self._require_driver(), self._deadline(timeout)
+        driver, deadline = self._backend.require_driver(), self._backend.deadline(timeout)
 
         async def survey(ask: AskServer) -> tuple[KeyAnswer, ...]:
             ended = await driver.call(lambda now: driver.session.survey(ask, now, deadline))
@@ -515,8 +441,8 @@ class InventoryClient(AsyncInventory):
         confirmed: bool = False,
         name: str = "",
     ) -> bytes:
-        driver = self._require_driver()
-        deadline = self._deadline(timeout)
+        driver = self._backend.require_driver()
+        deadline = self._backend.deadline(timeout)
         node = 0 if server is None else await self._node_of(server, timeout)
         ended = await driver.call(
             lambda now: driver.session.admin_request(
@@ -535,173 +461,6 @@ class InventoryClient(AsyncInventory):
             raise InvalidRequest(f"{len(named)} servers are named {server!r}: give the id of one.")
         wanted = repr(server) if isinstance(server, str) else f"{server:016x}"
         raise NotFound(f"There is no server {wanted} in this cluster; there are {names}.")
-
-    # --- how ----------------------------------------------------------------------------------
-
-    async def _command(self, call: Call[T], timeout: float | None) -> T:
-        if self._tracer is None:
-            return await self._end(await self._begin(call, timeout))
-        with self._tracer.command(self._cluster_name, kind_of(call.operations)) as trace:
-            return await self._end(await self._begin(call, timeout, trace))
-
-    async def _begin(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> _Begun[T]:
-        key, attempts = call.idempotency_key, self._attempts
-        try:
-            driver = self._require_driver()
-        except DistinvError as error:
-            if (checked := attempts.checked(key, error)) is error:
-                raise
-            raise checked from error
-        body, deadline, submit = call.encode(), self._deadline(timeout), driver.session.submit
-        attempt = attempts.begin(key) if key else None
-        # The session is not given the key, so that an unknown outcome names its session and number.
-        waiter = await driver.begin(
-            lambda now: submit(body, now, deadline, None, trace),
-            None if attempt is None else partial(attempts.end, attempt),
-        )
-        return call, waiter, attempt, deadline
-
-    async def _end(self, begun: _Begun[T]) -> T:
-        call, waiter, attempt, deadline = begun
-        assert self._driver is not None
-        try:
-            completion = await self._driver.end(waiter)  # it tells, also when the client is closed
-        except OutcomeUnknown as error:
-            if attempt is None and error.idempotency_key:
-                self._attempts.doubt(error.idempotency_key)
-            raise
-        assert completion.value is not None
-        if attempt is None:
-            return call.value(completion.value, session_key(completion.session, completion.number))
-        try:
-            value = call.value(completion.value)
-        except DistinvError as error:
-            if is_refusal(error):
-                await self._confirm(error, attempt, deadline)
-                self._attempts.settle(attempt, error)
-            raise
-        self._attempts.settle(attempt, value)
-        return value
-
-    async def _confirm(self, refusal: Refusal, attempt: Attempt, deadline: int) -> None:
-        """Raise OutcomeUnknown if an earlier attempt may be applied after this refusal."""
-        key = attempt.key
-        if isinstance(refusal, IdempotencyKeyReused):
-            return
-        if self._attempts.has_overtaken(attempt):
-            while self._attempts.has_overtaken(attempt):  # that call may be in another event loop
-                if monotonic_us() >= deadline:
-                    raise still_unknown(key, refusal) from refusal
-                await anyio.sleep(RETRY_AFTER / 10)
-        elif not self._attempts.abandoned(key):
-            return
-        try:
-            await self._fence(key, deadline)
-            found = await self._decide(key, deadline)
-        except DistinvError as error:
-            raise still_unknown(key, error) from error
-        if found.fate is not Fate.ABSENT:
-            raise OutcomeUnknown(
-                "This call was refused, but another attempt with its idempotency key was applied "
-                "meanwhile. Send it again with the same key to get the result.",
-                idempotency_key=key,
-            )
-
-    def _cluster_id(self) -> int:
-        return 0 if self._endpoint is None else self._endpoint.cluster_id
-
-    async def _ask(self, ask: Ask[T], options: ReadOptions) -> T:
-        read, min_seq = options.get("read", "linearizable"), options.get("min_seq")
-        if read not in ("linearizable", "local"):
-            raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
-        if min_seq is not None and (type(min_seq) is not int or not 0 <= min_seq < 1 << 63):
-            raise InvalidRequest(f"min_seq must be a seq, not {min_seq!r}.")
-        deadline = self._deadline(options.get("timeout"))
-        return await self._ask_until(ask, deadline, read == "linearizable", min_seq or 0)
-
-    async def _next_history(self, watch: Watch) -> History:
-        """Once it was answered it outlasts whatever happens to the servers."""
-        if not watch.answered:
-            return await self._ask(watch.ask(), {})
-        half_us = self._timeout_us // 2  # the answer has to come within all of it
-        patience_us = min(self._config.timing.watch_patience_us, half_us)
-        while True:
-            try:
-                deadline = self._deadline(None)
-                return await self._ask_until(watch.ask(), deadline, False, patience_us=patience_us)
-            except HistoryMismatch:
-                raise
-            except Unavailable:
-                await anyio.sleep(RETRY_AFTER)  # it may have been refused at once
-
-    async def _run_blocking(self, work: Callable[[], T]) -> T:
-        return await anyio.to_thread.run_sync(work)
-
-    async def _give_back(self, reservation: Reservation) -> None:
-        with anyio.CancelScope(shield=True), suppress(DistinvError):
-            await self.release(reservation)
-
-    async def _ask_until(
-        self,
-        ask: Ask[T],
-        deadline: int,
-        linearizable: bool = True,
-        min_seq: int = 0,
-        patience_us: int = 0,
-    ) -> T:
-        driver = self._require_driver()
-        question = ask.encode()
-        completion = await driver.call(
-            lambda now: driver.session.query(
-                question,
-                now,
-                deadline,
-                linearizable=linearizable,
-                min_seq=min_seq,
-                patience_us=patience_us,
-            )
-        )
-        assert completion.value is not None
-        return ask.value(completion.value)
-
-    def _deadline(self, timeout: float | None) -> int:
-        """By the clock that the session lives by. Raises InvalidRequest."""
-        return monotonic_us() + (self._timeout_us if timeout is None else _span_us(timeout))
-
-    def _require_driver(self) -> ClientDriver:
-        """For whoever is about to send something."""
-        driver = self._opened()
-        if not self._is_called_inside():
-            raise _called_outside()
-        return driver
-
-    def _opened(self) -> ClientDriver:
-        driver = self._driver
-        if self._left:
-            raise ConfigError("this InventoryClient is closed: make another one")
-        if driver is None:
-            raise ConfigError(
-                "use the client inside its context, async with InventoryClient(…), or open() it"
-            )
-        if driver.failure is not None:
-            raise driver.failure
-        return driver
-
-
-def _span_us(timeout: float) -> int:
-    """Of a time-out in seconds, at most ten years. Raises InvalidRequest."""
-    if isinstance(timeout, bool) or not isinstance(timeout, int | float) or not timeout > 0:
-        raise InvalidRequest(f"timeout must be a positive number of seconds, not {timeout!r}.")
-    return int(min(timeout * SECOND_US, _TIMEOUT_US_MAX))
-
-
-def _called_outside() -> WrongEventLoop:
-    """A call from another loop could be sent, but its answer would never get there."""
-    return WrongEventLoop(
-        "This InventoryClient was opened in another event loop; nothing was sent. Open one in the "
-        "loop that calls it, or use distinv.sync.InventoryClient, which may be called from "
-        "anywhere."
-    )
 
 
 async def _close_shielded(resource: Any) -> None:

@@ -21,6 +21,8 @@ import anyio
 from attrs import evolve
 
 from distinv._util.eventloop import close_stack
+from distinv.api.backend import backend_of
+from distinv.api.methods import PAGE_ROWS
 from distinv.api.stock_copy import RECENT_ROWS, StockCopy
 from distinv.api.watching import Watch, WatchToken
 from distinv.client.client import InventoryClient
@@ -40,7 +42,6 @@ from distinv.errors import (
     VersionMismatch,
     WatchCompacted,
 )
-from distinv.files.exchange import PAGE_ROWS
 from distinv.model import MAIN, Item, Level
 
 STALE_AFTER_S = 3.0
@@ -106,7 +107,8 @@ class LiveStock(LiveReads):
     """
 
     def __init__(self, client: InventoryClient) -> None:
-        if client._is_partitioned:
+        self._backend = backend_of(client)
+        if self._backend.is_partitioned:
             raise ConfigError("a LiveStock copies one cluster: make one for each of .partitions")
         self._client = client
         self._copy: StockCopy | None = None
@@ -122,7 +124,7 @@ class LiveStock(LiveReads):
         """When another server became the leader, and its name: the last few, newest first."""
 
     async def __aenter__(self) -> Self:
-        self._client._require_driver()
+        self._backend.require_driver()
         group = await self._stack.enter_async_context(anyio.create_task_group())
         self._stack.callback(group.cancel_scope.cancel)
         group.start_soon(self._follow)
@@ -148,7 +150,7 @@ class LiveStock(LiveReads):
     def servers(self) -> tuple[KnownServer, ...]:
         """The client's list of servers; while none answers, all of them as unreachable."""
         servers = self._client.servers
-        heard = self._current or self._client._opened().session.home is not None
+        heard = self._current or self._backend.opened().session.home is not None
         return tuple(
             [
                 each
@@ -197,7 +199,7 @@ class LiveStock(LiveReads):
 
     async def _load(self) -> tuple[StockCopy, Watch]:
         client, copy = self._client, StockCopy()
-        start = await client._next_history(Watch())
+        start = await self._backend.next_history(Watch())
         copy.add(await client.list_locations())
         for listing in (client.list_items, client.list_levels, client.list_low_stock):
             page = await listing(limit=PAGE_ROWS)
@@ -208,7 +210,7 @@ class LiveStock(LiveReads):
         # From a little earlier, so that there are recent changes to show at once.
         earlier = min(RECENT_ROWS, (start.seq - start.oldest) // (2 if start.oldest else 1))
         watch = Watch(after=str(WatchToken(start.cluster, start.seq - earlier, 0)))
-        end = (await client._next_history(Watch())).end
+        end = (await self._backend.next_history(Watch())).end
         while not watch.answered or copy.position < end:
             await self._advance(copy, watch)
         return copy, watch
@@ -225,11 +227,11 @@ class LiveStock(LiveReads):
                         self._wake()
                         await anyio.sleep(_PAUSE_S)
             self._current = False
-            self._client._opened().session.check_history()
+            self._backend.opened().session.check_history()
 
     async def _advance(self, copy: StockCopy, watch: Watch) -> bool:
         """Apply the next part of the history. True if it was all that the server has."""
-        history = await self._client._next_history(watch)
+        history = await self._backend.next_history(watch)
         self.heard_at = anyio.current_time()
         watch.skip(history)
         copy.apply(history)
@@ -237,10 +239,15 @@ class LiveStock(LiveReads):
 
     def _has_leader(self) -> bool:
         """Also notes when it is another one."""
-        standing = self._client._opened().session.standing
+        standing = self._backend.opened().session.standing
         leader = standing.leader
         if leader is not None and leader.node != self._leader:
             if self._leader is not None and not standing.shared_log:
                 self.leader_changes.appendleft((datetime.now(UTC), leader.name))
             self._leader = leader.node
         return leader is not None
+
+
+async def follow(stock: LiveStock) -> None:
+    """Keep a `LiveStock` that is not entered up to date, until its client has ended."""
+    await stock._follow()

@@ -1,8 +1,4 @@
-"""Files in and out of an inventory, over its own methods: what `import_file` and `export` do.
-
-The blocking form is made from this file: after a change here run
-`python tests/inventory/blocking_face.py`.
-"""
+"""Import and export over a `Backend`: the work of `import_file` and `export`."""
 
 from __future__ import annotations
 
@@ -12,9 +8,10 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar
 
 from distinv.api import asks, calls
+from distinv.api.backend import Backend
 from distinv.errors import (
     IdempotencyKeyReused,
     InvalidRequest,
@@ -32,10 +29,7 @@ from distinv.files.table import ReadingOptions
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import Count, ExportReport, ImportReport, Location
-
-if TYPE_CHECKING:  # its methods begin what is here
-    from distinv.api.methods import AsyncInventory
+from distinv.model import Count, ImportReport, Location
 
 T = TypeVar("T")
 
@@ -51,7 +45,7 @@ ShowProgress = Callable[[int, int], object]
 
 
 async def import_file(
-    inventory: AsyncInventory,
+    backend: Backend,
     path: str | os.PathLike[str],
     *,
     kind: str,
@@ -68,13 +62,13 @@ async def import_file(
     if on_error not in ("stop", "skip"):
         raise InvalidRequest(f"on_error must be 'stop' or 'skip', not {on_error!r:.60}.")
     resumes = not dry_run and (kind != "set" or import_id is not None)
-    if inventory._is_partitioned and resumes and (on_error == "skip" or refused_to is not None):
+    if backend.is_partitioned and resumes and (on_error == "skip" or refused_to is not None):
         # A later run reads in the history which lines were left out.
         raise InvalidRequest(
             "An import into partitions cannot skip lines: find the wrong ones with a dry run, and "
             "correct the file."
         )
-    stocktake = None if count is None else await inventory.get_count(count)
+    stocktake = None if count is None else await backend.ask(asks.get_count(count))
     job = open_import(
         path,
         kind_of(kind, stocktake),
@@ -82,27 +76,27 @@ async def import_file(
         import_id=import_id,
         in_units=in_units,
         keeps_problems=refused_to is not None,
-        claims=inventory._claims,
+        claims=backend.claims,
     )
     show = progress or (lambda done, of: None)
     if refused_to is not None:
         _check_target(Path(refused_to), Path(path))
     with closing(job):
-        locations = await inventory.list_locations()
+        locations = await backend.ask(asks.list_locations())
         steps = job.read(locations)
-        while await inventory._run_blocking(partial(_goes_on, steps)):
+        while await backend.run_blocking(partial(_goes_on, steps)):
             show(0, job.lines)
         show(0, job.lines)
         strict = dry_run or on_error == "stop"
-        await _look_ahead(inventory, job, locations, stocktake, strict=strict, dry_run=dry_run)
-        largest = await inventory._run_blocking(job.preview.largest)
-        top = await inventory._ask(asks.level_rows(largest), {})
+        await _look_ahead(backend, job, locations, stocktake, strict=strict, dry_run=dry_run)
+        largest = await backend.run_blocking(job.preview.largest)
+        top = await backend.ask(asks.level_rows(largest))
         changes = job.preview.changes(top)
         if not dry_run and not (job.tally.refused and on_error == "stop"):
-            await _send(inventory, job, show, skip=on_error == "skip")
+            await _send(backend, job, show, skip=on_error == "skip")
         if refused_to is not None:
-            await inventory._run_blocking(partial(job.write_refused, Path(refused_to)))
-        return await inventory._run_blocking(partial(job.report, changes, dry_run=dry_run))
+            await backend.run_blocking(partial(job.write_refused, Path(refused_to)))
+        return await backend.run_blocking(partial(job.report, changes, dry_run=dry_run))
 
 
 def _check_target(target: Path, source: Path) -> None:
@@ -120,7 +114,7 @@ def _goes_on(steps: Iterator[None]) -> bool:
 
 
 async def _look_ahead(
-    inventory: AsyncInventory,
+    backend: Backend,
     job: Import,
     locations: Sequence[Location],
     stocktake: Count | None,
@@ -131,98 +125,97 @@ async def _look_ahead(
     """Before anything is sent: which names mean nothing, and what would change? If `strict`, what
     would be refused now?
     """
-    names = await inventory._run_blocking(partial(job.names, locations))
+    names = await backend.run_blocking(partial(job.names, locations))
     if len(names.items) > ASKED_SINGLY:
-        await _show_items(inventory, names.note_known)
+        await _show_items(backend, names.note_known)
     else:
         for sku in tuple(names.items):
-            found, _ = await inventory._ask(asks.item_rows(sku, None, 1), {})
+            found, _ = await backend.ask(asks.item_rows(sku, None, 1))
             names.note_known(found)
     if names.has_new:  # what is new may be a slip for any other
-        await _show_items(inventory, names.note_alike)
+        await _show_items(backend, names.note_alike)
     for number in () if dry_run or not job.has_keys else (0, 1):
-        job.again = job.again or await _was_used(inventory, job.key_of(number))
+        job.again = job.again or await _was_used(backend, job.key_of(number))
     counted = () if stocktake is None else [line.sku for line in stocktake.lines]
-    await inventory._run_blocking(partial(job.judge, counted, rehearses=strict))
+    await backend.run_blocking(partial(job.judge, counted, rehearses=strict))
     parts = job.parts()
-    while job.has_preview and (part := await inventory._run_blocking(partial(next, parts, None))):
-        for keys in _parts(await inventory._run_blocking(partial(job.unknown_levels, part))):
-            job.preview.learn(await inventory._ask(asks.level_rows(keys), {}))
-        await inventory._run_blocking(partial(job.weigh, part))
+    while job.has_preview and (part := await backend.run_blocking(partial(next, parts, None))):
+        for keys in _parts(await backend.run_blocking(partial(job.unknown_levels, part))):
+            job.preview.learn(await backend.ask(asks.level_rows(keys)))
+        await backend.run_blocking(partial(job.weigh, part))
 
 
-async def _was_used(inventory: AsyncInventory, key: str) -> bool:
+async def _was_used(backend: Backend, key: str) -> bool:
     try:
-        return await inventory.resolve(key) is not None
+        return await backend.resolve(key, None) is not None
     except OutcomeUnknown:  # it is applied in some partitions, or its result is no longer kept
         return True
 
 
-async def _show_items(inventory: AsyncInventory, look: Callable[[Sequence[ItemRow]], None]) -> None:
+async def _show_items(backend: Backend, look: Callable[[Sequence[ItemRow]], None]) -> None:
     """All that there are."""
     after: str | None = None
     while True:
-        items, after = await inventory._ask(asks.item_rows("", after, PAGE_ROWS), {})
-        await inventory._run_blocking(partial(look, items))
+        items, after = await backend.ask(asks.item_rows("", after, PAGE_ROWS))
+        await backend.run_blocking(partial(look, items))
         if after is None:
             return
 
 
-async def _send(inventory: AsyncInventory, job: Import, show: ShowProgress, *, skip: bool) -> None:
-    for part in _parts(await inventory._run_blocking(job.locations_to_create), 1_000):
-        await inventory.execute([calls.put_location(name, sellable=None) for name in part])
+async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool) -> None:
+    for part in _parts(await backend.run_blocking(job.locations_to_create), 1_000):
+        places = [calls.put_location(name, sellable=None) for name in part]
+        await backend.send(calls.execute(places), None)
     under_way: deque[tuple[Batch, Any]] = deque()
     most = 1 if job.again else UNDER_WAY  # where another file turns up, nothing more may be sent
     has_begun = False
     parts = job.parts()
     ready: deque[Batch] = deque()
-    while ready or (ready := deque(await inventory._run_blocking(partial(next, parts, ())))):
+    while ready or (ready := deque(await backend.run_blocking(partial(next, parts, ())))):
         batch = ready.popleft()
         if len(under_way) == most:
-            await _settle(inventory, job, *under_way.popleft(), skip=skip)
+            await _settle(backend, job, *under_way.popleft(), skip=skip)
             show(job.tally.settled, job.lines)
         if job.is_other or (job.tally.refused and not skip):
             break
         if not has_begun and batch.number > 1:
-            await _use_up(inventory, job, 0)
+            await _use_up(backend, job, 0)
         has_begun = True
         if not batch.rows:
-            await _use_up(inventory, job, batch.number)
+            await _use_up(backend, job, batch.number)
             continue
         if new := job.new_items(batch):
-            await inventory.execute([calls.put_item(sku) for sku in new])
-        under_way.append((batch, await inventory._begin(job.command(batch), None)))
+            await backend.send(calls.execute([calls.put_item(sku) for sku in new]), None)
+        under_way.append((batch, await backend.begin(job.command(batch), None)))
     while under_way:
-        await _settle(inventory, job, *under_way.popleft(), skip=skip)
+        await _settle(backend, job, *under_way.popleft(), skip=skip)
         show(job.tally.settled, job.lines)
 
 
-async def _use_up(inventory: AsyncInventory, job: Import, number: int) -> None:
+async def _use_up(backend: Backend, job: Import, number: int) -> None:
     """See `Import.placeholder`."""
     call = job.placeholder(number)
     if call is not None:
         with suppress(IdempotencyKeyReused):
-            await inventory._end(await inventory._begin(call, None))
+            await backend.end(await backend.begin(call, None))
 
 
-async def _settle(
-    inventory: AsyncInventory, job: Import, batch: Batch, begun: Any, *, skip: bool
-) -> None:
+async def _settle(backend: Backend, job: Import, batch: Batch, begun: Any, *, skip: bool) -> None:
     """See a batch through: until it is applied, or what is wrong with it is known."""
     tries = 1
     rest: Batch | None = batch
     while rest is not None:
         try:
-            job.done(rest, await inventory._end(begun))
+            job.done(rest, await backend.end(begun))
             return
         except (Unavailable, OutcomeUnknown):  # its key makes it safe to send it again
             if tries == TRIES:
                 raise
             tries += 1
         except IdempotencyKeyReused as used:
-            if inventory._is_partitioned:
+            if backend.is_partitioned:
                 raise
-            (row,) = (await inventory._ask(asks.command_at(used.original_seq), {})).rows
+            (row,) = (await backend.ask(asks.command_at(used.original_seq))).rows
             job.settled(batch, effects_of(row))
             return
         except (Rejected, NotFound, InvalidRequest) as refusal:
@@ -232,22 +225,22 @@ async def _settle(
             if too_large and job.kind.name == "items" and rest.rows[1:]:
                 for half in rest.halves():
                     if skip or not job.tally.refused:
-                        begun = await inventory._begin(job.command(half), None)
-                        await _settle(inventory, job, half, begun, skip=skip)
+                        begun = await backend.begin(job.command(half), None)
+                        await _settle(backend, job, half, begun, skip=skip)
                 return
             if whole and rest.rows[1:]:
                 raise  # no row is to blame, so none may be skipped
             if isinstance(refusal, NotFound | ItemDiscontinued):
                 skus = list({row.sku: None for row in rest.rows})
                 places = list({row.location: None for row in rest.rows})
-                job.refuse_unknown(await inventory._ask(asks.unknown(skus, places), {}), rest.rows)
+                job.refuse_unknown(await backend.ask(asks.unknown(skus, places)), rest.rows)
             rest = job.without_refused(rest, refusal)
             if not skip:
                 return
             if rest is None and (job.tally.keeps_problems or batch.number == 1):
-                await _use_up(inventory, job, batch.number if job.tally.keeps_problems else 0)
+                await _use_up(backend, job, batch.number if job.tally.keeps_problems else 0)
         if rest is not None:
-            begun = await inventory._begin(job.command(rest), None)
+            begun = await backend.begin(job.command(rest), None)
 
 
 def _parts(names: Sequence[T], most: int = LIMITS.lines_per_command) -> Iterator[Sequence[T]]:
@@ -255,45 +248,28 @@ def _parts(names: Sequence[T], most: int = LIMITS.lines_per_command) -> Iterator
         yield names[first : first + most]
 
 
-async def export(
-    inventory: AsyncInventory,
-    path: str | os.PathLike[str],
-    *,
-    what: str,
-    format: str,
-    for_excel: bool,
-    separator: str | None,
-) -> ExportReport:
-    """See `AsyncInventory.export`."""
-    with closing(
-        ConsistentExport(path, what, format, for_excel=for_excel, separator=separator)
-    ) as export:
-        last = await read_into(export, inventory)
-        return await inventory._run_blocking(lambda: export.write(last))
-
-
-async def read_into(export: ConsistentExport, inventory: AsyncInventory) -> int:
+async def read_into(export: ConsistentExport, backend: Backend) -> int:
     """Add one consistent cut of an inventory; returns its seq."""
     export.first_seq = None
     after = None
     while export.needs_items:  # first, so that the history brings them to the same moment
-        items = await inventory.list_items(after=after, limit=PAGE_ROWS)
+        items = await backend.ask(asks.list_items(after=after, limit=PAGE_ROWS))
         export.describe(items, items.as_of)
         after = items.next
         if after is None:
             break
     while True:
         if export.what == "levels":
-            page: Any = await inventory.list_levels(after=after, limit=PAGE_ROWS)
+            page: Any = await backend.ask(asks.list_levels(after=after, limit=PAGE_ROWS))
         else:
-            page = await inventory.list_items(after=after, limit=PAGE_ROWS)
+            page = await backend.ask(asks.list_items(after=after, limit=PAGE_ROWS))
         export.add(page, page.as_of)
         after = page.next
         if after is None:
             break
     place, last = (export.first_seq or 0, 0), page.as_of
     while place[0] < last:
-        history = await inventory._ask(asks.history(place, PAGE_ROWS), {})
+        history = await backend.ask(asks.history(place, PAGE_ROWS))
         export.correct(row for row in history.rows if row.seq <= last)
         place = history.end
     return int(last)

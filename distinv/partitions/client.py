@@ -8,11 +8,10 @@ The servers know nothing of each other: each partition is an ordinary cluster.
 
 from __future__ import annotations
 
-import os
 from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, closing, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, closing
 from types import TracebackType
-from typing import Any, Literal, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
 import anyio
 from anyio.abc import TaskGroup
@@ -22,12 +21,14 @@ from msgspec.structs import replace
 from distinv._util.eventloop import Detached, close_stack
 from distinv.api.arguments import rows_of, text
 from distinv.api.asks import Ask, ReadOptions
+from distinv.api.backend import AsyncStream, Backend, backend_of
 from distinv.api.calls import Call
-from distinv.api.methods import AsyncInventory, AsyncStream
+from distinv.api.methods import AsyncInventory
 from distinv.api.values import Refusal
 from distinv.api.watching import Watch
 from distinv.client.attempts import Attempts
-from distinv.client.client import InventoryClient, _span_us
+from distinv.client.backend import ClientBackend, span_us
+from distinv.client.client import InventoryClient
 from distinv.client.driver import SECOND_US
 from distinv.errors import (
     ConfigError,
@@ -37,8 +38,6 @@ from distinv.errors import (
     OutcomeUnknown,
     TimedOut,
 )
-from distinv.files import exchange
-from distinv.files.exporting import ConsistentExport
 from distinv.inventory.protocol.commands import (
     EnsureLocation,
     Operation,
@@ -71,6 +70,9 @@ from distinv.partitions.requests import Requests, gather
 from distinv.partitions.results import NO_SEQ, in_line_order
 from distinv.partitions.watching import MergedWatch
 
+if TYPE_CHECKING:  # `files` is loaded on first use.
+    from distinv.files.exporting import ConsistentExport
+
 T = TypeVar("T")
 
 
@@ -82,7 +84,7 @@ class PartitionedClient(AsyncInventory):
     "Partitions" in the documentation.
     """
 
-    _is_partitioned = True
+    _backend: PartitionedBackend
 
     def __init__(self, partitions: Sequence[str | InventoryClient], **settings: Any) -> None:
         """`partitions`: the clusters, always the same ones in the same order.
@@ -100,27 +102,17 @@ class PartitionedClient(AsyncInventory):
             each if isinstance(each, InventoryClient) else InventoryClient(each, **settings)
             for each in partitions
         )
-        self._layout = Layout(self._clients)
-        self._claims = self._clients[0]._claims
-        names = "\0".join(["", *(each._cluster_name for each in self._clients)])
-        self._attempts = Attempts(names, self._clients[0]._cluster_id)
-        """Whole commands, under a name that no cluster has. Each client records the steps."""
+        self._backend = PartitionedBackend([backend_of(each) for each in self._clients])
         self._detached: Detached | None = None
         self._stack = AsyncExitStack()
-        self._group: TaskGroup | None = None
-        """Runs the questions of watches, and the search for abandoned orders."""
-        self._abandoned: AbandonedOrders | None = None
-        """From its first order over several partitions on: a reader changes nothing."""
-        self._waiting: dict[anyio.Event, set[int]] = {}
-        """The commands in `_check_before`, with their partitions."""
 
     async def __aenter__(self) -> Self:
         """Open the network. Nothing waits for servers. Raises ConfigError."""
         async with AsyncExitStack() as stack:
             for client in self._clients:
                 await stack.enter_async_context(client)
-            self._group = await stack.enter_async_context(anyio.create_task_group())
-            stack.callback(self._group.cancel_scope.cancel)
+            group = self._backend.group = await stack.enter_async_context(anyio.create_task_group())
+            stack.callback(group.cancel_scope.cancel)
             self._stack = stack.pop_all()
         return self
 
@@ -141,11 +133,11 @@ class PartitionedClient(AsyncInventory):
 
     async def aclose(self) -> None:
         """Close a client from `open`, as `InventoryClient.aclose` does."""
-        first = self._clients[0]
-        if self._detached is not None and not first._left and first._is_called_inside():
+        first = backend_of(self._clients[0])
+        if self._detached is not None and not first.is_closed and first.is_called_inside():
             await self._detached.aclose()
         else:
-            await first.aclose()  # It does nothing, or says what is wrong.
+            await self._clients[0].aclose()  # It does nothing, or says what is wrong.
 
     # --- partitions ---------------------------------------------------------------------------
 
@@ -176,75 +168,86 @@ class PartitionedClient(AsyncInventory):
         A client that has sent an order over several partitions does this by itself, for orders that
         are out of time.
         """
-        requests = self._requests(timeout)
+        requests, layout = self._backend.requests(timeout), self._backend.layout
         return await finish_all(
-            requests, lambda number: self._layout.check(requests, [number]), requests.time_left_s()
+            requests, lambda number: layout.check(requests, [number]), requests.time_left_s()
         )
 
-    # --- methods that differ ------------------------------------------------------------------
+    def _number_of(self, sku: str) -> int:
+        check_sku(sku)
+        return routing.partition_number(text(sku), len(self._clients))
 
-    async def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
-        requests, key = self._requests(timeout), text(key)
+
+class PartitionedBackend(Backend):
+    """Splits each command and query among the backends of the partitions."""
+
+    is_partitioned = True
+
+    def __init__(self, clients: Sequence[ClientBackend]) -> None:
+        self._clients = clients
+        self.layout = Layout(clients)
+        self.claims = clients[0].claims
+        names = "\0".join(["", *(each.cluster_name for each in clients)])
+        self.attempts = Attempts(names, clients[0].cluster_id)
+        """Whole commands, under a name that no cluster has. Each client records the steps."""
+        self.group: TaskGroup | None = None
+        """Runs the questions of watches, and the search for abandoned orders."""
+        self._abandoned: AbandonedOrders | None = None
+        """From its first order over several partitions on: a reader changes nothing."""
+        self._waiting: dict[anyio.Event, set[int]] = {}
+        """The commands in `_check_before`, with their partitions."""
+
+    async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
+        requests, key = self.requests(timeout), text(key)
         check_text("A key", key, LIMITS.key_chars)
 
         async def fence_in(number: int) -> bool:
             client = self._clients[number - 1]
-            deadline = client._deadline(requests.time_left_s())
+            deadline = client.deadline(requests.time_left_s())
             steps = key, updates.share_key(key)
-            return all([await client._fence(each, deadline) for each in steps])
+            return all([await client.fence(each, deadline) for each in steps])
 
         async def fence() -> bool:
             if key.startswith(routing.RESERVED):  # Looking up a generated key decides it.
                 return True
             return all((await gather(requests.numbers, fence_in)).values())
 
-        return await self._attempts.resolve(
-            key, fence, lambda: resolving.resolve(requests, self._layout, key)
+        return await self.attempts.resolve(
+            key, fence, lambda: resolving.resolve(requests, self.layout, key)
         )
 
     def watch(
         self,
-        *,
-        prefix: str = "",
-        location: str | None = None,
-        after: str | int | None = None,
-        kinds: Iterable[str] | None = None,
-    ) -> AsyncIterator[Change | Progress]:
-        """As `InventoryClient.watch`, in order within each partition. `after`: a token, or 0."""
+        prefix: str,
+        location: str | None,
+        after: str | int | None,
+        kinds: Iterable[str] | None,
+    ) -> AsyncStream[Change | Progress]:
         watch = MergedWatch(self._clients, self._check_all, prefix, location, after, kinds)
         return AsyncStream(watch.more)
 
-    async def export(
-        self,
-        path: str | os.PathLike[str],
-        *,
-        what: Literal["levels", "items"] = "levels",
-        format: Literal["csv", "jsonl", "xlsx"] = "csv",
-        for_excel: bool = False,
-        separator: str | None = None,
-    ) -> ExportReport:
-        """As `InventoryClient.export`, but each partition is read at a moment of its own."""
-        with closing(
-            ConsistentExport(path, what, format, for_excel=for_excel, separator=separator)
-        ) as export:
+    async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
+        from distinv.files.exchange import read_into  # `files` is loaded on first use.
+
+        with closing(open_export()) as export:
             await self._check_all()
             for client in self._clients:
-                await exchange.read_into(export, client)
+                await read_into(export, client)
             await self._check_all()
             export.leave_out(routing.LAYOUT_SKU)
-            return await self._run_blocking(lambda: export.write(NO_SEQ))
+            return await self.run_blocking(lambda: export.write(NO_SEQ))
 
     # --- commands -----------------------------------------------------------------------------
 
-    async def _command(self, call: Call[T], timeout: float | None) -> T:
-        return await self._attempts.run(call.idempotency_key, lambda: self._send(call, timeout))
+    async def send(self, call: Call[T], timeout: float | None) -> T:
+        return await self.attempts.run(call.idempotency_key, lambda: self._send(call, timeout))
 
     async def _send(self, call: Call[T], timeout: float | None) -> T:
         operations, key = call.operations, call.idempotency_key
         if key is not None and key.startswith(routing.RESERVED):
             raise InvalidRequest(f"An idempotency key must not begin with {routing.RESERVED!r}.")
         parts = routing.split(operations, len(self._clients))
-        if self._waiting or self._layout.unchecked(parts):
+        if self._waiting or self.layout.unchecked(parts):
             timeout = await self._check_before(operations, parts, timeout)
         if len(parts) == 1:
             ((number, share),) = parts.items()
@@ -253,10 +256,10 @@ class PartitionedClient(AsyncInventory):
         ships = [each for each in operations if isinstance(each, Ship)]
         if len(ships) == len(operations):
             self._look_for_abandoned_orders()
-            accepted, key = await Order(self._requests(timeout), ships, key).sell()
+            accepted, key = await Order(self.requests(timeout), ships, key).sell()
         else:
             updates.check_can_be_split(operations)
-            accepted, key = await updates.update(self._requests(timeout), parts, key)
+            accepted, key = await updates.update(self.requests(timeout), parts, key)
         return call.read(in_line_order(accepted, operations), key)
 
     async def _check_before(
@@ -266,7 +269,7 @@ class PartitionedClient(AsyncInventory):
 
         Commands for the same partition leave here in the order in which they were called.
         """
-        requests = self._requests(timeout)
+        requests = self.requests(timeout)
         create = any(
             isinstance(each, PutItem | PutLocation | EnsureLocation) for each in operations
         )
@@ -280,7 +283,7 @@ class PartitionedClient(AsyncInventory):
                         await each.wait()
             if waited.cancelled_caught:
                 raise TimedOut
-            await self._layout.check(requests, parts, create=create)
+            await self.layout.check(requests, parts, create=create)
         except OutcomeUnknown as error:  # of recording the layout; the command was not sent
             raise TimedOut from error
         finally:
@@ -301,7 +304,7 @@ class PartitionedClient(AsyncInventory):
 
         try:
             client = self._clients[number - 1]
-            return await client._compatible_command(Call(share, key, read), timeout)
+            return await client.send(Call(share, key, read), timeout)
         except OutcomeUnknown as error:
             if parse_session_key(error.idempotency_key or "") is not None:
                 error.idempotency_key = resolving.session_key_in(number, error.idempotency_key)
@@ -309,43 +312,41 @@ class PartitionedClient(AsyncInventory):
 
     def _look_for_abandoned_orders(self) -> None:
         if self._abandoned is None:
-            self._clients[0]._require_driver()
-            assert self._group is not None
-            self._abandoned = AbandonedOrders(lambda: self._requests(None), self._layout)
-            self._group.start_soon(self._abandoned.run)
+            self._clients[0].require_driver()
+            assert self.group is not None
+            self._abandoned = AbandonedOrders(lambda: self.requests(None), self.layout)
+            self.group.start_soon(self._abandoned.run)
 
-    async def _begin(self, call: Call[T], timeout: float | None) -> T | DistinvError:
+    async def begin(self, call: Call[T], timeout: float | None) -> T | DistinvError:
         """It runs to its end: the next command must not overtake any of its steps."""
         try:
-            return await self._command(call, timeout)
+            return await self.send(call, timeout)
         except DistinvError as error:
             return error
 
-    async def _end(self, begun: T | DistinvError) -> T:
+    async def end(self, begun: T | DistinvError) -> T:
         if isinstance(begun, DistinvError):
             raise begun
         return begun
 
-    async def _give_back(self, reservation: Reservation) -> None:
-        with anyio.CancelScope(shield=True), suppress(DistinvError):
-            await self.release(reservation)
+    async def give_back(self, reservation: Reservation) -> None:
+        with anyio.CancelScope(shield=True):
+            await super().give_back(reservation)
 
     # --- questions ----------------------------------------------------------------------------
 
-    async def _ask(self, ask: Ask[T], options: ReadOptions) -> T:
+    async def ask(self, ask: Ask[T]) -> T:
         parts = reading.split_query(ask.query, len(self._clients))
-        async with self._reads(parts, options) as requests:
+        async with self._reads(parts, ask.options) as requests:
             return ask.read(await reading.answer(requests, ask.query, parts))
 
-    async def _ask_page(
-        self,
-        ask_after: Callable[[Cursor | None], Ask[Page[T]]],
-        after: Cursor | None,
-        options: ReadOptions,
+    async def ask_page(
+        self, ask_after: Callable[[Cursor | None], Ask[Page[T]]], after: Cursor | None
     ) -> Page[T]:
-        query = ask_after(None).query
+        first = ask_after(None)
+        query, options = first.query, first.options
         if isinstance(query, AskLedger) and query.sku is not None:
-            return await self._ask(ask_after(after), options)
+            return await self.ask(ask_after(after))
         parts = reading.split_query(query, len(self._clients))
         async with self._reads(parts, options) as requests:
             return await page_by_time(requests, parts, ask_after, after)
@@ -360,40 +361,36 @@ class PartitionedClient(AsyncInventory):
         """
         if options.get("min_seq") is not None:
             raise InvalidRequest("Each partition has its own seq: give min_seq to .partition(sku).")
-        requests = self._requests(options.get("timeout"))
+        requests = self.requests(options.get("timeout"))
         if "read" in options:
             requests = evolve(requests, read=options["read"])
-        await self._layout.check(requests, numbers)
+        await self.layout.check(requests, numbers)
         try:
             yield requests
         except NotFound:
-            await self._layout.check(requests, numbers)
+            await self.layout.check(requests, numbers)
             raise
-        await self._layout.check(requests, numbers)
+        await self.layout.check(requests, numbers)
 
-    async def _next_history(self, watch: Watch) -> History:
-        return await self._ask(watch.ask(), {})  # which refuses it
+    async def next_history(self, watch: Watch) -> History:
+        return await self.ask(watch.ask())  # which refuses it
 
     # --- how ----------------------------------------------------------------------------------
 
-    async def _run_blocking(self, work: Callable[[], T]) -> T:
-        return await self._clients[0]._run_blocking(work)
+    async def run_blocking(self, work: Callable[[], T]) -> T:
+        return await self._clients[0].run_blocking(work)
 
     async def _check_all(self) -> TaskGroup:
         """Raises ConfigError unless it is open, and all partitions have its layout."""
-        self._clients[0]._require_driver()
-        assert self._group is not None
-        requests = self._requests(None)
-        await self._layout.check(requests, requests.numbers)
-        return self._group
+        self._clients[0].require_driver()
+        assert self.group is not None
+        requests = self.requests(None)
+        await self.layout.check(requests, requests.numbers)
+        return self.group
 
-    def _requests(self, timeout: float | None) -> Requests:
-        span_us = self._clients[0]._timeout_us if timeout is None else _span_us(timeout)
-        return Requests(self._clients, anyio.current_time() + span_us / SECOND_US)
-
-    def _number_of(self, sku: str) -> int:
-        check_sku(sku)
-        return routing.partition_number(text(sku), len(self._clients))
+    def requests(self, timeout: float | None) -> Requests:
+        left_us = self._clients[0].timeout_us if timeout is None else span_us(timeout)
+        return Requests(self._clients, anyio.current_time() + left_us / SECOND_US)
 
 
 def reusable(settings: dict[str, Any]) -> dict[str, Any]:

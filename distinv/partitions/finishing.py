@@ -41,13 +41,13 @@ from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.history import KeyUse, Record, accepted_again
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import Cursor, Reservation
+from distinv.model import Cursor, Reservation, ReservationState
 from distinv.partitions.requests import Requests, gather, raise_first, try_each
 from distinv.partitions.results import merged
 from distinv.partitions.routing import RESERVED
 
 ORDER = f"{RESERVED}order:"
-OPEN = ("held", "committed")
+OPEN: tuple[ReservationState, ...] = ("held", "committed")
 _REFERENCE = re.compile(rf"({ORDER}[0-9a-f]{{32}}:([0-9a-f]{{1,16}}))(?::([0-9]{{1,18}}))?")
 
 
@@ -214,7 +214,7 @@ async def open_reservations(
 async def find(
     requests: Requests,
     number: int,
-    state: str | None = None,
+    state: ReservationState | None = None,
     *,
     reference: str | None = None,
     after: Cursor | None = None,

@@ -21,7 +21,7 @@ import anyio
 from attrs import evolve
 
 from distinv.api import asks, calls
-from distinv.client.client import InventoryClient
+from distinv.client.backend import ClientBackend
 from distinv.errors import ConfigError, DistinvError, StaleVersion, UnknownItem
 from distinv.model import Item
 from distinv.partitions.requests import Requests, gather
@@ -39,9 +39,9 @@ _WITNESS_S = 1.0
 class Layout:
     """The clusters in order, and which of them are known to be the right ones."""
 
-    def __init__(self, clients: Sequence[InventoryClient]) -> None:
+    def __init__(self, clients: Sequence[ClientBackend]) -> None:
         """Raises ConfigError."""
-        names = [each._cluster_name for each in clients]
+        names = [each.cluster_name for each in clients]
         if not 1 <= len(names) <= PARTITIONS_MAX:
             raise ConfigError(f"there must be 1 to {PARTITIONS_MAX} partitions, not {len(names)}")
         if len(set(names)) < len(names):
@@ -55,7 +55,7 @@ class Layout:
         """The records that all further ones must match."""
 
     def unchecked(self, numbers: Iterable[int]) -> list[int]:
-        return [n for n in numbers if self._checked.get(n) != self._clients[n - 1]._cluster_id()]
+        return [n for n in numbers if self._checked.get(n) != self._clients[n - 1].cluster_id()]
 
     async def check(
         self, requests: Requests, numbers: Iterable[int], *, create: bool = False
@@ -76,7 +76,7 @@ class Layout:
         for number, record in records.items():
             if not _is_pending(record):
                 self._accepted[number] = record
-                self._checked[number] = self._clients[number - 1]._cluster_id()
+                self._checked[number] = self._clients[number - 1].cluster_id()
 
     async def _read(self, requests: Requests, number: int) -> Item | None:
         """The record of a partition; None for a cluster without items. Raises ConfigError."""

@@ -9,9 +9,9 @@ import anyio
 from attrs import evolve, frozen
 
 from distinv.api import asks, calls
-from distinv.api.asks import Ask
+from distinv.api.asks import Ask, ReadOptions
+from distinv.api.backend import Backend
 from distinv.api.calls import Call
-from distinv.api.methods import AsyncInventory
 from distinv.api.values import accepted_or_raise
 from distinv.errors import DistinvError, TimedOut
 from distinv.inventory.protocol.commands import Operation
@@ -26,7 +26,7 @@ T = TypeVar("T")
 class Requests:
     """Partitions are named by their number, reservations by their id in the partition."""
 
-    clients: Sequence[AsyncInventory]
+    clients: Sequence[Backend]
     deadline_s: float
     """By the clock of the event loop."""
     read: Read = "linearizable"
@@ -47,14 +47,14 @@ class Requests:
         return evolve(self, deadline_s=anyio.current_time() + seconds)
 
     async def call(self, number: int, call: Call[T]) -> T:
-        return await self.clients[number - 1]._compatible_command(call, self.time_left_s())
+        return await self.clients[number - 1].send(call, self.time_left_s())
 
     async def send(self, number: int, *operations: Operation, key: str | None = None) -> Accepted:
         return await self.call(number, calls.together(operations, key))
 
     async def ask(self, number: int, ask: Ask[T]) -> T:
-        client = self.clients[number - 1]
-        return await client._ask(ask, {"read": self.read, "timeout": self.time_left_s()})
+        options = ReadOptions(read=self.read, timeout=self.time_left_s())
+        return await self.clients[number - 1].ask(Ask(ask.query, ask.read, options))
 
     async def answer(self, number: int, query: Query) -> Any:
         """The `queries.Answer` as the server gave it."""

@@ -48,7 +48,7 @@ async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | Ref
 
 
 async def _of_session(requests: Requests, number: int, key: str) -> Receipt | Refusal | None:
-    found = await requests.clients[number - 1].resolve(key, timeout=requests.time_left_s())
+    found = await requests.clients[number - 1].resolve(key, requests.time_left_s())
     if not isinstance(found, Receipt):
         return found
     reservations = tuple(evolve(each, id=global_id(number, each.id)) for each in found.reservations)

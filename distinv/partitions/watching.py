@@ -11,7 +11,7 @@ import anyio
 from anyio.abc import TaskGroup
 from attrs import evolve
 
-from distinv.api.methods import AsyncInventory
+from distinv.api.backend import Backend
 from distinv.api.watching import Watch
 from distinv.errors import ConfigError, DistinvError, InvalidRequest, WatchCompacted
 from distinv.inventory.protocol.queries import History
@@ -26,7 +26,7 @@ class MergedWatch:
 
     def __init__(
         self,
-        clients: Sequence[AsyncInventory],
+        clients: Sequence[Backend],
         ready: Callable[[], Awaitable[TaskGroup]],
         prefix: str,
         location: str | None,
@@ -90,7 +90,7 @@ class MergedWatch:
         self._answers.update(first)
 
     async def _next_history(self, number: int) -> History:
-        return await self._clients[number - 1]._next_history(self._watches[number])
+        return await self._clients[number - 1].next_history(self._watches[number])
 
     async def _poll(self, number: int) -> None:
         answer: History | DistinvError = ConfigError("this PartitionedClient is closed")

@@ -274,7 +274,7 @@ class MemoryCluster:
             portal.wrap_async_context_manager(self),
             portal.wrap_async_context_manager(self.client(name, **settings)) as client,
         ):
-            yield sync.InventoryClient._around(client, portal)
+            yield sync.borrow(client, portal)
 
     # --- what happens to servers --------------------------------------------------------------
 

@@ -10,6 +10,7 @@ from datetime import datetime
 from attrs import frozen
 
 from distinv.api import asks
+from distinv.api.backend import backend_of
 from distinv.client.status import ClusterStatus
 from distinv.credentials.rights import RIGHTS
 from distinv.web.operations import Call, operation
@@ -47,8 +48,8 @@ async def _check_credential(call: Call) -> None:
 
     Every valid credential may make this query, and a server answers it without a quorum.
     """
-    if call.client._claims is not None:
-        await call.client._ask(asks.resolve("-"), {"read": "local"})
+    if backend_of(call.client).claims is not None:
+        await backend_of(call.client).ask(asks.resolve("-", read="local"))
 
 
 @operation("GET", "/cluster")

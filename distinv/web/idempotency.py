@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
 from distinv.api import asks
+from distinv.api.backend import backend_of
 from distinv.client.attempts import still_unknown
 from distinv.client.client import InventoryClient
 from distinv.errors import (
@@ -61,7 +62,7 @@ async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = Fa
 
 async def is_stored(client: InventoryClient, key: str) -> bool:
     with suppress(InvalidRequest):  # its quotes can make a key too long
-        return (await client._ask(asks.resolve(key), {})).fate is not Fate.ABSENT
+        return (await backend_of(client).ask(asks.resolve(key))).fate is not Fate.ABSENT
     return False
 
 
@@ -108,5 +109,5 @@ class KeysInUse:
         is_open_or_applied = self._open[key] > 1 or hash(key) in self._applied
         if is_open_or_applied and not isinstance(cause, PermissionDenied):
             return still_unknown(key, cause)
-        found = self._client._attempts.checked(key, cause)
+        found = backend_of(self._client).attempts.checked(key, cause)
         return error if found is cause else found

@@ -20,6 +20,7 @@ from attrs import Factory, define, frozen
 
 from distinv.api import calls
 from distinv.api.asks import ReadOptions
+from distinv.api.backend import backend_of
 from distinv.api.calls import CommandOptions
 from distinv.api.json_values import plain_error
 from distinv.api.locations import with_outcome
@@ -129,7 +130,7 @@ class Call:
 
     async def send_and_warn(self, command: calls.Call[V]) -> V:
         """Send a command, and warn if it puts a closed location on sale by default."""
-        value, accepted = await self.client._compatible_command(with_outcome(command), None)
+        value, accepted = await backend_of(self.client).send(with_outcome(command), None)
         closed = {row.name for row in accepted.locations if not row.sellable}
         sellable = {row.name: row.sellable for row in accepted.locations}
         by_default = command.sellable_by_default

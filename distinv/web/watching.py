@@ -18,6 +18,7 @@ import msgspec
 from starlette.responses import StreamingResponse
 from starlette.types import Send
 
+from distinv.api.backend import backend_of
 from distinv.api.json_values import plain_error
 from distinv.api.watching import Place, Watch, WatchToken
 from distinv.client.client import InventoryClient
@@ -89,7 +90,7 @@ async def _events(
 
 async def _read(client: InventoryClient, own: Watch) -> tuple[bytes, bool]:
     """The next events of a stream that asks by itself, and whether they were all that there is."""
-    history = await client._next_history(own)
+    history = await backend_of(client).next_history(own)
     return b"".join(map(_event, own.read(history))), _is_all(history)
 
 
@@ -153,7 +154,7 @@ class Feed:
         done = self._fetching = anyio.Event()
         try:
             await anyio.sleep_until(self._fetch_at)
-            history = await self._client._next_history(self._watch)
+            history = await backend_of(self._client).next_history(self._watch)
             self._batches.append(_Batch(self._watch, history))
             if history.rows and _is_all(history):
                 pause_s = min(PAUSE_MAX_S, self.streams * PAUSE_PER_STREAM_S)

@@ -12,6 +12,7 @@ import pytest
 from client_shop import Shop
 
 from distinv.api import calls
+from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
 from distinv.discovery.api import DiscoveryContext
 from distinv.errors import (
@@ -135,7 +136,7 @@ async def test_the_stock() -> None:
 
 
 async def test_levels_are_paged_through(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("distinv.files.exchange.PAGE_ROWS", 2)
+    monkeypatch.setattr("distinv.api.methods.PAGE_ROWS", 2)
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         skus = [f"sku-{number}" for number in range(5)]
@@ -430,13 +431,13 @@ async def test_a_transport_that_breaks_hides_from_nobody_what_may_have_been_appl
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         shop.gate.closed = True
-        begun = await inventory._begin(calls.receive({"a": 1}), None)
+        begun = await backend_of(inventory).begin(calls.receive({"a": 1}), None)
         await anyio.wait_all_tasks_blocked()
         shop.gate.broken = True
         with pytest.raises(DistinvError):
             await inventory.level("a")
         with pytest.raises(OutcomeUnknown):
-            await inventory._end(begun)
+            await backend_of(inventory).end(begun)
 
 
 # --- what became of it ------------------------------------------------------------------------

@@ -7,7 +7,7 @@ import pytest
 from attrs import evolve
 from client_shop import Shop
 
-from distinv.client import client as client_module
+from distinv.client import backend
 from distinv.client.client import InventoryClient
 from distinv.errors import Overloaded
 from distinv.model import Progress
@@ -26,13 +26,13 @@ def _small_client(shop: Shop) -> InventoryClient:
 @pytest.fixture(autouse=True)
 def _no_loop_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
     """Who tries again and again without awaiting anything fails, instead of never ending."""
-    monotonic_us, tries = client_module.monotonic_us, iter(range(TRIES_MAX))
+    monotonic_us, tries = backend.monotonic_us, iter(range(TRIES_MAX))
 
     def counted() -> int:
         next(tries)
         return monotonic_us()
 
-    monkeypatch.setattr(client_module, "monotonic_us", counted)
+    monkeypatch.setattr(backend, "monotonic_us", counted)
 
 
 async def test_a_watch_waits_until_there_is_room() -> None:

@@ -10,6 +10,7 @@ import anyio
 import pytest
 
 from distinv import InventoryClient, calls
+from distinv.api.backend import backend_of
 from distinv.client import attempts
 from distinv.client.attempts import Attempts
 from distinv.errors import (
@@ -120,7 +121,7 @@ async def test_cancelled_call_leaves_its_key_in_doubt() -> None:
         cluster.cut(*cluster.servers)
         with anyio.move_on_after(0.01):
             await ship(till)
-        assert till._opened().left.idempotency_key == KEY  # for the command line's message
+        assert backend_of(till).opened().left.idempotency_key == KEY
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
@@ -136,7 +137,7 @@ async def test_call_in_flight_leaves_its_key_in_doubt() -> None:
 
 async def test_answer_that_nobody_waited_for_leaves_its_key_in_doubt() -> None:
     async with stocked() as (cluster, till):
-        await till._begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
+        await backend_of(till).begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
         await till.put_item("TEA")
         assert isinstance(await failure(cluster), OutcomeUnknown)
         assert await till.resolve(KEY) is not None
@@ -157,7 +158,7 @@ class Delay:
     """Keeps a client's datagrams in the network until `deliver`."""
 
     def __init__(self, till: InventoryClient) -> None:
-        transport = till._opened()._transport
+        transport = backend_of(till).opened()._transport
         self._send = transport.send
         self._held: list[tuple[Address, bytes]] = []
         transport.send = self._hold
@@ -200,31 +201,31 @@ async def test_simultaneous_calls_with_one_key_all_get_the_refusal() -> None:
 async def test_refusal_is_not_final_while_another_client_has_the_key_in_flight() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
-        begun = await till._begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 30)
+        begun = await backend_of(till).begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 30)
         with pytest.raises(OutcomeUnknown):
             await other.ship({"MUG": 11}, idempotency_key=KEY, timeout=0.2)
         await other.receive({"MUG": 1})
         await delay.deliver()
-        assert (await till._end(begun)).idempotency_key == KEY
+        assert (await backend_of(till).end(begun)).idempotency_key == KEY
 
 
 async def test_refusal_waits_until_the_call_in_flight_can_no_longer_be_applied() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
-        begun = await till._begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 2)
+        begun = await backend_of(till).begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 2)
         with pytest.raises(InsufficientStock):
             await ship(other, 11)
         await other.receive({"MUG": 1})
         await delay.deliver()
         with pytest.raises(OutcomeUnknown):
-            await till._end(begun)
+            await backend_of(till).end(begun)
         assert await other.available("MUG") == 11
 
 
 async def test_resolve_does_not_answer_none_while_a_call_is_in_flight() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         Delay(till)
-        await till._begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
+        await backend_of(till).begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
         with pytest.raises(OutcomeUnknown, match="so far"):
             await other.resolve(KEY)
 
@@ -249,7 +250,7 @@ async def test_replayed_reservation_that_cannot_be_read_stays_unknown(
 
     async with stocked() as (cluster, till):
         await till.reserve({"MUG": 1}, idempotency_key=KEY)
-        monkeypatch.setattr(till, "get_reservation", no_server)
+        monkeypatch.setattr(backend_of(till), "ask", no_server)
         with pytest.raises(OutcomeUnknown):
             await till.reserve({"MUG": 1}, idempotency_key=KEY)
         assert isinstance(await failure(cluster), OutcomeUnknown)
@@ -261,7 +262,7 @@ async def test_full_queue_does_not_deny_an_earlier_attempt(monkeypatch: pytest.M
 
     async with stocked() as (cluster, till):
         await lose(cluster, till)
-        monkeypatch.setattr(till._opened().session, "submit", full)
+        monkeypatch.setattr(backend_of(till).opened().session, "submit", full)
         with pytest.raises(OutcomeUnknown, match="overloaded"):
             await ship(till)
         assert attempts._TABLE.in_flight == 0

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any, TypeVar
 
+from distinv.api.backend import backend_of
+from distinv.api.binding import run_now
 from distinv.api.calls import Call
 from distinv.api.store import InventoryStore
 from distinv.config import Limits
@@ -41,12 +44,25 @@ class Clock:
         return self.now_us
 
 
+def intercept(store: InventoryStore, name: str, wrapper: Callable[..., Any]) -> None:
+    """Replace a method of the store's backend by `wrapper(original, *arguments)`."""
+    backend = backend_of(store)
+    original = getattr(backend, name)
+
+    async def method(*arguments: Any) -> Any:
+        return wrapper(lambda *given: run_now(original(*given)), *arguments)
+
+    setattr(backend, name, method)
+
+
 class CheckedStore(InventoryStore):
     """A store that asserts every invariant after every command, and that a refusal does nothing."""
 
     def __init__(self, path: str = ":memory:", limits: Limits | None = None) -> None:
         self.now = Clock()
         super().__init__(path, name="till", clock=self.now, limits=limits)
+        self._backend._patience_s = lambda: 0  # A watch says at once that nothing has happened.
+        intercept(self, "send", self._checked)
 
     def stock(self) -> dict[tuple[str, str], Level]:
         return {(level.sku, level.location): level for level in self.iter_levels()}
@@ -54,14 +70,10 @@ class CheckedStore(InventoryStore):
     def catalogue(self) -> tuple[Any, ...]:
         return self.list_items(limit=1_000).items, self.list_locations()
 
-    def _patience_s(self) -> float:
-        """A watch says at once that nothing has happened."""
-        return 0
-
-    def _command(self, call: Call[T], timeout: float | None) -> T:
+    def _checked(self, send: Callable[..., T], call: Call[T], timeout: float | None) -> T:
         seq, stock, catalogue = self.seq, self.stock(), self.catalogue()
         try:
-            value = super()._command(call, timeout)
+            value = send(call, timeout)
         except DistinvError as refusal:
             self._check_refusal(refusal, seq)
             assert (self.stock(), self.catalogue()) == (stock, catalogue)

@@ -16,6 +16,7 @@ from attrs import evolve
 from plain_kit import LIMITS, Workload, reworded
 
 from distinv import InventoryClient, config
+from distinv.api.backend import backend_of
 from distinv.client.attempts import Attempts
 from distinv.errors import DistinvError
 from distinv.model import Change, Progress
@@ -90,7 +91,8 @@ async def live_through(day: Sequence[Hour]) -> Records:
         cluster.client() as other,
         anyio.create_task_group() as watching,
     ):
-        other._attempts = Attempts("another process")  # it knows nothing of the first till's keys
+        # It knows nothing of the first till's keys.
+        backend_of(other).attempts = Attempts("another process")
         watching.start_soon(records.watch, other)
         await records.send(one, Sent(OPENING, None))
         for hour in day:

@@ -9,7 +9,7 @@ from typing import Any
 
 import openpyxl
 import pytest
-from inventory_kit import CheckedStore
+from inventory_kit import CheckedStore, intercept
 
 from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest, StorageError
@@ -57,8 +57,8 @@ class Trading(InventoryStore):
     trades: Callable[[int], None] | None = None
     pages = 0
 
-    def _ask(self, ask: Any, options: Any) -> Any:
-        value = super()._ask(ask, options)
+    def ask(self, ask: Any, query: Any) -> Any:
+        value = ask(query)
         if self.trades is not None:
             trades, self.trades = self.trades, None
             self.pages += 1
@@ -70,8 +70,9 @@ class Trading(InventoryStore):
 def test_it_is_one_moment_though_others_go_on(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("distinv.files.blocking_exchange.PAGE_ROWS", 2)
+    monkeypatch.setattr("distinv.files.exchange.PAGE_ROWS", 2)
     with Trading() as store:
+        intercept(store, "ask", store.ask)
         skus = [f"sku-{number}" for number in range(9)]
         for sku in skus:
             store.put_item(sku)
@@ -207,6 +208,7 @@ def test_export_keeps_every_digit_and_the_magnitude(tmp_path: Path, options: Any
 
 def test_export_uses_the_scale_of_the_exported_moment(tmp_path: Path) -> None:
     with Trading() as store:
+        intercept(store, "ask", store.ask)
         store.put_item("FLOUR", unit="kg", scale=3)
         store.receive({"FLOUR": 25_000})
 

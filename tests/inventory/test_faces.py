@@ -6,14 +6,16 @@ import inspect
 import re
 from pathlib import Path
 from typing import Any, TypeAlias, get_type_hints
+from unittest.mock import create_autospec
 
-import blocking_face
 import pytest
 from attrs import frozen
 
 import distinv
 import distinv.sync
+from distinv.api import asks, calls
 from distinv.api.asks import ReadOptions
+from distinv.api.binding import run_now
 from distinv.api.calls import CommandOptions
 from distinv.api.methods import AsyncInventory
 
@@ -24,14 +26,13 @@ _METHOD = re.compile(r"^(\w+)\((.*?)\) -> ([^\n]+)$", re.MULTILINE | re.DOTALL)
 Parameter: TypeAlias = tuple[str, Any, Any]
 """Name, kind and default."""
 
-PUBLIC = {name for name in vars(AsyncInventory) if not name.startswith("_")}
+PUBLIC = {name for name in dir(AsyncInventory) if not name.startswith("_")}
 ASYNC = distinv.InventoryClient
 FACES = {"async": ASYNC, "sync": distinv.sync.InventoryClient, "store": distinv.InventoryStore}
 
-TIMEOUT = ("timeout", inspect.Parameter.KEYWORD_ONLY, None)
 OPTIONS = ("options", inspect.Parameter.VAR_KEYWORD, inspect.Parameter.empty)
 SHARED: dict[str, list[Parameter]] = {
-    "Commands": [TIMEOUT, OPTIONS],
+    "Commands": [OPTIONS],
     "Questions": [OPTIONS],
     "Others": [],
     "Clients": [],
@@ -73,7 +74,7 @@ def shape(function: Any) -> list[Parameter]:
 def returns(face: type, method: Any) -> str:
     """What a method returns, as the page calls it."""
     annotation = str(method.__annotations__["return"])
-    if hasattr(method, "__wrapped__"):  # by a decorator that makes a context manager of it
+    if method.__name__ == "hold":  # A decorator makes a context manager of it.
         annotation = annotation.replace("Iterator", "ContextManager")
     return annotation.removeprefix("Async") if face is ASYNC else annotation
 
@@ -88,7 +89,7 @@ def test_a_method_is_as_it_is_shown(face: type, told: Told) -> None:
     shown = shape(eval(f"(lambda {told.parameters}: None)"))
     assert shape(method) == shown + SHARED[told.group]
     assert returns(face, method) == told.returns
-    hints = get_type_hints(inspect.unwrap(method))
+    hints = get_type_hints(method)
     assert hints.keys() == {"return", *(name for name, *_ in shape(method))}
     assert inspect.getdoc(method)
 
@@ -96,7 +97,7 @@ def test_a_method_is_as_it_is_shown(face: type, told: Told) -> None:
 @pytest.mark.parametrize("face", FACES.values(), ids=FACES)
 def test_the_client_waits_by_await_and_the_others_block(face: type) -> None:
     for name in sorted(PUBLIC):
-        method = inspect.unwrap(getattr(face, name))
+        method = getattr(face, name)
         iterates = str(method.__annotations__["return"]).startswith("AsyncIterator")
         waits = inspect.iscoroutinefunction(method) or iterates
         assert waits == (face is ASYNC), name
@@ -112,11 +113,41 @@ def test_every_method_is_shown() -> None:
 def test_the_options_that_all_take_are_named(group: str, options: Any) -> None:
     title, _ = groups()[group]
     named = title.partition("Each also takes ")[2].strip(".").split(", ")
-    assert sorted(named) == sorted({*get_type_hints(options), "timeout"})
+    assert sorted(named) == sorted(get_type_hints(options))
 
 
-@pytest.mark.parametrize("name", blocking_face.MADE)
-def test_the_blocking_face_is_made_from_the_other(name: str) -> None:
-    """Else run `python tests/inventory/blocking_face.py`."""
-    made = blocking_face.FOLDER / f"{blocking_face.MADE[name]}.py"
-    assert made.read_text("utf-8") == blocking_face.blocking(name)
+def test_every_command_builder_is_exported() -> None:
+    """A function in `api/calls.py` that takes the options of a command belongs in `__all__`."""
+    builders = {
+        name
+        for name, each in inspect.getmembers(calls, inspect.isfunction)
+        if each.__annotations__.get("options") == "Unpack[CommandOptions]"
+    }
+    assert builders == calls.BUILDERS.keys() == {*distinv.calls.__all__} - {"Call"}
+
+
+@pytest.mark.parametrize("face", FACES.values(), ids=FACES)
+def test_every_builder_is_the_method_of_its_name(face: type) -> None:
+    """A builder is named in both classes at the end of its file."""
+    for name, builder in (calls.BUILDERS | asks.BUILDERS).items():
+        assert inspect.unwrap(getattr(face, name)) is builder
+        assert getattr(face, name).__doc__ == builder.__doc__
+
+
+def test_the_blocking_client_has_every_method_of_the_asynchronous_one() -> None:
+    for name in {name for name in dir(ASYNC) if not name.startswith("_")} - {"open", "aclose"}:
+        method = getattr(distinv.sync.InventoryClient, name)
+        if not isinstance(method, property):
+            assert shape(method) == shape(getattr(ASYNC, name))
+            assert not inspect.iscoroutinefunction(method)
+
+
+@pytest.mark.parametrize("face", FACES.values(), ids=FACES)
+def test_an_autospec_mock_checks_the_arguments_of_a_derived_method(face: type) -> None:
+    mock = create_autospec(face, instance=True)
+    mock.ship.return_value = "receipt"
+    result = mock.ship({"MUG": 1}, timeout=1.0)
+    assert (run_now(result) if face is ASYNC else result) == "receipt"
+    mock.ship.assert_called_once_with(lines={"MUG": 1}, timeout=1.0)
+    with pytest.raises(TypeError, match="'lines'"):
+        mock.ship()

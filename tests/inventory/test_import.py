@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from inventory_kit import CheckedStore
+from inventory_kit import CheckedStore, intercept
 
 from distinv.api.calls import Call, put_item, put_location
 from distinv.api.store import InventoryStore
@@ -134,14 +134,15 @@ def test_one_that_is_killed_is_run_again_whole(lives: int, write: Write) -> None
     class Mortal(CheckedStore):
         left = lives
 
-        def _begin(self, call: Call[Any], timeout: float | None) -> Any:
-            begun = super()._begin(call, timeout)
+        def begin(self, begin: Any, call: Call[Any], timeout: float | None) -> Any:
+            begun = begin(call, timeout)
             if self.left == 0:
                 raise Killed
             self.left -= 1
             return begun
 
     with Mortal() as store:
+        intercept(store, "begin", store.begin)
         store.left = 10
         store.put_item("A")
         path = write("sku,quantity\n" + "A,1\n" * 9)
@@ -160,14 +161,15 @@ def test_outages_are_outlasted(write: Write) -> None:
     class Shaky(CheckedStore):
         calls = 0
 
-        def _end(self, begun: Any) -> Any:
-            value = super()._end(begun)
+        def end(self, end: Any, begun: Any) -> Any:
+            value = end(begun)
             self.calls += 1
             if self.calls % 2:
                 raise Unavailable
             return value
 
     with Shaky() as store:
+        intercept(store, "end", store.end)
         store.calls = 1
         store.put_item("A")
         report = store.import_file(write("sku,quantity\n" + "A,1\n" * 9), kind="receive")
@@ -271,13 +273,14 @@ def test_it_ends_at_what_somebody_else_took_meanwhile(write: Write) -> None:
 
         importing = False
 
-        def _begin(self, call: Call[Any], timeout: float | None) -> Any:
+        def begin(self, begin: Any, call: Call[Any], timeout: float | None) -> Any:
             if self.importing:
                 self.importing = False
                 self.ship({"A": self.available("A")})
-            return super()._begin(call, timeout)
+            return begin(call, timeout)
 
     with Sold() as store:
+        intercept(store, "begin", store.begin)
         for sku in "AB":
             store.put_item(sku)
         store.receive({"A": 5, "B": 50})
@@ -319,13 +322,14 @@ def test_who_imports_at_the_same_time_creates_the_rest_together(write: Write) ->
 
         importing = True
 
-        def _begin(self, call: Call[Any], timeout: float | None) -> Any:
+        def begin(self, begin: Any, call: Call[Any], timeout: float | None) -> Any:
             if self.importing:
                 self.importing = False
                 self.execute([put_item(f"{number}") for number in range(50)])
-            return super()._begin(call, timeout)
+            return begin(call, timeout)
 
     with Shared() as store:
+        intercept(store, "begin", store.begin)
         rows = "".join(f"{number},1\n" for number in range(100))
         report = store.import_file(write("sku,on_hand\n" + rows), kind="set")
         assert (report.applied, store.digest().seq) == (100, 3)  # theirs, all, levels

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from distinv import InventoryStore, PermissionDenied
+from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
 
 
@@ -28,7 +29,7 @@ def write(folder: Path, *lines: str) -> Path:
 
 
 def test_one_line_for_another_place_stops_all(store: InventoryStore, tmp_path: Path) -> None:
-    store._claims = make_claims("kim", "warehouse", locations=["south"])
+    backend_of(store).claims = make_claims("kim", "warehouse", locations=["south"])
     lines = ["sku,quantity,location", *["MUG,1,south"] * 1_200, "MUG,1,north"]
     path = write(tmp_path, *lines)
     for report in (
@@ -46,7 +47,7 @@ def test_one_line_for_another_place_stops_all(store: InventoryStore, tmp_path: P
 def test_who_may_not_change_the_catalogue_creates_nothing(
     store: InventoryStore, tmp_path: Path
 ) -> None:
-    store._claims = make_claims("kim", "warehouse")
+    backend_of(store).claims = make_claims("kim", "warehouse")
     path = write(tmp_path, "sku,on_hand,location", "MUG,3,south", "CUP,1,south", "MUG,2,west")
     report = store.import_file(path, kind="set", create=True)
     assert (report.applied, [error.line for error in report.errors]) == (0, [3, 4])
@@ -58,6 +59,6 @@ def test_who_may_not_change_the_catalogue_creates_nothing(
 def test_without_the_right_nothing_is_looked_at(
     store: InventoryStore, kind: str, tmp_path: Path
 ) -> None:
-    store._claims = make_claims("kim", "read")
+    backend_of(store).claims = make_claims("kim", "read")
     with pytest.raises(PermissionDenied, match="needs the right"):
         store.import_file(tmp_path / "nowhere.csv", kind=kind)

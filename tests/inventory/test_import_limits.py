@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from distinv.api.backend import Backend
 from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest
 from distinv.files import workbook
@@ -164,7 +165,7 @@ def test_import_parses_only_in_run_blocking(
     parsed: list[bool] = []
     read = Marks.read
 
-    def run_blocking(store: InventoryStore, work: Any) -> Any:
+    async def run_blocking(backend: Backend, work: Any) -> Any:
         in_worker.append(True)
         try:
             return work()
@@ -175,7 +176,7 @@ def test_import_parses_only_in_run_blocking(
         parsed.append(in_worker[-1])
         return read(marks, text)
 
-    monkeypatch.setattr(InventoryStore, "_run_blocking", run_blocking)
+    monkeypatch.setattr(Backend, "run_blocking", run_blocking)
     monkeypatch.setattr(Marks, "read", recorded)
     assert imported(tmp_path, HEAD + "MUG,12.00").applied == 1
     assert set(parsed) == {True}

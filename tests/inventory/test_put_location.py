@@ -15,6 +15,7 @@ from distinv import (
     UnknownItem,
     calls,
 )
+from distinv.client.backend import ClientBackend
 from distinv.inventory.protocol.commands import OPERATION_SINCE, Command, EnsureLocation
 from distinv.inventory.protocol.refusals import Reason, error_of
 from distinv.testing import MemoryCluster, jumping_clock
@@ -76,25 +77,27 @@ def test_put_item_keeps_what_is_not_given(store: CheckedStore) -> None:
     assert {name: getattr(item, name) for name in given} == given
 
 
-class OldLeader(CheckedStore):
-    """Cannot decode the operation, as a server of protocol 2."""
+@pytest.mark.anyio
+async def test_sellable_none_works_with_a_leader_that_cannot_decode_it(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    begin = ClientBackend.begin
 
-    def _command(self, call: Any, timeout: float | None) -> Any:
+    async def begin_in_protocol_2(backend: ClientBackend, call: Any, timeout: float | None) -> Any:
         if any(isinstance(each, EnsureLocation) for each in call.operations):
             raise InvalidRequest(str(error_of(Reason.NO_COMMAND)))
-        return super()._command(call, timeout)
+        return await begin(backend, call, timeout)
 
-
-def test_sellable_none_works_with_a_leader_that_cannot_decode_it() -> None:
-    with OldLeader() as store:
-        store.put_location("damaged", sellable=False)
-        assert not store.put_location("damaged", sellable=None).sellable
+    monkeypatch.setattr(ClientBackend, "begin", begin_in_protocol_2)
+    async with MemoryCluster(1) as cluster, cluster.client() as shop:
+        await shop.put_location("damaged", sellable=False)
+        assert not (await shop.put_location("damaged", sellable=None)).sellable
         ops = [calls.put_location("closed", sellable=False)]
         ops += [calls.put_location(name, sellable=None) for name in ("closed", "damaged", "new")]
-        store.execute(ops, idempotency_key="start")
-        assert store.execute(ops, idempotency_key="start").replayed
+        await shop.execute(ops, idempotency_key="start")
+        assert (await shop.execute(ops, idempotency_key="start")).replayed
         expected = {"closed": False, "damaged": False, "main": True, "new": True}
-        assert settings(store.list_locations()) == expected
+        assert settings(await shop.list_locations()) == expected
 
 
 @pytest.mark.anyio
@@ -120,5 +123,6 @@ async def test_put_location_over_partitions(
         for each in shop.partitions:
             expected = {"damaged": False, "main": True, "new": True}
             assert settings(await each.list_locations()) == expected
-        with pytest.warns(LocationReopenedWarning):
+        with pytest.warns(LocationReopenedWarning) as caught:
             assert (await shop.put_location("damaged")).sellable
+        assert [each.filename for each in caught] == [__file__]

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
-from inventory_kit import CheckedStore
+from inventory_kit import CheckedStore, intercept
 
 from distinv.errors import NoLeader, OutcomeUnknown, ReservationClosed, ReservationExpired
+from distinv.inventory.protocol.queries import AskCounts, AskReservations
 
 MINUTE_US = 60 * 1_000_000
 
@@ -41,18 +44,17 @@ def test_every_command_about_a_reservation_tells_how_it_is_now(shop: CheckedStor
     assert [(each.state, each.replayed) for each in states] == [("fulfilled", True)] * 3
 
 
-def test_what_was_applied_is_not_called_unavailable(
-    shop: CheckedStore, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_what_was_applied_is_not_called_unavailable(shop: CheckedStore) -> None:
     """That would say that it was not: the caller would reserve again, with another key."""
 
-    def unreadable(*_: object, **options: object) -> None:
-        raise NoLeader("nobody leads just now")
+    def unreadable(ask: Any, asked: Any) -> Any:
+        if isinstance(asked.query, AskReservations | AskCounts):
+            raise NoLeader("nobody leads just now")
+        return ask(asked)
 
     shop.reserve({"A": 1}, idempotency_key="cart-7")
     shop.open_count(idempotency_key="monday")
-    monkeypatch.setattr(shop, "get_reservation", unreadable)
-    monkeypatch.setattr(shop, "get_count", unreadable)
+    intercept(shop, "ask", unreadable)
     with pytest.raises(OutcomeUnknown, match=r"was applied then.*nobody leads") as unknown:
         shop.reserve({"A": 1}, idempotency_key="cart-7")
     assert unknown.value.idempotency_key == "cart-7"

@@ -13,6 +13,8 @@ from inventory_kit import CheckedStore, Log, outcome
 
 from distinv import ItemNotEmpty, LowStock, Rejected, StaleVersion, UnknownItem, calls
 from distinv.api import asks
+from distinv.api.backend import backend_of
+from distinv.api.binding import run_now
 from distinv.api.stock_copy import StockCopy
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.wire.batch import Agreement
@@ -65,7 +67,7 @@ def test_a_new_scale_converts_the_reorder_point(
     change = next(mill.watch(after=item.version - 1))
     assert (change.kind, change.subject) == ("put_item", item)
     copy = StockCopy()
-    copy.apply(mill._ask(asks.history((0, 0), 100), {}))
+    copy.apply(run_now(backend_of(mill).ask(asks.history((0, 0), 100))))
     assert copy.reorder_points == {"FLOUR": expected}
 
 

@@ -9,23 +9,23 @@ from typing import Any
 
 import anyio
 
-from distinv import InventoryClient
 from distinv.cli.main import main
+from distinv.client.backend import ClientBackend
 
 steps_left = int(sys.argv[1])
-send = InventoryClient._command
+send = ClientBackend.send
 one_at_a_time = anyio.Lock()
 
 
-async def command(client: InventoryClient, call: Any, timeout: float | None) -> Any:
+async def command(backend: ClientBackend, call: Any, timeout: float | None) -> Any:
     global steps_left
     async with one_at_a_time:
-        value = await send(client, call, timeout)
+        value = await send(backend, call, timeout)
         steps_left -= 1
         if not steps_left:
             os.kill(os.getpid(), signal.SIGKILL)
         return value
 
 
-InventoryClient._command = command
+ClientBackend.send = command
 sys.exit(main(sys.argv[2:]))

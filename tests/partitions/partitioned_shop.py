@@ -7,6 +7,7 @@ from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
 from distinv import PartitionedClient, calls
+from distinv.api.backend import backend_of
 from distinv.partitions.routing import partition_number
 from distinv.testing import MemoryCluster
 
@@ -46,17 +47,17 @@ async def stock(shop: PartitionedClient) -> list[tuple[int, int]]:
 
 def before(shop: PartitionedClient, sku: str, kind: type, act: Callable[[], Any]) -> None:
     """Act once, before the next operation of this kind is sent to the partition of `sku`."""
-    client = shop.partition(sku)
-    send = client._command
+    backend = backend_of(shop.partition(sku))
+    send = backend.send
 
     async def command(call: Any, timeout: float | None) -> Any:
         if isinstance(call.operations[0], kind):
-            del client._command
+            del backend.send
             if isinstance(acting := act(), Awaitable):
                 await acting
         return await send(call, timeout)
 
-    client._command = command
+    backend.send = command
 
 
 def cut(cluster: MemoryCluster) -> None:

@@ -24,6 +24,7 @@ from partitioned_shop import (
 )
 
 from distinv import ConfigError, InsufficientStock, PartitionedClient
+from distinv.api.backend import backend_of
 from distinv.inventory.protocol.commands import Commit, Fulfill
 from distinv.inventory.protocol.queries import AskReservations
 from distinv.partitions import abandoned
@@ -53,24 +54,24 @@ async def try_an_order(shop: PartitionedClient) -> None:
 
 
 def scanner(shop: PartitionedClient) -> AbandonedOrders:
-    return AbandonedOrders(lambda: shop._requests(None), shop._layout)
+    return AbandonedOrders(lambda: backend_of(shop).requests(None), backend_of(shop).layout)
 
 
 @asynccontextmanager
 async def questions_to(shop: PartitionedClient, sku: str) -> AsyncIterator[list[Any]]:
     """The answers to questions about reservations."""
-    client, answers = shop.partition(sku), []
-    ask = client._ask
+    backend, answers = backend_of(shop.partition(sku)), []
+    ask = backend.ask
 
-    async def record(question: Any, options: Any) -> Any:
-        answer = await ask(question, options)
+    async def record(question: Any) -> Any:
+        answer = await ask(question)
         if isinstance(question.query, AskReservations):
             answers.append(answer)
         return answer
 
-    client._ask = record
+    backend.ask = record
     yield answers
-    del client._ask
+    del backend.ask
 
 
 def test_two_scans_are_further_apart_than_an_order_may_take() -> None:

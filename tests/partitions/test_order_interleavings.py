@@ -27,6 +27,8 @@ from distinv import (
     Unavailable,
     calls,
 )
+from distinv.api.backend import backend_of
+from distinv.api.binding import run_now
 from distinv.inventory.protocol.commands import Fulfill
 from distinv.partitions.finishing import finish_all
 from distinv.partitions.ordering import Order
@@ -85,16 +87,16 @@ class Process:
 
 class FakeClient:
     def __init__(self, store: InventoryStore, process: Process) -> None:
-        self._store, self._process = store, process
+        self._store, self._process = backend_of(store), process
 
-    async def _compatible_command(self, call: Any, timeout: float) -> Any:
+    async def send(self, call: Any, timeout: float) -> Any:
         risk = 4 if isinstance(call.operations[0], Fulfill) else 1  # few calls get this far
         return await self._process.request(
-            lambda: self._store._command(call, None), OutcomeUnknown, risk
+            lambda: run_now(self._store.send(call, None)), OutcomeUnknown, risk
         )
 
-    async def _ask(self, ask: Any, options: Any) -> Any:
-        return await self._process.request(lambda: self._store._ask(ask, {}), NoServer)
+    async def ask(self, ask: Any) -> Any:
+        return await self._process.request(lambda: run_now(self._store.ask(ask)), NoServer)
 
 
 class RightLayout:

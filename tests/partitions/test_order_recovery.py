@@ -16,6 +16,7 @@ from distinv import (
     Unavailable,
     calls,
 )
+from distinv.api.backend import backend_of
 from distinv.inventory.protocol.commands import Commit, Fulfill, Receive, Reserve
 from distinv.testing import MemoryCluster, jumping_clock
 
@@ -29,19 +30,19 @@ def anyio_backend() -> tuple[str, dict[str, Any]]:
 
 def answer_at_deadline(shop: PartitionedClient, sku: str, kind: type, *, lost: bool) -> None:
     """The next operation of this kind is applied, and uses up the time of its call."""
-    client = shop.partition(sku)
-    send = client._command
+    backend = backend_of(shop.partition(sku))
+    send = backend.send
 
     async def command(call: Any, timeout: float) -> Any:
         answer = await send(call, timeout)
         if isinstance(call.operations[0], kind):
-            del client._command
+            del backend.send
             await anyio.sleep(timeout + 0.001)  # on the clock that jumps
             if lost:
                 raise OutcomeUnknown
         return answer
 
-    client._command = command
+    backend.send = command
 
 
 @pytest.mark.parametrize("twin_decides", [True, False])

@@ -11,6 +11,7 @@ import pytest
 from partitioned_shop import SKUS, A, B, C, client_of, cut, memory_clusters, stocked
 
 from distinv import ConfigError, InvalidLocation, InventoryStore, PartitionedClient, Unavailable
+from distinv.api.backend import backend_of
 from distinv.partitions.routing import LAYOUT_SKU, partition_number
 from distinv.testing import MemoryCluster
 
@@ -129,13 +130,13 @@ async def test_a_client_that_changes_its_cluster_during_a_read_is_checked_again(
         MemoryCluster(1, name="shop-2") as empty,
         empty.client() as moved,
     ):
-        client = shop.partition(B)
+        backend = backend_of(shop.partition(B))
 
         async def ask(*arguments: Any) -> Any:
-            client._cluster_id = moved._cluster_id
-            return await moved._ask(*arguments)
+            backend.cluster_id = backend_of(moved).cluster_id
+            return await backend_of(moved).ask(*arguments)
 
-        client._ask = ask
+        backend.ask = ask
         with pytest.raises(ConfigError, match="'shop-2' is empty"):
             await shop.list_levels()
 
@@ -144,14 +145,14 @@ async def test_a_client_that_changes_its_cluster_during_a_read_is_checked_again(
 async def test_an_interrupted_creation_is_completed(sent: int) -> None:
     async with memory_clusters() as clusters:
         async with client_of(clusters) as crashing:
-            put, steps = crashing._layout._put, iter(range(sent))
+            put, steps = backend_of(crashing).layout._put, iter(range(sent))
 
             async def put_until_crash(*arguments: Any, **options: Any) -> Any:
                 if next(steps, None) is None:
                     raise Unavailable
                 return await put(*arguments, **options)
 
-            crashing._layout._put = put_until_crash
+            backend_of(crashing).layout._put = put_until_crash
             with pytest.raises(Unavailable):
                 await crashing.put_item(A)
         async with client_of(clusters) as shop:

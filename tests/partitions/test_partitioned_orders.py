@@ -17,6 +17,7 @@ from distinv import (
     UnknownItem,
     new_key,
 )
+from distinv.api.backend import backend_of
 from distinv.credentials import make_claims
 from distinv.inventory.protocol.commands import Commit, Fulfill, Release, Ship
 from distinv.wire.keyring import make_credential
@@ -29,7 +30,7 @@ async def test_an_order_within_one_partition_is_one_command() -> None:
         seq = (await shop.level(B)).as_of
         cut(clusters[0])
         cut(clusters[2])
-        shop.partition(B)._ask = None  # any question would fail
+        backend_of(shop.partition(B)).ask = None  # any question would fail
         receipt = await shop.ship({B: 1})
         assert receipt.seq == seq + 1
         assert await shop.resolve(receipt.idempotency_key) == receipt

@@ -6,6 +6,7 @@ import anyio
 import pytest
 
 from distinv import InventoryClient, new_key
+from distinv.api.backend import backend_of
 from distinv.api.calls import Call
 from distinv.credentials.key_file import key_print
 from distinv.errors import InvalidRequest
@@ -122,7 +123,7 @@ async def test_it_hears_what_the_leader_refuses() -> None:
         await inventory.receive({"MUG": 100})
         network.closed = (await cluster.leader()).address
         await _sell(inventory, 1)
-        begun = await inventory._begin(_NewerCall((), None, lambda *_: None), None)
+        begun = await backend_of(inventory).begin(_NewerCall((), None, lambda *_: None), None)
         with pytest.raises(InvalidRequest):
-            await inventory._end(begun)
+            await backend_of(inventory).end(begun)
         await _sell(inventory, 1)

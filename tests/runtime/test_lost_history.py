@@ -23,6 +23,7 @@ from distinv import (
     WatchCompacted,
     calls,
 )
+from distinv.api.backend import backend_of
 from distinv.cli.diagnosis import diagnose
 from distinv.inventory.apply import machine
 from distinv.inventory.protocol.commands import session_key
@@ -186,7 +187,7 @@ class TestSharedLog:
             for _ in range(4):
                 async with site.client() as till:
                     await till.ship({"MUG": 1})
-                    keys.append(session_key(till._opened().session.session, 1))
+                    keys.append(session_key(backend_of(till).opened().session.session, 1))
             await go_back(site, backup)
             async with site.client() as fresh:
                 for key in keys:

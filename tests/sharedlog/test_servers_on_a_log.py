@@ -20,6 +20,7 @@ from distinv import (
     StorageError,
     new_key,
 )
+from distinv.api.backend import backend_of
 from distinv.api.calls import together
 from distinv.cli.diagnosis import diagnose
 from distinv.cli.status import show
@@ -424,11 +425,11 @@ async def test_the_largest_command_fits_a_record_and_a_larger_one_is_refused():
         count = records.COMMAND_BYTES_MAX * 100 // len(command(100).encode())
         async with anyio.create_task_group() as group:
             for _ in range(3):
-                group.start_soon(client._command, command(count), None)
+                group.start_soon(backend_of(client).send, command(count), None)
         largest = max(len(each.payload) for each in service.logs["shop"].records)
         assert 980_000 < largest <= 1_000_000
         with pytest.raises(InvalidRequest, match="at most 990000 bytes"):
-            await client._command(command(count + 2), None)
+            await backend_of(client).send(command(count + 2), None)
 
 
 async def test_nobody_votes_or_leads():

@@ -18,6 +18,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
 from starlette.routing import Route
 
+from distinv.api.backend import backend_of
 from distinv.client.client import InventoryClient
 from distinv.client.live import LiveStock
 from distinv.credentials import CREDENTIAL_PREFIX, Claims
@@ -115,7 +116,7 @@ class Site:
             if token is None:
                 self._own_rights.check(visit.request.scope, visit.headers)
             async with self._access.client(None if token is None else f"Bearer {token}") as client:
-                claims = client._claims if token is None else await self._confirm(client)
+                claims = backend_of(client).claims if token is None else await self._confirm(client)
                 visit.admit(client, claims, signed_in=token is not None)
                 response = await view(visit)
                 if response.status_code == 303:

@@ -1,0 +1,55 @@
+"""Helpers that derive a method from a function, so that its signature is written only once.
+
+A derived method is an ordinary function with the name, signature and docstring of its source.
+Type checkers get the signature through `ParamSpec`; `help`, Sphinx and `mock` read `__signature__`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from functools import update_wrapper
+from inspect import Parameter, Signature, signature
+from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+Method: TypeAlias = Callable[Concatenate[Any, P], T]
+AsyncMethod: TypeAlias = Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]
+
+
+def described_as(source: Callable[..., Any], method: Callable[..., Any], returns: str) -> Any:
+    """Return `method` with the name, docstring and parameters of `source`, and this result."""
+    update_wrapper(method, source)
+    shown = signature(source)
+    parameters = {"self": Parameter("self", Parameter.POSITIONAL_OR_KEYWORD), **shown.parameters}
+    vars(method)["__signature__"] = Signature([*parameters.values()], return_annotation=returns)
+    method.__annotations__ = source.__annotations__ | {"return": returns}
+    return method
+
+
+def value_type(builder: Callable[..., Any]) -> str:
+    """Return the annotation `T` of a function that returns `Call[T]` or `Ask[T]`."""
+    returns: str = builder.__annotations__["return"]
+    return returns.partition("[")[2].removesuffix("]")
+
+
+def blocking(method: AsyncMethod[P, T]) -> Method[P, T]:
+    """Derive the method of a blocking class, whose backend blocks instead of suspending."""
+
+    def run(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return run_now(method(self, *args, **kwargs))
+
+    derived: Method[P, T] = described_as(method, run, method.__annotations__["return"])
+    return derived
+
+
+def run_now(coroutine: Coroutine[Any, Any, T]) -> T:
+    """Run a coroutine that never suspends, without an event loop, and return its value."""
+    try:
+        coroutine.send(None)
+    except StopIteration as stop:
+        value: T = stop.value
+        return value
+    coroutine.close()
+    raise AssertionError("the backend of a blocking inventory must not suspend")
