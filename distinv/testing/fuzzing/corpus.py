@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from datetime import UTC, datetime
-from functools import cache
+from functools import cache, partial
+from random import Random
 from typing import Any
 
 from attrs import define, field
@@ -14,6 +14,8 @@ from distinv.api.asks import Ask
 from distinv.api.calls import Call
 from distinv.errors import BadDatagram
 from distinv.testing.fuzzing.scene import start_cluster, start_server, tight_network
+from distinv.testing.reference.model import Operation, ReferenceModel, build
+from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.virtual_hosts import Client
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire import messages
@@ -105,75 +107,71 @@ def captured_seal() -> Seal:
     return seal_for(tight_network(1, sealed=True).key, server=True)
 
 
+_BEGINNING: tuple[Operation, ...] = (
+    ("put_location", {"name": "shelf"}),
+    ("put_item", {"sku": "apple", "attributes": {"colour": "red", "n": 3, "x": None}}),
+    ("put_item", {"sku": "bolt", "unit": "kg", "scale": 3}),
+    ("receive", {"lines": {"apple": 7, "bolt": 3}, "reference": "PO-1", "note": "first"}),
+    ("set_thresholds", {"sku": "apple", "reorder_point": 50}),
+    ("reserve", {"lines": {"apple": 2, "bolt": 1}, "ttl": 0.2, "reference": "cart-1"}),
+)
+"""The drawn commands name neither "apple" nor the main location, so tests can rely on those."""
+
+
+@cache
 def work() -> list[Call[Any]]:
-    """One of each command, some of which are refused."""
-    receive = calls.receive({"apple": 7, "bolt": 3}, reference="PO-1", note="first", reason="new")
+    """Return commands that fill every table: each operation at least once, and some rejections."""
+    model, draw = ReferenceModel(), Draw(Random(0), ("bolt", "Äpfel"), ("shelf", "van"), (3_600,))
+    steps = [*_BEGINNING]
+    for step in steps:
+        model.execute([step])
+    model.pass_time(1)
+    model.pass_time(1_000_000)  # No drawn command should depend on the reservation that expires.
+    for name in COMMANDS:
+        kinds = [_kind((name, draw.arguments(name, model.state))) for _ in range(30)]
+        for kind in dict.fromkeys(kinds):
+            steps += model.example(name, draw, partial(_is_of, kind))
     return [
-        calls.put_location("shelf"),
-        calls.put_item("apple", name="Apple", attributes={"colour": "red", "n": 3, "x": None}),
-        calls.put_item("bolt", unit="kg", scale=3, if_version=0),
-        calls.put_item("Äpfel"),
-        receive,
-        calls.receive({"apple": 2}, idempotency_key="order-7"),
-        calls.ship({"apple": 1}, occurred_at=datetime(2024, 1, 2, tzinfo=UTC)),
+        *(build([step]) for step in steps),
+        calls.receive({"apple": 9}, idempotency_key="order-7"),
+        calls.put_location("attic"),
+        calls.transfer({"apple": 2}, source="main", destination="attic"),
         calls.ship({"apple": 100_000}),
-        calls.adjust("bolt", -1, reason="lost"),
-        calls.set_on_hand("bolt", 5, force=True),
-        calls.set_on_hand("bolt", 5, if_version=99),
-        calls.transfer({"apple": 2}, source="main", destination="shelf"),
-        calls.execute([calls.receive({"bolt": 4}), calls.ship({"bolt": 2})]),
+        calls.set_on_hand("apple", 5, if_version=999),
         calls.delete_location("nowhere"),
-        calls.delete_item("Äpfel"),
-        calls.set_thresholds("apple", reorder_point=50),
-        calls.reserve({"apple": 2, "bolt": 1}, ttl=0.2, reference="cart-1"),
         calls.reserve({"apple": 1}, ttl=3_600, idempotency_key="cart-2"),
-        calls.reserve({"apple": 1}),
-        calls.reserve({"apple": 1}),
-        calls.extend(2, ttl=7_200),
-        calls.commit(2),
-        calls.fulfill(2),
-        calls.fulfill(2),
-        calls.release(3),
-        calls.open_count(),
-        calls.record_count(1, {"apple": 3, "bolt": 0}),
-        calls.apply_count(1),
-        calls.apply_count(1, on_shortage="release_held"),
-        calls.open_count(location="shelf"),
-        calls.discard_count(2),
         calls.reserve({"apple": 1}, ttl=0.2),
-        calls.reverse(9),
-        calls.reverse(9),
-        calls.put_location("shelf", sellable=None),
-        *(calls.receive({"apple": 1}) for _ in range(20)),
+        calls.execute([calls.receive({"apple": 4}), calls.ship({"apple": 2})]),
+        *(calls.receive({"apple": 1}) for _ in range(10)),
     ]
 
 
+def _kind(operation: Operation) -> type:
+    """One builder may encode several operations, depending on its arguments."""
+    return type(build([operation]).operations[0])
+
+
+def _is_of(kind: type, operation: Operation) -> bool:
+    return _kind(operation) is kind
+
+
 def questions() -> list[Ask[Any]]:
+    """Return each query at least once."""
+    state, draw = ReferenceModel().state, Draw(Random(0), ("apple",), ("main",))
     return [
         asks.level("apple"),
-        asks.levels([("apple", "main"), ("bolt", "main")]),
-        asks.get_item("apple"),
+        *(getattr(asks, name)(**draw.arguments(name, state)) for name in QUERIES),
         asks.get_item("nothing"),
-        asks.list_items(prefix="a"),
-        asks.list_locations(),
-        asks.list_levels(location="main", below=10),
-        asks.available("apple"),
         asks.ledger(sku="apple", limit=3),
+        asks.list_reservations(reference="cart-1"),
         asks.resolve("order-7"),
-        asks.digest(),
-        asks.get_reservation(1),
-        asks.list_reservations("committed"),
-        asks.list_reservations(reference="cart-1", newest_first=True),
-        asks.get_count(1),
-        asks.list_counts(),
-        asks.list_low_stock(),
         asks.history((3, 0), 10),
         asks.unknown(["apple", "nothing"], ["main"]),
     ]
 
 
 def _sorted_out(datagrams: Iterable[bytes], seal: Seal) -> Corpus:
-    corpus = Corpus()
+    corpus = Corpus(commands=[*dict.fromkeys(call.encode() for call in work())])
     counts: dict[type, int] = {}
     streams: dict[tuple[int, int, int], StreamReader] = {}
     nexts: dict[tuple[int, int, int], int] = {}
@@ -208,8 +206,6 @@ def _keep(corpus: Corpus, body: bytes, counts: dict[type, int]) -> bool:
         return False
     corpus.messages.append(body)
     match message:
-        case messages.Request(command=command) if command:
-            corpus.commands.append(command)
         case messages.Query(query=query):
             corpus.queries.append(query)
         case messages.Reply(result=result):
