@@ -1,50 +1,217 @@
-"""Seeds that have failed once, each with what it was."""
+"""Failures that the simulator once reported, each as a scripted situation that needs no luck."""
 
 from __future__ import annotations
 
-import pytest
+from collections.abc import Callable
+from typing import Any
+from unittest.mock import Mock
 
-from distinv.testing.simulator.plan import draw_plan
+import pytest
+from attrs import evolve
+
+from distinv.client.open_calls import Completion
+from distinv.errors import OutcomeUnknown
+from distinv.testing.simulator.drawing import MS
+from distinv.testing.simulator.faults import ChangeKey
+from distinv.testing.simulator.plan import Plan, draw_plan
+from distinv.testing.simulator.servers import SimServer
+from distinv.testing.simulator.shared_log import LogSimulation
 from distinv.testing.simulator.simulation import EVENTS_MAX, Simulation, Spinning, simulate
+from distinv.testing.simulator.stage import Schedule, Stage, Story
 from distinv.testing.simulator.world import World
 
-SEEDS = {
-    500254: "a session kept the time of a key that was used again, where somebody waited for it",
-    2001003: "the same, and one server only was asked",
-    500079: "what was reserved expired late: a server that stayed broken led, with a slow clock",
-    500419: "an id whose disk was lost still voted; two servers were promoted, and stayed broken",
-    500727: "one disk was rotten when the other two voters were removed: nobody was left",
-    501064: "two of five disks were rotten when the voters became three, with both of them",
-    709575624454989: "two of three were removed on request, and the third stayed deaf",
-    464555377523215: "leaders on slow disks left for one slow write, or to take in one server",
-    1797898416669: "the vote of a sound server went to one whose disk had just gone",
-    1797904415097: "on slow disks two servers refused the leader, one after the other",
-    1797916925520: "a leader that woke up gave its vote to a server that had gone meanwhile",
-    1797916927476: "a leader that heard nobody any more gave a vote to a server that had just gone",
-    1797929574906: "the disk of who was to take the only vote was left broken",
-    1797929100146: "what a watcher had missed was more than the queue of its link may hold",
-    1797940361100: "two of five disks stopped just before the voters became three, with both",
-    1797941741328: "a late answer to a client's earlier life was taken for a refused key",
-    1797943150352: "the only voter was to hand its vote to a server that was left deaf",
-    1797943151256: "the only server of a cluster that was not born yet was left flapping",
-    1797945299142: "a new disk was given the next key only, while clients still had the one before",
-    1798165675767: "redirects to a slow leader used a command's attempts up before its deadline",
-    179818517800389: "the simulated client repeated its last command, and took no turn to send it",
-    179818894005317: "a learner's disk rotted after a voter's, and it became one of three voters",
-    1797908952697: "who watched at a server whose disk stood still heard of nothing any more",
+CALM = {
+    "born": True,
+    "late": (),
+    "faults": (),
+    "election": "bully",
+    "loss": 0.0,
+    "duplicate": 0.0,
+    "cancel": 0.0,
+    "delay_us": 100,
+    "sync_us": 1 * MS,
+    "slow_disk": -1,
+    "skew_us": 0,
+    "clients": 1,
+    "callers": 1,
+    "think_us": 20 * MS,
+    "duration_us": 100 * MS,
+    "tight": False,
+    "evict_us": 600_000 * MS,
+    "heal_all": False,
 }
 
 
-@pytest.mark.parametrize("seed", SEEDS)
-def test_a_seed_that_failed_passes(seed: int) -> None:
-    assert simulate(seed).failure == "", SEEDS[seed]
+def calm_plan(servers: int, **settings: Any) -> Plan:
+    return evolve(draw_plan(1), servers=servers, **{**CALM, **settings})
 
 
-def test_a_run_with_slow_disks_may_have_more_events(monkeypatch) -> None:
-    """Seed 1797896527588: it lasts longer, and an election that says much was taken for a spin."""
-    plan = draw_plan(3)
-    quick, slow = (Simulation(3, each) for each in (plan, plan.with_slow_disks(1_000_000)))
+def calm(servers: int, **settings: Any) -> Simulation:
+    """Return a run without faults that has not begun. Its first servers are the voters."""
+    plan = calm_plan(servers, **settings)
+    return (LogSimulation if plan.shared_log else Simulation)(0, plan)
+
+
+def running(servers: int, **settings: Any) -> Simulation:
+    """Return a run in which every server has applied commands."""
+    run = calm(servers, **settings)
+    for process in [*run.servers, *run.clients]:
+        process.start()
+    wait(run, lambda: all(server.applied > 5 for server in run.servers))
+    return run
+
+
+def wait(run: Simulation, condition: Callable[[], bool]) -> None:
+    assert run.world.run_until(run.world.now + 5_000 * MS, condition)
+
+
+def let_pass(run: Simulation, duration_us: int) -> None:
+    run.world.run_until(run.world.now + duration_us, lambda: False)
+
+
+def learner_of(run: Simulation) -> SimServer:
+    (learner,) = [each for each in run.servers if each.node_id not in run.stake.sets()[-1]]
+    return learner
+
+
+# --- in the servers -------------------------------------------------------------------------------
+
+
+def with_unrecorded_snapshot(**settings: Any) -> tuple[Simulation, SimServer, Mock]:
+    """Return a run, a server whose disk has stalled since it fetched a snapshot, and its fetches.
+
+    If it began another one now, a crash would leave a store that its journal does not explain.
+    """
+    run = running(2, keep=3, think_us=100 * MS, **settings)
+    server = run.servers[1]
+    server.lose_disk()
+    begin = server._snapshots.begin = Mock(wraps=server._snapshots.begin)
+    let_pass(run, 1_000 * MS)
+    server.start()
+    wait(run, lambda: begin.called)
+    server.disk.stall(run.world.now + 2_000 * MS)
+    wait(run, lambda: server.applied > 5)
+    return run, server, begin
+
+
+def test_follower_fetches_no_second_snapshot_until_its_journal_records_the_first() -> None:
+    run, server, _ = with_unrecorded_snapshot()
+    maintenance, leader = server.engine._maintenance, run.servers[0].node_id
+    maintenance.want(leader, server.now)
+    assert maintenance.fetch.source is None
+    let_pass(run, 2_100 * MS)
+    maintenance.want(leader, server.now)
+    assert maintenance.fetch.source == leader
+
+
+def test_relay_fetches_no_second_snapshot_until_its_journal_records_the_first() -> None:
+    run, server, begin = with_unrecorded_snapshot(shared_log=True)
+    server.pause(run.world.now + 1_000 * MS)
+    let_pass(run, 1_800 * MS)
+    assert begin.call_count == 1
+    wait(run, lambda: begin.call_count == 2)
+
+
+# --- progress is demanded only where it is possible -----------------------------------------------
+
+
+@pytest.mark.parametrize(("servers", "removed"), [(3, 2), (5, 1), (2, 1)])
+def test_all_servers_heal_if_pending_removals_could_leave_a_broken_majority(
+    servers: int, removed: int
+) -> None:
+    """With two servers, the only voter is removed and the learner takes its place."""
+    run = calm(servers)
+    assert len(run.stake.choose_quorum()) < servers
+    for server in run.servers[:removed]:
+        run.stake.change_vote(server, votes=False)
+    assert run.stake.choose_quorum() == run.servers
+
+
+def test_only_server_heals_before_the_cluster_is_born() -> None:
+    run = calm(1, born=False)
+    assert run.stake.choose_quorum() == run.servers
+
+
+def test_learner_keeps_its_disk_while_it_may_replace_a_removed_voter() -> None:
+    run = running(4)
+    assert run.stake.may_lose(learner_of(run))
+    run.stake.change_vote(run.servers[0], votes=False)
+    assert not run.stake.may_lose(learner_of(run))
+
+
+def test_no_voter_is_removed_while_the_leader_counts_on_a_lost_disk() -> None:
+    run = running(4)
+    run.stake.lose(learner_of(run))
+    assert not run.stake.may_remove(run.servers[0])
+    wait(run, lambda: run.stake.may_remove(run.servers[0]))
+
+
+def test_disk_of_a_learner_does_not_rot_if_it_could_be_the_second_of_three_voters() -> None:
+    run = running(6, evict_us=300 * MS)
+    assert run.stake.may_lose(learner_of(run), rots=True)
+    assert run.servers[0].disk.rot(0.0)
+    assert not run.stake.may_lose(learner_of(run), rots=True)
+
+
+# --- slow disks -----------------------------------------------------------------------------------
+
+
+def test_run_with_slow_disks_may_have_more_events(monkeypatch: pytest.MonkeyPatch) -> None:
+    quick, slow = calm(3), calm(3, sync_us=1_000 * MS)
     monkeypatch.setattr(World, "events", EVENTS_MAX + 1)
     slow.check_spinning()
     with pytest.raises(Spinning):
         quick.check_spinning()
+
+
+def test_run_with_slow_disks_waits_five_times_as_long() -> None:
+    """Two servers that refuse the leader, one after the other, take more than three times."""
+
+    def late(stage: Stage) -> Story:
+        yield stage.until("it is late", lambda: stage.world.now > 450 * MS, within_us=100 * MS)
+
+    schedule = Schedule("late", late, 1, ())
+    assert simulate(0, plan=calm_plan(1), schedule=schedule).failure.startswith("situation")
+    assert simulate(0, plan=calm_plan(1, sync_us=1_000 * MS), schedule=schedule).failure == ""
+
+
+# --- the simulated world --------------------------------------------------------------------------
+
+
+def test_page_fits_into_the_queue_of_a_link_under_tight_limits() -> None:
+    """Otherwise a watcher that has missed much gets an answer that cannot be sent."""
+    limits = calm(1, tight=True).world.config.limits
+    assert limits.page_bytes < limits.link_queue_bytes
+
+
+def test_blank_server_gets_both_keys_during_a_key_change() -> None:
+    run = running(3, sealed=True)
+    old, new, server = run.world.key, run.world.next_key, run.servers[0]
+    assert ChangeKey(0, "add").strike(run)
+    assert ChangeKey(0, "use").strike(run)
+    server.lose_disk()
+    server.start()
+    assert server.has_key(old)
+    assert server.has_key(new)
+
+
+def test_simulated_client_wakes_to_repeat_its_last_command_after_its_session_expired() -> None:
+    run = running(1)
+    (client,) = run.clients
+    client.wind_up()
+    run.world.history.model.sessions.clear()
+    client.wake = wake = Mock()
+    issued = client.issued
+    client._on_completion(Completion(client._final[0], None, OutcomeUnknown()))
+    assert client.issued == issued + 1
+    wake.assert_called()
+
+
+def test_log_service_forgets_a_command_and_not_only_empty_records() -> None:
+    """A server that continues from a snapshot cannot notice that an empty record is lost."""
+    run = calm(2, shared_log=True, heal_all=True)
+    forget, seqs = run._forget, []
+    run._forget = lambda random: seqs.append(run.world.history.model.seq) or forget(random)
+    assert run.run().failure == ""
+    assert run.service.has_forgotten
+    assert run.world.history.model.seq > seqs[0]
