@@ -6,7 +6,6 @@ import sys
 import warnings
 from collections.abc import Mapping, Sequence
 from importlib import import_module
-from pkgutil import resolve_name
 
 
 def deprecated_aliases(
@@ -35,7 +34,8 @@ def deprecated_aliases(
         if name in aliases:
             message = f"{module}.{name} is deprecated: use {aliases[name]}"
             warnings.warn(message, DeprecationWarning, stacklevel=2)
-            return resolve_name(aliases[name])
+            home, _, new_name = aliases[name].rpartition(".")
+            return getattr(import_module(home), new_name)
         if get_other is None:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         return get_other(name)

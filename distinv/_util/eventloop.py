@@ -8,15 +8,18 @@ do.
 
 from __future__ import annotations
 
-import asyncio
 import socket
+import sys
 from collections.abc import Callable, Generator
 from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from threading import get_ident
-from typing import Any, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 
 import anyio
 import anyio.lowlevel
+
+if TYPE_CHECKING:
+    import asyncio
 
 T = TypeVar("T")
 
@@ -56,6 +59,10 @@ def _asyncio_loop() -> asyncio.AbstractEventLoop | None:
 
     Trio may be a guest of asyncio: then an asyncio loop runs as well, but none of its tasks.
     """
+    if "asyncio" not in sys.modules:  # A program on trio need not spend 20 ms on importing it.
+        return None
+    import asyncio
+
     try:
         return None if asyncio.current_task() is None else asyncio.get_running_loop()
     except RuntimeError:
@@ -73,7 +80,9 @@ def task_check() -> Callable[[], bool]:
 
         token = current_trio_token()
         return lambda: in_trio_task() and current_trio_token() is token
-    thread, current_task = get_ident(), asyncio.current_task
+    from asyncio import current_task
+
+    thread = get_ident()
     return lambda: get_ident() == thread and current_task(loop) is not None
 
 
@@ -154,7 +163,7 @@ async def close_stack(stack: AsyncExitStack, error: BaseException | None) -> Non
     An exception is kept from the group, which would wrap it. A cancellation is passed on: else the
     group raises its own instead, and a scope further out may swallow what was a Ctrl-C.
     """
-    if isinstance(error, asyncio.CancelledError):
+    if _asyncio_loop() is not None and isinstance(error, anyio.get_cancelled_exc_class()):
         await stack.__aexit__(type(error), error, error.__traceback__)
     else:
         await stack.aclose()

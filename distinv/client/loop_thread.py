@@ -6,7 +6,6 @@ replaces. Nothing here takes a lock, so a caller can be interrupted at any point
 
 from __future__ import annotations
 
-import asyncio
 import sys
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
@@ -16,7 +15,7 @@ from functools import partial
 from importlib import import_module
 from inspect import isawaitable
 from threading import Thread
-from typing import Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 import anyio
 from anyio.abc import TaskGroup
@@ -24,6 +23,9 @@ from anyio.abc import TaskGroup
 from distinv._util.eventloop import threadsafe_scheduler
 from distinv._util.threads import Signal, native_ident, new_signal, start_native_thread, uses_gevent
 from distinv.errors import ConfigError, WrongEventLoop
+
+if TYPE_CHECKING:
+    import asyncio
 
 T = TypeVar("T")
 
@@ -177,4 +179,6 @@ class LoopThread:
 
 def _gevent_loop() -> asyncio.AbstractEventLoop:
     """Return a loop that lets other greenlets run: threads started from it are greenlets."""
+    import asyncio
+
     return asyncio.SelectorEventLoop(import_module("gevent.selectors").GeventSelector())

@@ -7,10 +7,8 @@ import binascii
 import logging
 import os
 import re
-import secrets
 import stat
 from codecs import BOM_UTF8, BOM_UTF16_LE
-from pathlib import Path
 
 from distinv.credentials import Credential, is_credential, read_credential
 from distinv.errors import ConfigError
@@ -26,7 +24,7 @@ _FINGERPRINT = re.compile(r"[0-9a-fA-F]{8}")
 
 def new_key() -> bytes:
     """A random cluster key."""
-    return secrets.token_bytes(KEY_BYTES)
+    return os.urandom(KEY_BYTES)
 
 
 def load_key(value: bytes | str | os.PathLike[str] | None) -> bytes | None:
@@ -57,9 +55,9 @@ def load_secret(
         return value
     if value == "":
         raise ConfigError("the name of the key file is empty: see to --key, or to DISTINV_KEY")
-    path = Path(value)
+    path = os.fspath(value)
     try:
-        with path.open("rb") as file:
+        with open(path, "rb") as file:
             content = file.read(_FILE_BYTES_MAX)
             mode = os.fstat(file.fileno()).st_mode
     except OSError as error:
@@ -79,7 +77,7 @@ def load_secret(
             "everybody on this machine can read the key file %s: chmod 600 %s", path, path
         )
     if is_credential(content):
-        return read_credential(content, str(path))
+        return read_credential(content, path)
     key = _decode_key(content)
     if key is None:
         raise ConfigError(
@@ -97,7 +95,7 @@ def key_print(key: bytes) -> str:
 
 def fingerprint_of(key: bytes | str | os.PathLike[str]) -> str:
     """Of a cluster key, its file, or the fingerprint itself. Raises ConfigError."""
-    if isinstance(key, str) and _FINGERPRINT.fullmatch(key) and not Path(key).exists():
+    if isinstance(key, str) and _FINGERPRINT.fullmatch(key) and not os.path.exists(key):
         return key.lower()
     found = load_key(key)
     assert found is not None
