@@ -188,7 +188,10 @@ class SharedLimits:
 
 @frozen(kw_only=True, cache_hash=True)
 class Limits(SharedLimits):
-    """A bound on everything that can grow. Each server may have its own, but for those above."""
+    """The configurable maximum of everything that can grow: queues, caches, pages, commands.
+
+    Servers may differ in these, except for the fields inherited from `SharedLimits`.
+    """
 
     page_rows: int = 1_000
     batch_commands: int = 512

@@ -1,16 +1,16 @@
 """Imports point one way: whoever reads a layer needs to know only those below it.
 
-model, errors, config, entry -> wire.messages -> */api -> implementations | core, server
--> plugins -> runtime, client -> cli
+`FORBIDDEN` states the layers; docs/architecture.md explains them.
 """
 
 from __future__ import annotations
 
 import ast
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -28,21 +28,48 @@ def module_of(path: Path) -> str:
 MODULES = frozenset(map(module_of, FILES))
 
 
+class Import(NamedTuple):
+    name: str
+    """A module, or `module.name`."""
+    is_deferred: bool
+    """The statement is in a function or a block, such as `if TYPE_CHECKING:`."""
+    is_explained: bool
+    """It is deferred, and its line or that of its `if` has a comment."""
+
+
 @cache
-def imports_of(path: Path, *, lazy: bool = True) -> Sequence[str]:
-    """What a file imports; without `lazy` only what importing it imports, types aside."""
-    tree = ast.parse(path.read_text("utf-8"))
-    names: list[str] = []
-    for node in ast.walk(tree) if lazy else tree.body:
-        if isinstance(node, ast.Import):
-            names += [alias.name for alias in node.names]
-        elif isinstance(node, ast.ImportFrom) and node.module:
-            names += [node.module, *(f"{node.module}.{alias.name}" for alias in node.names)]
-    return names
+def all_imports(path: Path) -> Sequence[Import]:
+    text = path.read_text("utf-8")
+    lines = text.splitlines()
+
+    def search(parent: ast.AST, in_explained_block: bool) -> Iterator[Import]:
+        deferred = not isinstance(parent, ast.Module)
+        for field in ("body", "orelse", "finalbody", "handlers", "cases"):
+            for node in getattr(parent, field, ()):
+                commented = "  # " in lines[getattr(node, "lineno", 1) - 1]
+                if isinstance(node, ast.Import | ast.ImportFrom):
+                    module = f"{node.module}." if isinstance(node, ast.ImportFrom) else ""
+                    explained = in_explained_block or (deferred and commented)
+                    yield from (Import(module + a.name, deferred, explained) for a in node.names)
+                else:
+                    is_explained_block = isinstance(node, ast.If) and commented
+                    yield from search(node, in_explained_block or is_explained_block)
+
+    return list(search(ast.parse(text), False))
+
+
+def imports_of(path: Path, *, lazy: bool = True) -> list[str]:
+    """Return the names that a file imports; without `lazy`, only those loaded with the file."""
+    return [each.name for each in all_imports(path) if lazy or not each.is_deferred]
+
+
+def modules_in(names: Iterable[str]) -> set[str]:
+    """Return the modules of the package that these imports load."""
+    return {name if name in MODULES else name.rpartition(".")[0] for name in names} & MODULES
 
 
 def under(module: str, *prefixes: str) -> bool:
-    return any(module == prefix or module.startswith(prefix + ".") for prefix in prefixes)
+    return module.startswith(prefixes) and any(f"{module}.".startswith(f"{p}.") for p in prefixes)
 
 
 def importers(*of: str, lazy: bool = True) -> set[str]:
@@ -131,35 +158,48 @@ def test_nothing_but_the_command_line_imports_the_test_kit_and_that_lazily() -> 
     assert allowed(importers("distinv.testing", lazy=False), "distinv.testing") == set()
 
 
-@pytest.mark.parametrize(
-    ("lower", "uppers"),
-    [
-        (("model", "errors", "config", "entry"), ("core", "server", "runtime", "client", "cli")),
-        (("wire",), ("core", "server", "inventory", "runtime", "client", "plugins", "cli")),
-        (("core",), ("server", "runtime", "client", "plugins", "cli", "inventory")),
-        (("server",), ("runtime", "client", "plugins", "cli", "inventory")),
-        (("inventory",), ("server", "runtime", "client", "plugins", "cli")),
-        (("plugins",), ("runtime", "client", "cli", "server")),
-        (("runtime", "client", "partitions"), ("cli",)),
-        (("inventory", "server", "runtime", "client"), ("partitions",)),
-    ],
-)
-def test_lower_layers_know_nothing_of_upper_ones(
-    lower: tuple[str, ...], uppers: tuple[str, ...]
-) -> None:
-    found = importers(*(f"distinv.{upper}" for upper in uppers), lazy=False)
-    assert {
-        module for module in found if under(module, *(f"distinv.{low}" for low in lower))
-    } == set()
+FORBIDDEN = {
+    "model errors config entry": "wire core server inventory api files runtime client cli",
+    "credentials": "core server inventory api files runtime client plugins cli",
+    "wire": "core server inventory api files runtime client plugins cli",
+    "transport discovery storage election multicast": "core server inventory api runtime client",
+    "core": "server sharedlog inventory api files runtime client plugins cli",
+    "server": "sharedlog inventory api files runtime client partitions plugins cli",
+    "sharedlog": "inventory api files runtime client plugins cli",
+    "inventory": "api files server runtime client partitions plugins cli",
+    "api files": "server runtime client partitions plugins cli",
+    "plugins": "server runtime client cli",
+    "client": "core server runtime sharedlog storage election multicast partitions cli",
+    "partitions sync": "core server runtime cli",
+    "runtime": "partitions web cli",
+    "web": "core server runtime cli",
+}
+"""Parts of the package, and the parts that they must not import: not even in a function."""
+EXCEPTIONS = {"distinv.inventory.calls"}
+"""Deprecated modules, which only forward to their replacements."""
+
+
+@pytest.mark.parametrize(("lower", "upper"), FORBIDDEN.items())
+def test_lower_layers_do_not_import_upper_ones(lower: str, upper: str) -> None:
+    lowers, uppers = ([f"distinv.{name}" for name in names.split()] for names in (lower, upper))
+    assert {*lowers, *uppers} <= MODULES
+    assert {module for module in importers(*uppers) if under(module, *lowers)} <= EXCEPTIONS
+
+
+def test_util_imports_only_errors_and_ids() -> None:
+    imported = {
+        name for path in (PACKAGE / "_util").glob("*.py") for name in modules_in(imports_of(path))
+    }
+    assert allowed(imported, "distinv._util", "distinv.errors", "distinv.entry") == set()
+
+
+def test_the_package_has_at_most_ten_loose_modules() -> None:
+    loose = [path.stem for path in PACKAGE.glob("*.py") if not path.stem.startswith("__")]
+    assert len(loose) <= 10, "put a helper into _util/, and anything else beside its users"
 
 
 def test_every_module_and_public_name_says_what_it_is() -> None:
-    silent = [
-        f"{module_of(path)}"
-        for path in FILES
-        if path.read_text("utf-8").strip()
-        and not ast.get_docstring(ast.parse(path.read_text("utf-8")))
-    ]
+    silent = [path for path in FILES if path.read_bytes()[:3] not in (b"", b'"""', b'r""')]
     assert silent == []
     for name in distinv.__all__:
         thing = getattr(distinv, name)
@@ -168,35 +208,16 @@ def test_every_module_and_public_name_says_what_it_is() -> None:
 
 def test_no_file_is_imported_by_what_it_imports() -> None:
     """When it is loaded: no comment excuses that."""
-    imports = {
-        module_of(path): (MODULES & {*imports_of(path, lazy=False)}) - {module_of(path)}
-        for path in FILES
-    }
+    imports = {module_of(path): modules_in(imports_of(path, lazy=False)) for path in FILES}
     TopologicalSorter(imports).prepare()  # raises CycleError, which names the circle
-
-
-def unexplained_imports(path: Path) -> set[str]:
-    """All modules that a file imports, but those deferred on a line that has a comment.
-
-    The comment of `if TYPE_CHECKING:` counts for its whole block."""
-    text = path.read_text("utf-8")
-    lines, tree = text.splitlines(), ast.parse(text)
-    explained = {
-        inner
-        for node in ast.walk(tree)
-        if isinstance(node, ast.If) or (isinstance(node, ast.ImportFrom) and node not in tree.body)
-        if "  # " in lines[node.lineno - 1]
-        for inner in ast.walk(node)
-    }
-    return {
-        name if (name := f"{node.module}.{alias.name}") in MODULES else str(node.module)
-        for node in ast.walk(tree)
-        if isinstance(node, ast.ImportFrom) and node not in explained
-        for alias in node.names
-    } & MODULES
 
 
 def test_every_import_circle_has_a_comment_that_says_why() -> None:
     """Also one that only a type checker follows, or an import inside a function."""
-    imports = {module_of(path): unexplained_imports(path) for path in FILES}
+    imports = {
+        module_of(path): modules_in(
+            each.name for each in all_imports(path) if not each.is_explained
+        )
+        for path in FILES
+    }
     TopologicalSorter(imports).prepare()  # raises CycleError, which names the circle

@@ -1,7 +1,8 @@
-"""How far the values may go that come over the network.
+"""Types for the fields of messages, each with the range that the decoder accepts.
 
-The decoder checks them as it reads, so the core may hash, store and count what it receives without
-asking again. Every field of a message has such a type, and a test sees to it.
+These ranges are part of the protocol and cannot be configured, unlike `config.Limits`. The decoder
+checks them, so the core may hash, store and count received values without further checks. A test
+makes sure that every field of a message has such a type.
 """
 
 from __future__ import annotations
