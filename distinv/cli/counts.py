@@ -13,15 +13,14 @@ from distinv.cli.inventory import (
     add_command,
     add_limit,
     add_local,
-    pages,
     parse_line,
+    read_pages,
     reading_of,
     show,
     show_receipt,
 )
 from distinv.cli.options import Commands, add_client, count, with_client
-from distinv.cli.output import print_json, say
-from distinv.cli.problems import DONE
+from distinv.cli.output import show_line
 from distinv.errors import InsufficientStock
 
 if TYPE_CHECKING:
@@ -81,11 +80,9 @@ def _open(options: argparse.Namespace) -> int:
     opened = with_client(
         options, lambda client: client.open_count(location=options.location, **about_of(options))
     )
-    if options.json:
-        print_json(plain(opened))
-    else:
-        say(f"{_title(opened)}: distinv count record {opened.id} SKU=COUNTED …")
-    return DONE
+    return show_line(
+        options, plain(opened), f"{_title(opened)}: distinv count record {opened.id} SKU=COUNTED …"
+    )
 
 
 def _record(options: argparse.Namespace) -> int:
@@ -112,12 +109,9 @@ def _title(found: Count) -> str:
 
 
 def _list(options: argparse.Namespace) -> int:
-    rows, seq = with_client(
+    rows, seq = read_pages(
         options,
-        lambda client: pages(
-            options.limit,
-            lambda after, limit: client.list_counts(after, limit, **reading_of(options)),
-        ),
+        lambda client, after, limit: client.list_counts(after, limit, **reading_of(options)),
     )
     return show(options, {"counts": rows, "as_of": seq}, _COLUMNS, rows)
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from distinv.api.json_values import plain
 from distinv.cli.keys import keep_to_oneself, write_secret
 from distinv.cli.options import Commands, add_client, add_json, with_client
-from distinv.cli.output import print_json, print_table, say
+from distinv.cli.output import print_json, print_table, say, show_line
 from distinv.cli.problems import DONE
 from distinv.credentials.rights import RIGHTS, SETS
 from distinv.errors import ConfigError
@@ -152,11 +152,9 @@ def _described(claims: Claims | None) -> dict[str, Any]:
 
 def _run_whoami(options: argparse.Namespace) -> int:
     claims = with_client(options, lambda client: client.whoami())
-    if options.json:
-        print_json(_described(claims))
-    else:
-        say("you may do everything" if claims is None else claims)
-    return DONE
+    return show_line(
+        options, _described(claims), "you may do everything" if claims is None else claims
+    )
 
 
 def _run_revoke(options: argparse.Namespace) -> int:

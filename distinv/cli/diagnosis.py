@@ -9,6 +9,7 @@ from attrs import frozen
 from distinv.cli.beacon_listener import Heard, HeardServer
 from distinv.cli.status import describe_key
 from distinv.client.status import cluster_status, keys_in_use, low_disk, other_limits, put_back
+from distinv.config import SECOND
 from distinv.transport.api import Address
 from distinv.wire.events import Notice
 from distinv.wire.frame import SPEAKS, common_protocol, mismatch
@@ -43,8 +44,7 @@ _HOW_TO_PUT_BACK = (
     "Start a server with an empty directory instead; a whole cluster comes back by distinv "
     "restore. The directory outdated-… can go when nobody needs it"
 )
-_SECOND_US = 1_000_000
-CLOCKS_DIFFER_US = 15 * _SECOND_US
+CLOCKS_DIFFER_US = 15 * SECOND
 """Servers may differ by a third of it (`Timing.max_clock_skew_us`), and answer one by one."""
 
 
@@ -207,7 +207,7 @@ def _leader(best: StatusReply, members: Sequence[StatusReply], anew: Sequence[st
     here = [name for node, name in voters.items() if node in answering]
     gone = [name for node, name in voters.items() if node not in answering]
     since = max((reply.no_quorum_us for reply in members), default=0)
-    lasting = f" (for {since // _SECOND_US} s now)" if since >= _SECOND_US else ""
+    lasting = f" (for {since // SECOND} s now)" if since >= SECOND else ""
     votes = f"nobody leads{lasting}: {needed} of {len(voters)} votes are needed, and there are "
     if len(here) >= needed:
         return bad(
@@ -328,7 +328,7 @@ def _clocks(members: Sequence[StatusReply]) -> list[Finding]:
 
 def _lasting(us: int) -> str:
     """Roughly."""
-    seconds = us // _SECOND_US
+    seconds = us // SECOND
     for unit, name in ((86_400, "days"), (3_600, "h"), (60, "min")):
         if seconds >= 2 * unit:
             return f"{round(seconds / unit)} {name}"

@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import argparse
 import logging
-import os
 from functools import partial
 from typing import TYPE_CHECKING
 
-from distinv.cli.options import Commands, add_client, config_of, servers_of, with_client
+from distinv.cli.options import Commands, add_client, config_of, secret_of, servers_of, with_client
 from distinv.cli.output import print_json, say
 from distinv.cli.problems import DONE, REFUSED
 from distinv.cli.status import GLANCE_S, NOT_CHECKED
@@ -63,10 +62,8 @@ async def _examine(options: argparse.Namespace, client: InventoryClient) -> list
     from distinv.cli.beacon_listener import BeaconListener
     from distinv.cli.diagnosis import diagnose
     from distinv.cli.this_machine import look_around, names_not_found
-    from distinv.credentials.key_file import KEY_VARIABLE, load_secret
 
-    key = load_secret(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
-    listener = BeaconListener(config_of(options), key, options.discovery)
+    listener = BeaconListener(config_of(options), secret_of(options), options.discovery)
     async with anyio.create_task_group() as group:
         if options.servers is None:
             group.start_soon(partial(listener.listen, insecure=options.insecure))

@@ -8,13 +8,14 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from distinv.api.json_values import plain
-from distinv.cli.options import Commands, add_client, row_count
+from distinv.cli.options import Commands, add_client, row_count, with_client
 from distinv.cli.output import print_json, print_table, say
 from distinv.cli.partitions import add_partitions
 from distinv.cli.problems import DONE
 from distinv.errors import InvalidQuantity, InvalidRequest
 
 if TYPE_CHECKING:
+    from distinv.client.client import InventoryClient
     from distinv.model import Line, Page, Receipt, Reservation
 
 T = TypeVar("T")
@@ -89,16 +90,22 @@ def reading_of(options: argparse.Namespace) -> dict[str, Any]:
     return {"read": "local" if options.local else "linearizable"}
 
 
-async def pages(limit: int, page: Callable[[Any, int], Awaitable[Page[T]]]) -> tuple[list[T], int]:
-    """Up to `limit` rows of a paged list, 0 for all; and the seq at which they were read."""
-    rows: list[T] = []
-    after, most = None, 1_000
-    while True:
-        found = await page(after, min(most, limit - len(rows)) if limit else most)
-        rows += found.items
-        after = found.next
-        if after is None or (limit and len(rows) >= limit):
-            return rows, found.as_of
+def read_pages(
+    options: argparse.Namespace, page: Callable[[InventoryClient, Any, int], Awaitable[Page[T]]]
+) -> tuple[list[T], int]:
+    """Return `--limit` rows of a paged list, or all for 0; and the seq at which they were read."""
+
+    async def read(client: InventoryClient) -> tuple[list[T], int]:
+        rows: list[T] = []
+        after, limit, most = None, options.limit, 1_000
+        while True:
+            found = await page(client, after, min(most, limit - len(rows)) if limit else most)
+            rows += found.items
+            after = found.next
+            if after is None or (limit and len(rows) >= limit):
+                return rows, found.as_of
+
+    return with_client(options, read)
 
 
 # --- what they print --------------------------------------------------------------------------

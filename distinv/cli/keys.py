@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_client, add_json, with_client
-from distinv.cli.output import print_json, say
+from distinv.cli.output import print_json, say, show_line
 from distinv.cli.problems import DONE, UNAVAILABLE
 from distinv.cli.status import describe_key
 from distinv.errors import ConfigError, PermissionDenied
@@ -59,11 +59,7 @@ def run(options: argparse.Namespace) -> int:
     fingerprint = KeySeal(key).fingerprint.hex()
     if options.file is None:
         keep_to_oneself()
-        if options.json:
-            print_json({"key": key.hex(), "fingerprint": fingerprint})
-        else:
-            say(key.hex())
-        return DONE
+        return show_line(options, {"key": key.hex(), "fingerprint": fingerprint}, key.hex())
     write_secret(options.file, key.hex() + "\n")
     if options.json:
         print_json({"file": options.file, "fingerprint": fingerprint})

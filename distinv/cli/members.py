@@ -6,8 +6,7 @@ import argparse
 from typing import TYPE_CHECKING
 
 from distinv.cli.options import Commands, add_client, with_client
-from distinv.cli.output import print_json, say
-from distinv.cli.problems import DONE
+from distinv.cli.output import show_line
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
@@ -46,11 +45,7 @@ def add_to(commands: Commands) -> None:
 
 def _run(options: argparse.Namespace) -> int:
     done = with_client(options, lambda client: _carry_out(options, client))
-    if options.json:
-        print_json({"done": done})
-    else:
-        say(done)
-    return DONE
+    return show_line(options, {"done": done}, done)
 
 
 async def _carry_out(options: argparse.Namespace, client: InventoryClient) -> str:

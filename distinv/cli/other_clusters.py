@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import os
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
@@ -57,11 +56,9 @@ async def _listen_soon(options: argparse.Namespace, listeners: list[BeaconListen
 
     await anyio.sleep(SOON_S)
     from distinv.cli.beacon_listener import BeaconListener
-    from distinv.cli.options import config_of
-    from distinv.credentials.key_file import KEY_VARIABLE, load_secret
+    from distinv.cli.options import config_of, secret_of
 
-    key = load_secret(os.environ.get(KEY_VARIABLE) if options.key is None else options.key)
-    listeners.append(BeaconListener(config_of(options), key, options.discovery))
+    listeners.append(BeaconListener(config_of(options), secret_of(options), options.discovery))
     with anyio.move_on_after(LISTEN_S):  # a watch goes on for days
         await listeners[0].listen(insecure=options.insecure)
 

@@ -6,6 +6,7 @@ passes `shown`, and no other file of the command line prints by itself.
 
 from __future__ import annotations
 
+import argparse
 import json
 import logging
 import sys
@@ -14,6 +15,7 @@ from datetime import UTC, datetime
 from typing import Any, Literal, TextIO
 
 from distinv.api.json_values import plain
+from distinv.cli.problems import DONE
 
 _WORD_MAX = 16
 """Longer ones are broken where they stand among others."""
@@ -49,6 +51,15 @@ def say(*lines: object, to: TextIO | None = None) -> None:
     """Print lines for people, each with whatever it holds, to standard output or to `to`."""
     out = to or sys.stdout
     print(*[shown(line, out) for line in lines], sep="\n", file=out, flush=True)
+
+
+def show_line(options: argparse.Namespace, value: Mapping[str, Any], line: object) -> int:
+    """End a command that succeeded: print `value` with `--json`, and `line` otherwise."""
+    if options.json:
+        print_json(value)
+    else:
+        say(line)
+    return DONE
 
 
 class LogFormatter(logging.Formatter):

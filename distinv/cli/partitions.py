@@ -7,8 +7,7 @@ from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
 from distinv.cli.options import in_words, make_client, run_on, secret_of
-from distinv.cli.output import print_json, say
-from distinv.cli.problems import DONE
+from distinv.cli.output import show_line
 from distinv.errors import InvalidRequest, OutcomeUnknown
 
 if TYPE_CHECKING:
@@ -53,8 +52,8 @@ def finish_orders(options: argparse.Namespace) -> int:
     if options.partitions is None:
         raise InvalidRequest("--all finishes orders over several partitions: give --partitions")
     report = with_partitions(options, lambda client: client.finish_orders())
-    if options.json:
-        print_json({"sold": report.sold, "released": report.released})
-    else:
-        say(f"unfinished orders: {report.sold} sold, {report.released} released")
-    return DONE
+    return show_line(
+        options,
+        {"sold": report.sold, "released": report.released},
+        f"unfinished orders: {report.sold} sold, {report.released} released",
+    )

@@ -12,9 +12,9 @@ from distinv.cli.inventory import (
     add_command,
     add_limit,
     add_local,
-    pages,
     parse_line,
     print_reservations,
+    read_pages,
     reading_of,
 )
 from distinv.cli.options import Commands, count, duration, with_client
@@ -102,19 +102,16 @@ def _reservations(options: argparse.Namespace) -> int:
             lambda client: client.get_reservation(options.reservation, **reading_of(options)),
         )
         return _show(options, reservation)
-    rows, seq = with_client(
+    rows, seq = read_pages(
         options,
-        lambda client: pages(
-            options.limit,
-            lambda after, limit: client.list_reservations(
-                options.state,
-                sku=options.sku,
-                reference=options.reference,
-                newest_first=options.newest_first,
-                after=after,
-                limit=limit,
-                **reading_of(options),
-            ),
+        lambda client, after, limit: client.list_reservations(
+            options.state,
+            sku=options.sku,
+            reference=options.reference,
+            newest_first=options.newest_first,
+            after=after,
+            limit=limit,
+            **reading_of(options),
         ),
     )
     if options.json:

@@ -17,16 +17,15 @@ from distinv.cli.inventory import (
     add_command,
     add_limit,
     add_local,
-    pages,
     parse_line,
+    read_pages,
     reading_of,
     show,
     show_receipt,
 )
 from distinv.cli.options import Commands, count, whole, with_client
-from distinv.cli.output import print_json, say
+from distinv.cli.output import say, show_line
 from distinv.cli.partitions import finish_orders
-from distinv.cli.problems import DONE
 from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
@@ -159,12 +158,8 @@ def _needed(value: str | None, what: str, options: argparse.Namespace) -> str:
 
 def _items(options: argparse.Namespace) -> int:
     if options.action == "list":
-        rows, seq = with_client(
-            options,
-            lambda client: pages(
-                options.limit,
-                lambda after, limit: client.list_items(options.prefix, after, limit),
-            ),
+        rows, seq = read_pages(
+            options, lambda client, after, limit: client.list_items(options.prefix, after, limit)
         )
         return show(options, {"items": rows, "as_of": seq}, _ITEM_COLUMNS, rows)
     sku = _needed(options.sku, "a sku", options)
@@ -239,41 +234,34 @@ def _level(options: argparse.Namespace) -> int:
 
 
 def _levels(options: argparse.Namespace) -> int:
-    rows, seq = with_client(options, lambda client: _find_levels(client, options))
-    return show(options, {"levels": rows, "as_of": seq}, LEVEL_COLUMNS, rows)
-
-
-async def _find_levels(
-    client: InventoryClient, options: argparse.Namespace
-) -> tuple[Sequence[Level], int]:
+    reading = reading_of(options)
     if options.sku:
         keys = [(sku, options.location or "main") for sku in options.sku]
-        levels = await client.levels(keys, **reading_of(options))
-        return levels, levels[0].as_of
-    return await pages(
-        options.limit,
-        lambda after, limit: client.list_levels(
-            options.prefix, options.location, options.below, after, limit, **reading_of(options)
-        ),
-    )
+        rows = list(with_client(options, lambda client: client.levels(keys, **reading)))
+        seq = rows[0].as_of
+    else:
+        rows, seq = read_pages(
+            options,
+            lambda client, after, limit: client.list_levels(
+                options.prefix, options.location, options.below, after, limit, **reading
+            ),
+        )
+    return show(options, {"levels": rows, "as_of": seq}, LEVEL_COLUMNS, rows)
 
 
 def _ledger(options: argparse.Namespace) -> int:
     rows: list[LedgerEntry]
-    rows, seq = with_client(
+    rows, seq = read_pages(
         options,
-        lambda client: pages(
-            options.limit,
-            lambda after, limit: client.ledger(
-                sku=options.sku,
-                location=options.location,
-                reference=options.reference,
-                since=options.since,
-                newest_first=options.newest_first,
-                after=after,
-                limit=limit,
-                **reading_of(options),
-            ),
+        lambda client, after, limit: client.ledger(
+            sku=options.sku,
+            location=options.location,
+            reference=options.reference,
+            since=options.since,
+            newest_first=options.newest_first,
+            after=after,
+            limit=limit,
+            **reading_of(options),
         ),
     )
     return show(options, {"ledger": rows, "as_of": seq}, _LEDGER_COLUMNS, rows)
@@ -281,11 +269,9 @@ def _ledger(options: argparse.Namespace) -> int:
 
 def _digest(options: argparse.Namespace) -> int:
     digest = with_client(options, lambda client: client.digest(**reading_of(options)))
-    if options.json:
-        print_json({"digest": digest.value, "seq": digest.seq})
-    else:
-        say(f"{digest.value} at seq {digest.seq}")
-    return DONE
+    return show_line(
+        options, {"digest": digest.value, "seq": digest.seq}, f"{digest.value} at seq {digest.seq}"
+    )
 
 
 def _resolve(options: argparse.Namespace) -> int:
@@ -299,11 +285,7 @@ def _resolve(options: argparse.Namespace) -> int:
         raise found
     if found is not None:
         return show_receipt(options, found)
-    if options.json:
-        print_json({"receipt": None})
-    else:
-        say("it has not been applied")
-    return DONE
+    return show_line(options, {"receipt": None}, "it has not been applied")
 
 
 def _move(options: argparse.Namespace) -> int:

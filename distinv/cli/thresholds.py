@@ -10,8 +10,8 @@ from distinv.cli.inventory import (
     add_command,
     add_limit,
     add_local,
-    pages,
     parse_line,
+    read_pages,
     reading_of,
     show,
     show_receipt,
@@ -37,13 +37,10 @@ def add_to(commands: Commands) -> None:
 
 
 def _low_stock(options: argparse.Namespace) -> int:
-    rows, seq = with_client(
+    rows, seq = read_pages(
         options,
-        lambda client: pages(
-            options.limit,
-            lambda after, limit: client.list_low_stock(
-                options.prefix, after, limit, **reading_of(options)
-            ),
+        lambda client, after, limit: client.list_low_stock(
+            options.prefix, after, limit, **reading_of(options)
         ),
     )
     return show(options, {"low_stock": rows, "as_of": seq}, _COLUMNS, rows)

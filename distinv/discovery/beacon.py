@@ -2,8 +2,7 @@
 
 An announcement goes to the broadcast address of every interface, to the multicast group, and
 to this machine's loopback, all at the beacon port. Servers share that port: each of them gets
-a copy. That is so on Linux with SO_REUSEADDR alone, for sockets bound to every address and for
-those bound to the loopback's broadcast address only; the BSDs and macOS want SO_REUSEPORT.
+a copy, whether it is bound to every address or only to the loopback's broadcast address.
 
 A machine without a network, or with one that refuses, is not an error: then nobody is found.
 """
@@ -14,7 +13,7 @@ import errno
 import socket
 import sys
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from ipaddress import IPv4Interface
 
 import anyio
@@ -24,8 +23,9 @@ from distinv.config import Limits, Network
 from distinv.discovery.api import DiscoveryContext
 from distinv.discovery.reach import Reach
 from distinv.errors import ConfigError
-from distinv.transport import interfaces
 from distinv.transport.api import Address, Datagram
+from distinv.transport.group_socket import share_port
+from distinv.transport.interfaces import ipv4_interfaces
 from distinv.transport.resolve import is_loopback, resolve
 
 LOOPBACK_BROADCAST = "127.255.255.255"
@@ -139,18 +139,10 @@ async def open_beacon(context: DiscoveryContext) -> BeaconDiscovery:
     return discovery
 
 
-def ipv4_interfaces() -> Iterable[IPv4Interface]:
-    """The IPv4 addresses of this machine with their networks, loopback included."""
-    return interfaces.ipv4_interfaces()
-
-
 def _open_shared(port: int, loopback_only: bool) -> socket.socket:
     shared = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
-        shared.setblocking(False)
-        shared.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if sys.platform != "linux" and hasattr(socket, "SO_REUSEPORT"):
-            shared.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        share_port(shared)
         _bind_shared(shared, port, loopback_only)
     except OSError as error:
         shared.close()

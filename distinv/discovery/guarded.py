@@ -12,11 +12,9 @@ from typing import Any, Protocol
 
 import anyio
 
-from distinv.config import Config
+from distinv.config import SECOND, Config
 from distinv.discovery.api import Discovery, Refreshing
 from distinv.transport.api import Address, Datagram
-
-_SECOND_US = 1_000_000
 
 
 class Complain(Protocol):
@@ -30,8 +28,8 @@ class GuardedDiscovery:
 
     def __init__(self, discovery: Discovery, config: Config, complain: Complain) -> None:
         self._discovery = discovery
-        self._refresh_s = config.network.discovery_refresh_us / _SECOND_US
-        self._complaint_gap_s = config.timing.alarm_us / _SECOND_US
+        self._refresh_s = config.network.discovery_refresh_us / SECOND
+        self._complaint_gap_s = config.timing.alarm_us / SECOND
         self._complain = complain
         self._complain_at: dict[str, float] = {}
         """By method: when its failures may be told again."""

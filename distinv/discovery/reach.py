@@ -11,14 +11,13 @@ import socket
 
 import anyio
 
-from distinv.config import Timing
+from distinv.config import SECOND, Timing
 from distinv.discovery.api import DiscoveryContext
 from distinv.transport.interfaces import ipv4_interfaces
 
 LOGGER = logging.getLogger("distinv.discovery")
 
-_SECOND_US = 1_000_000
-_AGAIN_S = Timing().alarm_us / _SECOND_US
+_AGAIN_S = Timing().alarm_us / SECOND
 
 NO_IPV4 = (
     "this machine has no IPv4 address but its loopback, and distinv does not use IPv6: no other "

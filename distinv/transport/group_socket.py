@@ -97,10 +97,7 @@ def join(group: Address, own: Address, network: Network) -> GroupSocket:
     interface = interface_of(own[0], network)
     bound = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
-        bound.setblocking(False)
-        bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if sys.platform != "linux" and hasattr(socket, "SO_REUSEPORT"):
-            bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
+        share_port(bound)
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, network.receive_buffer_bytes)
         # Bound to the group, it hears no other one that is joined on this machine.
         bound.bind(("" if sys.platform == "win32" else group[0], group[1]))
@@ -112,6 +109,14 @@ def join(group: Address, own: Address, network: Network) -> GroupSocket:
         problem = error.strerror or str(error)
     bound.close()
     raise ConfigError(f"cannot join the multicast group {group[0]}:{group[1]}/udp: {problem}")
+
+
+def share_port(shared: socket.socket) -> None:
+    """Make a socket non-blocking, and let other processes bind the same port."""
+    shared.setblocking(False)
+    shared.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    if sys.platform != "linux" and hasattr(socket, "SO_REUSEPORT"):  # for the BSDs and macOS
+        shared.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
 
 
 def send_by(bound: socket.socket, host: str, network: Network) -> None:
