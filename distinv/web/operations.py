@@ -1,7 +1,8 @@
 """Every operation that HTTP offers: its place, what it takes and gives, and the method behind it.
 
 A function says by its annotations what it takes: `query`, `body`, or the bytes of a `file`.
-Requests are read by that, and the OpenAPI document is made of it.
+For a plain `command` they come from the signature in `calls`. Requests are decoded by these
+annotations, and the OpenAPI document is made from them.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime
 from functools import partial
-from typing import Any, Literal, TypeVar, get_type_hints
+from typing import Any, Literal, TypeVar, get_args, get_type_hints
 
 import msgspec
 from attrs import Factory, define, frozen
@@ -28,7 +29,6 @@ from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError, InvalidRequest, StaleVersion
 from distinv.model import (
     Count,
-    CountLine,
     Digest,
     Item,
     LedgerEntry,
@@ -43,31 +43,26 @@ from distinv.web.conditions import ANY, Conditions, Resource, send_if_met
 from distinv.web.idempotency import is_stored, quoted, unquoted
 from distinv.web.problems import Refused
 from distinv.web.requests import (
-    ApplyCount,
     Availability,
     Body,
-    Counted,
-    CountPlace,
+    Builder,
     Execute,
-    Extend,
     ItemChange,
     LedgerListing,
     LevelListing,
     Listing,
     LocationChange,
-    Movement,
     Numbered,
     OnHand,
     Place,
     Question,
     ReservationListing,
-    Reserve,
     Several,
-    Thresholds,
-    Transfer,
     Where,
+    arguments_of,
+    body_of,
     call_of,
-    lines_of,
+    title_of,
 )
 
 Run = Callable[..., Awaitable[Any]]
@@ -183,6 +178,29 @@ def operation(
     return add
 
 
+def command(
+    method: Method, path: str, builder: Builder, *, status: int = 200, title: str = ""
+) -> None:
+    """Offer a command whose arguments are the body, but for a first one that is in the path.
+
+    `title` names the body's schema; by default it follows from the builder's name.
+    """
+    name, has_part = builder.__name__, "{" in path
+
+    async def run(call: Call, body: Body) -> Any:
+        first = [call.name if "{sku}" in path else call.number] if has_part else []
+        arguments = arguments_of(name, body)
+        return await getattr(call.client, name)(
+            *first, **arguments, idempotency_key=call.idempotency_key
+        )
+
+    (result,) = get_args(get_type_hints(builder)["return"])
+    body = body_of(builder, title or title_of(name), has_part)
+    run.__name__, run.__doc__ = name, builder.__doc__
+    run.__annotations__ = {"body": body, "return": result}
+    operation(method, path, status=status)(run)
+
+
 def reads(query: Question) -> ReadOptions:
     return {"read": query.read, "min_seq": query.min_seq}
 
@@ -251,12 +269,7 @@ async def delete_item(call: Call) -> Receipt:
     )
 
 
-@operation("PUT", "/reorder-points/{sku}")
-async def set_thresholds(call: Call, body: Thresholds) -> Receipt:
-    """Say when an item is low; null ends it."""
-    return await call.client.set_thresholds(
-        call.name, reorder_point=body.reorder_point, **call.about(body)
-    )
+command("PUT", "/reorder-points/{sku}", calls.set_thresholds, title="Thresholds")
 
 
 @operation("GET", "/low-stock")
@@ -372,39 +385,12 @@ async def available(call: Call, query: Availability) -> Available:
     return Available(call.name, found)
 
 
-@operation("POST", "/receive")
-async def receive(call: Call, body: Movement) -> Receipt:
-    """Goods come in."""
-    lines = lines_of(body.lines)
-    return await call.client.receive(lines, location=body.location, **call.about(body))
-
-
-@operation("POST", "/ship")
-async def ship(call: Call, body: Movement) -> Receipt:
-    """Goods go out: all lines, or none."""
-    lines = lines_of(body.lines)
-    return await call.client.ship(lines, location=body.location, **call.about(body))
-
-
-@operation("POST", "/purchase")
-async def purchase(call: Call, body: Movement) -> Receipt:
-    """Goods are sold: all lines, or none."""
-    lines = lines_of(body.lines)
-    return await call.client.purchase(lines, location=body.location, **call.about(body))
-
-
-@operation("POST", "/adjust")
-async def adjust(call: Call, body: Movement) -> Receipt:
-    """Correct the stock by signed quantities."""
-    lines = lines_of(body.lines)
-    return await call.client.adjust(lines, location=body.location, **call.about(body))
-
-
-@operation("POST", "/transfer")
-async def transfer(call: Call, body: Transfer) -> Receipt:
-    """Move goods from one location to another."""
-    lines = lines_of(body.lines)
-    return await call.client.transfer(lines, body.source, body.destination, **call.about(body))
+command("POST", "/receive", calls.receive, title="Movement")
+command("POST", "/ship", calls.ship, title="Movement")
+command("POST", "/purchase", calls.purchase, title="Movement")
+command("POST", "/adjust", calls.adjust, title="Movement")
+command("POST", "/transfer", calls.transfer)
+command("POST", "/reverse/{seq}", calls.reverse)
 
 
 @operation("POST", "/execute")
@@ -413,22 +399,14 @@ async def execute(call: Call, body: Execute) -> Receipt:
     return await call.send_and_warn(calls.execute(map(call_of, body.ops), **call.about(body)))
 
 
-@operation("POST", "/reverse/{seq}")
-async def reverse(call: Call, body: Body) -> Receipt:
-    """Undo what the command at a seq moved."""
-    return await call.client.reverse(call.number, **call.about(body))
-
-
 # --- reservations ---------------------------------------------------------------------------------
 
 
-@operation("POST", "/reservations", status=201)
-async def reserve(call: Call, body: Reserve) -> Reservation:
-    """Set units aside for some time: all lines, or none."""
-    lines = lines_of(body.lines)
-    return await call.client.reserve(
-        lines, ttl=body.ttl, location=body.location, **call.about(body)
-    )
+command("POST", "/reservations", calls.reserve, status=201)
+command("POST", "/reservations/{id}/extend", calls.extend)
+command("POST", "/reservations/{id}/commit", calls.commit)
+command("POST", "/reservations/{id}/release", calls.release)
+command("POST", "/reservations/{id}/fulfill", calls.fulfill)
 
 
 @operation("GET", "/reservations")
@@ -451,37 +429,13 @@ async def get_reservation(call: Call, query: Question) -> Reservation:
     return await call.client.get_reservation(call.number, **reads(query))
 
 
-@operation("POST", "/reservations/{id}/extend")
-async def extend(call: Call, body: Extend) -> Reservation:
-    """Hold it for some time more."""
-    return await call.client.extend(call.number, ttl=body.ttl, **call.about(body))
-
-
-@operation("POST", "/reservations/{id}/commit")
-async def commit(call: Call, body: Body) -> Reservation:
-    """Make it firm: it has no deadline any more."""
-    return await call.client.commit(call.number, **call.about(body))
-
-
-@operation("POST", "/reservations/{id}/release")
-async def release(call: Call, body: Body) -> Reservation:
-    """Give the units back."""
-    return await call.client.release(call.number, **call.about(body))
-
-
-@operation("POST", "/reservations/{id}/fulfill")
-async def fulfill(call: Call, body: Body) -> Reservation:
-    """The units go out."""
-    return await call.client.fulfill(call.number, **call.about(body))
-
-
 # --- stocktakes -----------------------------------------------------------------------------------
 
 
-@operation("POST", "/counts", status=201)
-async def open_count(call: Call, body: CountPlace) -> Count:
-    """Begin a stocktake of one location."""
-    return await call.client.open_count(location=body.location, **call.about(body))
+command("POST", "/counts", calls.open_count, status=201, title="CountPlace")
+command("POST", "/counts/{id}/record", calls.record_count, title="Counted")
+command("POST", "/counts/{id}/apply", calls.apply_count)
+command("POST", "/counts/{id}/discard", calls.discard_count)
 
 
 @operation("GET", "/counts")
@@ -494,26 +448,6 @@ async def list_counts(call: Call, query: Numbered) -> Page[Count]:
 async def get_count(call: Call, query: Question) -> Count:
     """A stocktake with all its lines."""
     return await call.client.get_count(call.number, **reads(query))
-
-
-@operation("POST", "/counts/{id}/record")
-async def record_count(call: Call, body: Counted) -> tuple[CountLine, ...]:
-    """Say what was counted, right when it was."""
-    return await call.client.record_count(call.number, lines_of(body.lines), **call.about(body))
-
-
-@operation("POST", "/counts/{id}/apply")
-async def apply_count(call: Call, body: ApplyCount) -> Receipt:
-    """Correct the stock by every variance."""
-    return await call.client.apply_count(
-        call.number, on_shortage=body.on_shortage, **call.about(body)
-    )
-
-
-@operation("POST", "/counts/{id}/discard")
-async def discard_count(call: Call, body: Body) -> Receipt:
-    """End a stocktake without any effect."""
-    return await call.client.discard_count(call.number, **call.about(body))
 
 
 # --- looking back ---------------------------------------------------------------------------------

@@ -5,18 +5,30 @@ Only shapes and types are checked here; what a quantity or a sku may be is for t
 
 from __future__ import annotations
 
+import inspect
+from collections.abc import Callable, Iterable
 from datetime import datetime
 from functools import reduce
 from operator import or_
-from typing import TYPE_CHECKING, Annotated, Any, Literal, TypeAlias, get_args
+from types import NoneType, UnionType
+from typing import (
+    TYPE_CHECKING,
+    Annotated,
+    Any,
+    Literal,
+    TypeAlias,
+    Union,
+    cast,
+    get_args,
+    get_origin,
+    get_type_hints,
+)
 
 import msgspec
 
 from distinv.api import calls
 from distinv.errors import InvalidRequest
-from distinv.model import MAIN, AttributeValue, Read, ReservationState
-from distinv.model import Line as InventoryLine
-from distinv.model import Lines as InventoryLines
+from distinv.model import MAIN, AttributeValue, Count, Line, Read, Reservation, ReservationState
 
 
 class Empty(msgspec.Struct, forbid_unknown_fields=True):
@@ -44,23 +56,6 @@ Lines: TypeAlias = dict[str, int] | list[LineWanted]
 """`{"MUG": 2}`, or a list of lines with locations of their own."""
 
 
-def lines_of(lines: Lines) -> InventoryLines:
-    if isinstance(lines, dict):
-        return lines
-    return [InventoryLine(line.sku, line.quantity, line.location) for line in lines]
-
-
-class Movement(Body):
-    lines: Lines
-    location: str = MAIN
-
-
-class Transfer(Body):
-    lines: Lines
-    source: str
-    destination: str
-
-
 class OnHand(Body):
     """`on_hand` replaces what is there, if that is still what was seen: give If-Match,
     `if_on_hand`, or `force`."""
@@ -80,34 +75,9 @@ class ItemChange(Body):
     discontinued: bool | None = None
 
 
-class Thresholds(Body):
-    reorder_point: int | None
-
-
 class LocationChange(Body):
     sellable: bool | None = calls.IMPLICIT_TRUE
     """Null creates a sellable location, and leaves an existing one as it is."""
-
-
-class Reserve(Movement):
-    ttl: float = 900.0
-    """Seconds until the units return by themselves."""
-
-
-class Extend(Body):
-    ttl: float = 900.0
-
-
-class CountPlace(Body):
-    location: str = MAIN
-
-
-class Counted(Body):
-    lines: Lines
-
-
-class ApplyCount(Body):
-    on_shortage: Literal["reject", "release_held"] = "reject"
 
 
 class HandOver(msgspec.Struct, forbid_unknown_fields=True):
@@ -123,55 +93,87 @@ class Removal(Promotion):
     """Also if one voter of three would be left."""
 
 
-# --- several operations in one command ------------------------------------------------------------
+# --- bodies derived from the signatures in `calls` ------------------------------------------------
 
-_SKU, _NAME, _ID, _COUNT = ("sku", str), ("name", str), ("reservation", int), ("count", int)
-_VERSION = ("if_version", int | None, None)
-_OPS: dict[str, tuple[Any, ...]] = {
-    "put_item": (ItemChange, _SKU, _VERSION),
-    "delete_item": (Body, _SKU, _VERSION),
-    "set_thresholds": (Thresholds, _SKU),
-    "put_location": (LocationChange, _NAME),
-    "delete_location": (Body, _NAME),
-    **dict.fromkeys(("receive", "ship", "purchase", "adjust"), (Movement,)),
-    "set_on_hand": (OnHand, _SKU, _VERSION, ("location", str, MAIN)),
-    "transfer": (Transfer,),
-    "reverse": (Body, ("seq", int)),
-    "reserve": (Reserve,),
-    "extend": (Extend, _ID),
-    **dict.fromkeys(("commit", "release", "fulfill"), (Body, _ID)),
-    "open_count": (CountPlace,),
-    "record_count": (Counted, _COUNT),
-    "apply_count": (ApplyCount, _COUNT),
-    "discard_count": (Body, _COUNT),
-}
-"""By the name in `calls`: the body of its own request, and what its path and headers would hold."""
+Builder: TypeAlias = Callable[..., calls.Call[Any]]
+
+_NOT_AS_IN_PYTHON = {("set_on_hand", "quantity"): "on_hand", ("adjust", "delta"): ""}
+"""The released name of an argument in JSON; empty if HTTP does not offer it."""
+_bodies: dict[str, tuple[type[Body], object]] = {}
 
 
-def _op(name: str, body: type[Body], *fields: Any) -> type[msgspec.Struct]:
-    title = f"{name.title().replace('_', '')}Op"
-    return msgspec.defstruct(title, fields, bases=(body,), tag_field="op", tag=name, kw_only=True)
+def _fields_of(builder: Builder) -> dict[str, tuple[Any, ...]]:
+    """For each argument of a builder: its name, type and default in JSON."""
+    hints, fields = get_type_hints(builder), {}
+    for name, parameter in inspect.signature(builder).parameters.items():
+        in_json = _NOT_AS_IN_PYTHON.get((builder.__name__, name), name)
+        if in_json and parameter.kind is not parameter.VAR_KEYWORD:
+            default = () if parameter.default is parameter.empty else (parameter.default,)
+            fields[name] = (in_json, _json_type(name, hints[name]), *default)
+    return fields
+
+
+def _json_type(name: str, hint: Any) -> Any:
+    """Lines have their own form, and a reservation or a stocktake is given by its id."""
+    choices = get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
+    if name == "lines":
+        return Lines | None if NoneType in choices else Lines
+    return reduce(or_, [each for each in choices if each not in (Reservation, Count)])
+
+
+def body_of(builder: Builder, title: str, in_path: int) -> type[Body]:
+    """The body of a command's own route. The first `in_path` arguments are in the path."""
+    fields = list(_fields_of(builder).values())[in_path:]
+    if not fields:
+        return Body
+    if title not in _bodies:
+        _bodies[title] = cast(type[Body], _struct(title, fields)), fields
+    body, earlier_fields = _bodies[title]
+    if earlier_fields != fields:
+        raise TypeError(f"The body of {builder.__name__} differs from {title}: give it a title.")
+    return body
+
+
+def title_of(name: str) -> str:
+    return name.title().replace("_", "")
+
+
+def _struct(title: str, fields: Iterable[Any], **options: Any) -> type[msgspec.Struct]:
+    return msgspec.defstruct(title, fields, bases=(Body,), kw_only=True, **options)
 
 
 if TYPE_CHECKING:
     Op = Body
 else:
-    Op = reduce(or_, [_op(name, *parts) for name, parts in _OPS.items()])
+    Op = reduce(
+        or_,
+        [
+            _struct(f"{title_of(name)}Op", _fields_of(builder).values(), tag_field="op", tag=name)
+            for name, builder in calls.BUILDERS.items()
+            if name != "execute"
+        ],
+    )
 
 
 class Execute(Body):
     ops: list[Op]
 
 
+def arguments_of(name: str, body: Body) -> dict[str, Any]:
+    """The keyword arguments for the builder or method `name`."""
+    arguments = msgspec.structs.asdict(body)
+    if isinstance(lines := arguments.get("lines"), list):
+        arguments["lines"] = [Line(each.sku, each.quantity, each.location) for each in lines]
+    for (builder, in_python), in_json in _NOT_AS_IN_PYTHON.items():
+        if builder == name and in_json:
+            arguments[in_python] = arguments.pop(in_json)
+    return arguments
+
+
 def call_of(op: Op) -> calls.Call[Any]:
     """Raises InvalidRequest."""
-    arguments = msgspec.structs.asdict(op)
-    if "lines" in arguments:
-        arguments["lines"] = lines_of(arguments["lines"])
-    if "on_hand" in arguments:
-        arguments["quantity"] = arguments.pop("on_hand")
-    call: calls.Call[Any] = getattr(calls, str(op.__struct_config__.tag))(**arguments)
-    return call
+    name = str(op.__struct_config__.tag)
+    return calls.BUILDERS[name](**arguments_of(name, op))
 
 
 # --- behind the question mark ---------------------------------------------------------------------

@@ -29,6 +29,7 @@ class Schemas:
 
     def __init__(self) -> None:
         self.components: dict[str, Any] = {}
+        self._classes: dict[str, type] = {}
 
     def of(self, kind: Any) -> dict[str, Any]:
         """The schema of a type."""
@@ -54,6 +55,8 @@ class Schemas:
             return {"type": "array", "items": self.of(parts[0])}
         if origin in (dict, Mapping):
             return {"type": "object", "additionalProperties": self.of(parts[1])}
+        if self._classes.setdefault(kind.__name__, kind) is not kind:
+            raise TypeError(f"Two schemas are named {kind.__name__}: give one another title.")
         if kind.__name__ not in self.components:
             self.components[kind.__name__] = {}  # it may refer to itself
             made = self._struct(kind) if issubclass(kind, msgspec.Struct) else self._answer(kind)
