@@ -196,7 +196,7 @@ def command(
 
     (result,) = get_args(get_type_hints(builder)["return"])
     body = body_of(builder, title or title_of(name), has_part)
-    run.__name__, run.__doc__ = name, builder.__doc__
+    run.__name__, run.__doc__ = name, (builder.__doc__ or "").partition(" Raises ")[0]
     run.__annotations__ = {"body": body, "return": result}
     operation(method, path, status=status)(run)
 

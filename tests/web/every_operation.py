@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
+import msgspec
+
 from distinv.web.app import OPERATIONS
 
-_ONE = {"lines": {"MUG": 1}}
-_NOBODY = {"server": "nobody"}
 _PARTS = {
     "sku": "MUG",
     "name": "back",
@@ -18,13 +18,18 @@ _PARTS = {
     "what": "levels",
 }
 _BODIES = {
-    **dict.fromkeys(("receive", "ship", "purchase", "adjust", "reserve", "record_count"), _ONE),
-    **dict.fromkeys(("promote_server", "remove_server", "dismiss_server"), _NOBODY),
-    "transfer": {**_ONE, "source": "main", "destination": "back"},
-    "execute": {"ops": [{"op": "ship", **_ONE}]},
+    "execute": {"ops": [{"op": "ship", "lines": {"MUG": 1}}]},
     "set_on_hand": {"on_hand": 9, "force": True},
-    "set_thresholds": {"reorder_point": 1},
 }
+_FIELDS = {"lines": {"MUG": 1}, "server": "nobody", "source": "main", "destination": "back"}
+
+
+def _body(operation: Any) -> Any:
+    """Only the required fields: 1 for a number, and a sku for any other text."""
+    required = [each for each in msgspec.structs.fields(operation.body) if each.required]
+    return _BODIES.get(operation.name) or {
+        each.name: _FIELDS.get(each.name, "MUG" if each.type is str else 1) for each in required
+    }
 
 
 def every_request() -> list[tuple[Any, str, Any]]:
@@ -33,7 +38,7 @@ def every_request() -> list[tuple[Any, str, Any]]:
         (
             each,
             each.path.format(**_PARTS) + ("?sku=MUG" if each.name == "levels" else ""),
-            None if each.body is None else _BODIES.get(each.name, {}),
+            None if each.body is None else _body(each),
         )
         for each in OPERATIONS
     ]

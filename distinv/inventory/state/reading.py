@@ -19,6 +19,7 @@ from distinv.errors import (
     lost_seq,
 )
 from distinv.inventory.protocol.commands import parse_session_key
+from distinv.inventory.protocol.declarations import QUERIES, require_all
 from distinv.inventory.protocol.history import accepted_again
 from distinv.inventory.protocol.outcomes import (
     ItemRow,
@@ -384,6 +385,7 @@ _ANSWERS: dict[type, Callable[[Reader, Any], Answer]] = {
     AskHistory: Reader.history,
     AskUnknown: Reader.unknown,
 }
+require_all(QUERIES, _ANSWERS, "add a method to Reader and to _ANSWERS in state/reading.py")
 
 NUMBER_MAX = 2**63 - 1
 

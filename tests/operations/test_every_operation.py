@@ -1,0 +1,338 @@
+"""Checks that hold for every command and query, so that a new one cannot leave a part out.
+
+The examples come from the reference model. What an operation really changes is read from the
+ledger, and compared with what it declares.
+"""
+
+from __future__ import annotations
+
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import cache
+from pathlib import Path
+from random import Random
+
+import httpx
+import msgspec
+import pytest
+
+from distinv import InvalidRequest, InventoryStore, PartitionedClient
+from distinv.api import asks, calls
+from distinv.config import Limits
+from distinv.credentials import RIGHTS, make_claims
+from distinv.inventory.permissions import why_not_read
+from distinv.inventory.protocol import declarations as d
+from distinv.inventory.protocol import queries
+from distinv.inventory.protocol.commands import NOTHING, About, Command, Kind
+from distinv.inventory.protocol.history import ledger_rows
+from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
+from distinv.partitions.routing import partition_number
+from distinv.testing import MemoryCluster, jumping_clock
+from distinv.testing.reference.model import OPENING, ReferenceModel, build
+from distinv.testing.reference.operations import QUERIES, Draw
+from distinv.web import make_app
+from distinv.web.app import OPERATIONS
+
+COMMANDS = [name for name in calls.BUILDERS if name != "execute"]
+ROUTES = {each.name: each for each in OPERATIONS}
+LOCATIONS = ["main", "back", "hidden"]
+MANUAL = Path(__file__).parents[2] / "docs" / "inventory.md"
+
+every_command = pytest.mark.parametrize("name", COMMANDS)
+
+
+@pytest.fixture
+def anyio_backend():
+    return jumping_clock("asyncio")
+
+
+@cache
+def examples(name):
+    """Lists of accepted commands that end with one of `name`."""
+    found = []
+    for seed in range(8):
+        model = ReferenceModel()
+        for step in OPENING:
+            model.execute([step])
+        found.append([*OPENING, *model.example(name, Draw(Random(seed), ttls=(600,)))])
+    return found
+
+
+def operation_of(steps):
+    (operation,) = build(steps[-1:]).operations
+    return operation
+
+
+def run_in_store(steps):
+    """Return a store before the last step, and the effects of that step."""
+    before, after = InventoryStore(":memory:"), InventoryStore(":memory:")
+    for store, own_steps in (before, steps[:-1]), (after, steps):
+        for name, arguments in own_steps:
+            getattr(store, name)(**arguments)
+    with after:
+        return before, after.machine._tables.ledger.record(after.seq)
+
+
+def test_every_operation_has_an_example():
+    drawn = {type(operation_of(steps)) for name in COMMANDS for steps in examples(name)}
+    assert drawn == set(d.OPERATION_SINCE)
+
+
+# --- credentials ----------------------------------------------------------------------------------
+
+
+@every_command
+def test_a_command_needs_its_right_and_no_other(name):
+    for steps in examples(name)[:2]:
+        operation = operation_of(steps)
+        others = [each for each in RIGHTS if each != operation.right]
+        with run_in_store(steps)[0] as store:
+            denial = store.machine.why_not(Command((operation,)), make_claims("till", others))
+            assert f"it needs the right {operation.right!r}" in denial
+            claims = make_claims("till", operation.right)
+            assert store.machine.why_not(Command((operation,)), claims) == ""
+
+
+def changed_locations(record):
+    found = set()
+    for effect in record.effects:
+        found |= {line.location for line in effect.lines}
+        if isinstance(effect.subject, ReservationRow):
+            found |= {location for _, location, _ in effect.subject.lines}
+        elif isinstance(effect.subject, CountRow):
+            found.add(effect.subject.location)
+    return found
+
+
+@every_command
+def test_a_foreign_location_is_denied(name):
+    for steps in examples(name):
+        operation = operation_of(steps)
+        store, record = run_in_store(steps)
+        changed = changed_locations(record)
+        # A credential that may change the catalogue cannot be limited to locations.
+        is_catalogue = operation.right == "catalogue"
+        with store:
+            assert bool(changed) != is_catalogue
+            for foreign in () if is_catalogue else LOCATIONS:
+                own = [each for each in LOCATIONS if each != foreign]
+                claims = make_claims("till", operation.right, locations=own)
+                denial = store.machine.why_not(Command((operation,)), claims)
+                assert (f"not at {foreign}" in denial) == (foreign in changed), steps[-1]
+
+
+# --- the declaration ------------------------------------------------------------------------------
+
+
+@every_command
+def test_the_ledger_has_the_declared_kind_and_reason(name):
+    for steps in examples(name):
+        operation = operation_of(steps)
+        store, record = run_in_store(steps)
+        store.close()
+        (effect,) = [each for each in record.effects if each.kind == operation.kind]
+        if operation.reason is None:
+            assert not any(line.delta for line in effect.lines)
+        reasons = {row.reason for row in ledger_rows(record)}
+        assert reasons <= {operation.about.reason or operation.reason}
+
+
+def spoiled(value):
+    """Yield copies of a struct or a tuple in which one text or number is far out of range."""
+    if isinstance(value, msgspec.Struct):
+        for field in value.__struct_fields__:
+            for bad in () if field == "about" else spoiled(getattr(value, field)):
+                yield msgspec.structs.replace(value, **{field: bad})
+    elif isinstance(value, tuple) and value:
+        yield from [(bad, *value[1:]) for bad in spoiled(value[0])]
+    elif isinstance(value, str):
+        yield "x" * 100_000
+    elif isinstance(value, int) and not isinstance(value, bool):
+        yield 2**64 - 1
+
+
+@every_command
+def test_a_command_checks_every_field(name):
+    for steps in examples(name):
+        for operation in spoiled(operation_of(steps)):
+            with pytest.raises(InvalidRequest):
+                operation.check(Limits())
+
+
+def test_an_incomplete_declaration_is_refused():
+    declared = {"since": 3, "kind": Kind.SHIP, "reason": None, "across": d.Across.REFUSED}
+
+    class Untouching(d.BaseOperation, frozen=True, tag=200):
+        about: About = NOTHING
+
+        def check(self, limits): ...
+
+    class Shadowing(d.BaseOperation, frozen=True, tag=200):
+        kind: str
+        about: About = NOTHING
+
+        def check(self, limits): ...
+
+        def touches(self): ...
+
+    for right, cls, message in (
+        ("sell", Untouching, "must define the method `touches`"),
+        ("steal", Shadowing, "must need one of these rights"),
+        ("sell", Shadowing, "cannot have a field named `kind`"),
+    ):
+        with pytest.raises(TypeError, match=message):
+            d.operation(right=right, **declared)(cls)
+    with pytest.raises(TypeError, match="Untouching, Shadowing: declare it"):
+        d.require_all([Untouching, Shadowing], d.OPERATION_SINCE, "declare it")
+
+
+@every_command
+def test_the_manual_says_what_is_declared(name):
+    operation, route = operation_of(examples(name)[0]), ROUTES[name]
+    across = operation.across.name.lower().replace("_", " ")
+    row = f"| `{name}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
+    assert row in MANUAL.read_text("utf-8").splitlines(), f"docs/inventory.md lacks: {row}"
+
+
+# --- other interfaces -----------------------------------------------------------------------------
+
+
+@asynccontextmanager
+async def inventory_with(steps, partitions=0):
+    async with AsyncExitStack() as stack:
+        clusters = [
+            await stack.enter_async_context(MemoryCluster(1, name=f"shop-{number + 1}"))
+            for number in range(partitions or 1)
+        ]
+        clients = [each.client() for each in clusters]
+        client = PartitionedClient(clients) if partitions else clients[0]
+        await stack.enter_async_context(client)
+        for name, arguments in steps:
+            await getattr(client, name)(**arguments)
+        yield client
+
+
+async def contents(client):
+    """What a command can change, without the ids, versions and times that differ between runs."""
+    return (
+        [
+            (each.sku, each.name, each.scale, each.discontinued)
+            for each in await client.list_items()
+        ],
+        [(each.name, each.sellable) for each in await client.list_locations()],
+        [
+            (each.sku, each.location, each.on_hand, each.reserved, each.committed)
+            for each in await client.list_levels()
+        ],
+        [(each.state, each.lines) for each in await client.list_reservations()],
+        [(each.sku, each.reorder_point) for each in await client.list_low_stock()],
+        sorted((row.sku, row.delta, row.reference or "") for row in await client.ledger()),
+    )
+
+
+def as_json(name, arguments):
+    sent = msgspec.to_builtins(arguments)
+    if name == "set_on_hand":
+        sent["on_hand"] = sent.pop("quantity")
+    return sent
+
+
+async def by_execute(http, name, arguments):
+    return await http.post("/execute", json={"ops": [{"op": name, **as_json(name, arguments)}]})
+
+
+async def by_route(http, name, arguments):
+    route, sent = ROUTES[name], as_json(name, arguments)
+    first = next(iter(calls.BUILDERS[name].__code__.co_varnames))
+    path = route.path.format_map({part: sent.pop(first) for part in route.parts})
+    query = {each: sent.pop(each) for each in getattr(route.query, "__struct_fields__", ())}
+    version = sent.pop("if_version", None)
+    headers = {"If-Match": f'"{version}"'} if version else {}
+    if version == 0:
+        headers = {"If-None-Match": "*"}
+    body = None if route.body is None else sent
+    return await http.request(route.method, path, params=query, headers=headers, json=body)
+
+
+@pytest.mark.anyio
+@every_command
+async def test_http_does_what_the_method_does(name):
+    assert name in ROUTES, f"add a route for {name} to web/operations.py"
+    *steps, (_, arguments) = examples(name)[0]
+    async with inventory_with(examples(name)[0]) as client:
+        expected = await contents(client)
+    for send in by_route, by_execute:
+        async with inventory_with(steps) as client:
+            transport = httpx.ASGITransport(make_app(client, hosts=("localhost",)))
+            async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as http:
+                response = await send(http, name, arguments)
+            assert response.is_success, response.text
+            assert await contents(client) == expected
+
+
+def may_be_refused(operation):
+    """Whether a client with two partitions may refuse it, by the manual."""
+    targets = operation.touches()
+    if any(isinstance(each, d.OfStocktake | d.NewStocktake | d.OfCommand) for each in targets):
+        return True
+    numbers = {partition_number(each.sku, 2) for each in targets if hasattr(each, "sku")}
+    return operation.across is d.Across.REFUSED and len(numbers) > 1
+
+
+@pytest.mark.anyio
+@every_command
+async def test_partitions_apply_a_command_whole_or_refuse_it(name):
+    """Versions differ between partitions, so an example that names one is left out."""
+    assert len({partition_number(sku, 2) for sku in "ABC"}) == 2
+    usable = [each for each in examples(name) if not each[-1][1].get("if_version")]
+    for steps in usable[:3]:
+        async with inventory_with((), partitions=2) as client:
+            ids = {}
+            for done, (method, arguments) in enumerate(steps):
+                if "reservation" in arguments:
+                    arguments = {**arguments, "reservation": ids[arguments["reservation"]]}
+                try:
+                    value = await getattr(client, method)(**arguments)
+                except InvalidRequest:
+                    assert may_be_refused(operation_of(steps[: done + 1]))
+                    steps = steps[:done]
+                    break
+                if method == "reserve":
+                    ids[len(ids) + 1] = value.id
+            found = await contents(client)
+        async with inventory_with(steps) as client:
+            assert found[:-1] == (await contents(client))[:-1]  # an order has its own references
+    assert usable
+
+
+# --- queries --------------------------------------------------------------------------------------
+
+
+@cache
+def query_examples():
+    """The queries of every method, and those that only the library itself sends."""
+    model, draw = ReferenceModel(), Draw(Random(0))
+    for step in OPENING:
+        model.execute([step])
+    built = [
+        asks.BUILDERS[name](**draw.arguments(name, model.state))
+        for name in QUERIES.keys() & asks.BUILDERS.keys()
+        for _ in range(8)
+    ]
+    return [each.query for each in built] + [
+        queries.AskResolve("s0000000000000001:1"),
+        queries.AskHistory((1, 0), 10),
+        queries.AskUnknown(("A",), ("main",)),
+    ]
+
+
+@pytest.mark.parametrize("kind", d.QUERIES, ids=lambda kind: kind.__name__)
+def test_a_query_needs_its_right_and_checks_every_field(kind):
+    found = [each for each in query_examples() if type(each) is kind]
+    assert found, f"add {kind.__name__} to the reference model"
+    others = make_claims("till", [each for each in RIGHTS if each != kind.right])
+    for query in found:
+        assert why_not_read(query, others, lambda session: "another") != ""
+        assert why_not_read(query, make_claims("till", kind.right), lambda session: "") == ""
+        for bad in spoiled(query):
+            with pytest.raises(InvalidRequest):
+                bad.check(Limits())
