@@ -22,7 +22,6 @@ from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeAlias, Type
 
 import anyio
 import anyio.lowlevel
-from anyio.from_thread import BlockingPortal
 from attrs import frozen
 
 from distinv.api.asks import Ask
@@ -56,6 +55,8 @@ from distinv.transport.api import Address, TransportFactory
 from distinv.wire.events import Notice
 
 if TYPE_CHECKING:  # `files` is loaded on first use.
+    from anyio.from_thread import BlockingPortal
+
     from distinv.files.exporting import ConsistentExport
 
 _P = ParamSpec("_P")

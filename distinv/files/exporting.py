@@ -28,10 +28,10 @@ from distinv.files.writing import (
     write_rows,
 )
 from distinv.inventory.protocol.compatibility import effects_of
+from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.inventory.protocol.queries import HistoryRow
-from distinv.inventory.state.digest import digest_of
 from distinv.model import ExportReport, Item, Level
 
 ExportKind: TypeAlias = Literal["levels", "items"]

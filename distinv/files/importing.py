@@ -49,11 +49,11 @@ from distinv.files.table import ReadingOptions
 from distinv.files.tally import ERRORS_KEPT, Tally
 from distinv.files.units import Units
 from distinv.inventory.protocol.commands import NOTHING, About, Command, PutItem, check_key
+from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.history import Effect, KeyUse
 from distinv.inventory.protocol.outcomes import Accepted, CountRow
 from distinv.inventory.protocol.queries import Unknown
 from distinv.inventory.protocol.rules import LIMITS, is_text
-from distinv.inventory.state.keys import payload_hash
 from distinv.model import ImportReport, LevelChange, Location, Shortage
 
 BATCH_ROWS = 500

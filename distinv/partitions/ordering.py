@@ -31,8 +31,8 @@ from distinv.errors import (
     Unavailable,
 )
 from distinv.inventory.protocol.commands import About, Command, Commit, Fulfill, Reserve, Ship
+from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.state.keys import payload_hash
 from distinv.model import Reservation
 from distinv.partitions import finishing
 from distinv.partitions.finishing import Attempt

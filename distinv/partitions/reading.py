@@ -12,9 +12,9 @@ from msgspec.structs import replace
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import queries as q
 from distinv.inventory.protocol.declarations import QUERIES, Answered, require_all
+from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.outcomes import LocationRow
 from distinv.inventory.protocol.rules import LIMITS
-from distinv.inventory.state.digest import digest_of
 from distinv.partitions.finishing import ORDER
 from distinv.partitions.requests import Requests, gather
 from distinv.partitions.results import NO_SEQ

@@ -23,7 +23,7 @@ from distinv.inventory.database.file import is_half_exchanged, sync_directory, s
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import StoreState, check_copy, read_state
 from distinv.inventory.database.snapshot import write_snapshot
-from distinv.inventory.state.digest import digest_of, stock_by_sku
+from distinv.inventory.state.digest import stock_digest
 from distinv.runtime.set_aside import is_unfinished
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import BaseRecord, IdentityRecord, PromiseRecord, Record, StorageContext
@@ -223,7 +223,7 @@ def state_of(store: Path) -> StoreState:
 
 def described(store: Path) -> Rescued:
     state, digest = read_with(
-        store, lambda database: (read_state(database), digest_of(stock_by_sku(database)))
+        store, lambda database: (read_state(database), stock_digest(database))
     )
     name = state.voters.cluster_name if state.voters is not None else ""
     return Rescued(name, state.seq, state.time_us, state.position, digest, store)

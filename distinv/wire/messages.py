@@ -5,8 +5,7 @@ replication, reads, clients. *Ordered* messages travel on the reliable FIFO link
 bypass it, may be lost, and are small enough for one datagram.
 """
 
-from __future__ import annotations
-
+# No `from __future__ import annotations`: msgspec would compile each one again at every import.
 from typing import Annotated, TypeAlias
 
 import msgspec

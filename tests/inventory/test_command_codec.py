@@ -23,9 +23,9 @@ from distinv.inventory.protocol.commands import (
     parse_session_key,
     session_key,
 )
+from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.inventory.protocol.queries import decode_answer, decode_query_untrusted
-from distinv.inventory.state.keys import payload_hash
 from distinv.model import Line
 
 SAMPLES: list[calls.Call[Any]] = [

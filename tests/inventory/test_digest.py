@@ -12,7 +12,7 @@ from inventory_kit import CheckedStore, Log
 
 from distinv.api import calls
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.state.digest import digest_of
+from distinv.inventory.protocol.hashes import digest_of
 from distinv.model import Line
 
 

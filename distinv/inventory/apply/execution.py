@@ -13,6 +13,7 @@ from distinv.inventory.apply import holds, operations, stocktake  # noqa: F401 (
 from distinv.inventory.apply.transaction import APPLY, Refusal, Transaction
 from distinv.inventory.protocol.commands import NOTHING, OPERATION_SINCE, Command
 from distinv.inventory.protocol.declarations import require_all
+from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.history import KeyUse, Kind, accepted_again, with_subjects
 from distinv.inventory.protocol.outcomes import (
     Accepted,
@@ -25,7 +26,7 @@ from distinv.inventory.protocol.outcomes import (
     in_words,
 )
 from distinv.inventory.protocol.refusals import Reason, Value, code_of, reason_of
-from distinv.inventory.state.keys import KeyRow, KeyTable, payload_hash
+from distinv.inventory.state.keys import KeyRow, KeyTable
 from distinv.inventory.state.tables import Tables
 
 require_all(OPERATION_SINCE, APPLY, "write a function with @applies(...) in inventory/apply/")

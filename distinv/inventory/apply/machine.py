@@ -87,7 +87,7 @@ from distinv.inventory.protocol.refusals import reason_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state import numbering
 from distinv.inventory.state.cells import DIGEST_MODULUS
-from distinv.inventory.state.digest import digest_of, stock_by_sku
+from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger_table import Place, read_last_record
 from distinv.inventory.state.reading import Reader
@@ -531,7 +531,7 @@ class StateMachine:
         with self._guard():
             if self._digest is None or self._digest.seq != self.seq:
                 self._tables.write()
-                self._digest = Digest(self.seq, digest_of(stock_by_sku(self._database)))
+                self._digest = Digest(self.seq, stock_digest(self._database))
         return self._digest
 
     def digest_reader(self) -> Callable[[], Digest]:
@@ -792,6 +792,6 @@ def _read_digest(file: StoreFile) -> Digest:
     with file.in_use(), closing(open_reader(file.path)) as database:
         try:
             database.execute("BEGIN")
-            return Digest(read_state(database).seq, digest_of(stock_by_sku(database)))
+            return Digest(read_state(database).seq, stock_digest(database))
         except sqlite3.Error as error:
             raise StorageError(f"The store {file.path} cannot be read: {error}.") from error

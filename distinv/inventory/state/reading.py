@@ -65,7 +65,7 @@ from distinv.inventory.protocol.queries import (
     Unknown,
 )
 from distinv.inventory.state.cells import COUNT_MAX
-from distinv.inventory.state.digest import digest_of, stock_by_sku
+from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.keys import KeyTable
 from distinv.inventory.state.ledger import ledger_page
 from distinv.inventory.state.numbering import Skip, count_back, is_lost
@@ -366,7 +366,7 @@ class Reader:
 
     def digest(self, query: AskDigest) -> DigestValue:
         self._tables.write()
-        return DigestValue(self.seq, digest_of(stock_by_sku(self._tables.database)))
+        return DigestValue(self.seq, stock_digest(self._tables.database))
 
 
 _ANSWERS: dict[type, Callable[[Reader, Any], Answer]] = {
