@@ -1,6 +1,7 @@
 """`distinv serve` that keeps little of its log: `python -m benchmarks.short_log ENTRIES serve …`.
 
 With it a few commands are enough to leave a server behind, where no time is to be measured.
+For the same purpose a new server gets its vote sooner.
 """
 
 from __future__ import annotations
@@ -22,7 +23,12 @@ def keeping(entries: int) -> None:
 
     def short(options: argparse.Namespace) -> Config:
         config = config_of(options)
-        timing = evolve(config.timing, compact_us=SECOND // 10)
+        timing = evolve(
+            config.timing,
+            compact_us=SECOND // 10,
+            autopilot_us=SECOND // 4,
+            promote_after_us=SECOND // 4,
+        )
         limits = evolve(config.limits, log_keep_entries=entries)
         return evolve(config, timing=timing, limits=limits)
 

@@ -17,10 +17,31 @@ settings.load_profile("same-every-time")
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
+_QUICK_PROGRAM = """
+import sys
+from distinv import config
+from distinv.cli.main import main
+
+timing = config.Timing(
+    discovery_window_us=300_000, beacon_us=500_000, autopilot_us=250_000, promote_after_us=250_000
+)
+config.lan = lambda: config.Config(timing=timing)
+sys.exit(main())
+"""
+
 
 @pytest.fixture(params=["asyncio", "trio"])
 def anyio_backend(request: pytest.FixtureRequest) -> str:
     return str(request.param)
+
+
+@pytest.fixture(scope="session")
+def quick_program() -> tuple[str, str]:
+    """The `program` of server processes that find each other and get their votes sooner.
+
+    Failure detection keeps its usual times, so a busy machine causes no more elections.
+    """
+    return "-c", _QUICK_PROGRAM
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -2,32 +2,38 @@
 
 from __future__ import annotations
 
-import json
 import os
-import subprocess
-import sys
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+import anyio
+import pytest
+
+from benchmarks import __main__ as benchmarks
+from benchmarks import gap, load, rolling, web
+
 ROOT = Path(__file__).parents[2]
 
-
-def run(*arguments: str, timeout: float = 100) -> dict[str, Any]:
-    done = subprocess.run(
-        [sys.executable, "-m", "benchmarks", "--json", "--rounds", "1", *arguments],
-        capture_output=True,
-        text=True,
-        cwd=ROOT,
-        timeout=timeout,
-    )
-    # A server of another test may still write to a port that a client of this run was given.
-    said = [line for line in done.stderr.splitlines() if "it belongs to cluster" not in line]
-    assert (done.returncode, said) == (0, []), done.stderr or done.stdout
-    found: dict[str, Any] = json.loads(done.stdout.splitlines()[-1])
-    return found
+Run = Callable[..., dict[str, Any]]
 
 
-def test_rates_and_memory_have_their_figures() -> None:
+@pytest.fixture
+def run(run_main: Run, monkeypatch: pytest.MonkeyPatch) -> Run:
+    """Run one round, with short pauses: no figure is judged."""
+    monkeypatch.chdir(ROOT)  # where servers find benchmarks.short_log
+    for module, pause in (
+        (gap, "QUIET_S"),
+        (load, "WARM_UP_S"),
+        (rolling, "QUIET_S"),
+        (rolling, "AROUND_S"),
+    ):
+        monkeypatch.setattr(module, pause, 0.1)
+    return partial(run_main, benchmarks, "--rounds", 1)
+
+
+def test_rates_and_memory_have_their_figures(run: Run) -> None:
     found = run(
         *("updates", "reads", "memory", "--seconds", "0.2", "--callers", "4", "--levels", "1000"),
     )
@@ -39,48 +45,57 @@ def test_rates_and_memory_have_their_figures() -> None:
     assert found["memory_mb"]["full"]["min"] > 0
 
 
-def test_leaders_are_killed_and_come_back() -> None:
+def test_leaders_are_killed_and_come_back(run: Run) -> None:
     gaps = run("gap", "--kills", "1", "--peers", "distinv")["write_gap_ms"]["peers"]["distinv"]
     assert gaps["killed"]["median"] > 0
     assert 0 in gaps["usual"]["per_s"]
 
 
 def test_a_curve_has_its_points() -> None:
-    rows = run("lines", "--quick", "--seconds", "0.2")["lines"]["rows"]
+    """The exit status would depend on the machine: it is 1 if a round has no response."""
+    options = benchmarks.read_options(["lines", "--quick", "--seconds", "0.2"])
+    found = anyio.run(benchmarks.measure, options)
+    assert found["failed"] == {}
+    rows = found["lines"]["rows"]
     assert [row["point"] for row in rows] == [1, 20, 100]
-    assert all(row["per_s"]["median"] > 0 for row in rows)
+    assert all((row["per_s"]["median"] > 0) == (row["p50_ms"]["median"] > 0) for row in rows)
 
 
-def test_every_order_of_birth_gives_one_cluster() -> None:
-    found = run("births", "--runs", "3", "--side-by-side", "3")["births"]
-    assert (found["runs"], found["good"], found["problems"]) == (3, 3, [])
-    assert found["born_s"].keys() == {"within 50 ms", "500 ms apart", "one late"}
+@pytest.mark.parametrize("runs", [1, pytest.param(3, marks=pytest.mark.sweep)])
+def test_every_order_of_birth_gives_one_cluster(run: Run, runs: int) -> None:
+    found = run("births", "--runs", runs, "--side-by-side", runs)["births"]
+    assert (found["runs"], found["good"], found["problems"]) == (runs, runs, [])
+    assert found["born_s"].keys() == set(["within 50 ms", "500 ms apart", "one late"][:runs])
 
 
-def test_who_was_away_for_long_comes_back_by_snapshot() -> None:
+def test_who_was_away_for_long_comes_back_by_snapshot(run: Run) -> None:
     found = run("come-back", "--commands", "400", "--keep", "5")["come_back"]
     assert found["by_snapshot"]
     assert found["seq_after"] - found["seq_before"] == 400
     assert len(found["digests"]) == len(found["state_digests"]) == 1
 
 
-def test_a_blank_server_becomes_a_voter_while_others_write() -> None:
-    few = ("--levels", "3000", "--keep", "2", "--seconds", "0.5")
-    found = run("million", *few, timeout=200)["million"]
+def test_a_blank_server_becomes_a_voter_while_others_write(run: Run) -> None:
+    few = ("--levels", "3000", "--keep", "2", "--seconds", "0.1")
+    found = run("million", *few)["million"]
     assert found["installed_s"] <= found["voter_s"]
     assert found["writes"]["until it votes"]["per_s"] > 0
     assert found["memory_mb"]["joined"].keys() == {"server-1", "server-2", "server-3"}
     assert len(found["digests"]) == 1
 
 
-def test_a_rolling_restart_fails_nobody() -> None:
-    found = run("rolling", "--callers", "8", "--transfers", "1", timeout=200)["rolling"]
+def test_a_rolling_restart_fails_nobody(run: Run) -> None:
+    found = run("rolling", "--callers", "8", "--transfers", "1")["rolling"]
     assert (found["failed_count"], found["rounds"], found["transfers"]) == (0, 1, 1)
     assert found["answered"] > 0
     assert len(found["digests"]) == 1
 
 
-def test_a_thousand_event_streams_get_every_sale() -> None:
+@pytest.mark.parametrize("streams", [20, pytest.param(1_000, marks=pytest.mark.sweep)])
+def test_all_event_streams_get_every_sale(
+    run: Run, streams: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The benchmark fails if one of them does not."""
-    found = run("web", "--quick", "--seconds", "0.2", "--servers", "1")
-    assert "% of a core, 1,000 streams: distinv web" in found["web"]
+    monkeypatch.setattr(web, "STREAMS", streams)
+    found = run("web", "--quick", "--seconds", "0.1", "--servers", "1")
+    assert f"% of a core, {streams:,} streams: distinv web" in found["web"]

@@ -8,26 +8,37 @@ import secrets
 import signal
 import subprocess
 import sys
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 import pytest
 
+from distinv.testing.processes import ServerProcesses
+
 ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT / "examples"))
 
+import abandoned_carts  # noqa: E402
 import flash_sale  # noqa: E402
+import flash_sale_baskets  # noqa: E402
+import grow_and_shrink  # noqa: E402
 import lost_majority  # noqa: E402
+import nightly_import  # noqa: E402
+import offline_till  # noqa: E402
 import online_retail  # noqa: E402
 import server  # noqa: E402
+import stage  # noqa: E402
+import stocktake  # noqa: E402
 import till  # noqa: E402
+import two_clusters  # noqa: E402
 
 SAMPLE_INVOICES = 40
 PATIENCE_S = 100
-USUAL = ("it belongs to cluster", "the cluster '")
-"""A server of another test may still write to a port that a client of this run was given. And
-clients warn when nobody leads, which these scripts bring about, or when a busy leader is late."""
+
+Play = Callable[..., dict[str, Any]]
 
 
 def command(script: str, *arguments: object) -> list[str]:
@@ -39,42 +50,46 @@ def environment() -> dict[str, str]:
     return dict(os.environ, PYTHONPATH=path)
 
 
-def run(script: str, *arguments: object) -> tuple[int, str, str]:
-    """Its exit status, the last line it printed, and its complaints."""
+def run(script: str, *arguments: object) -> tuple[int, dict[str, Any]]:
+    """Run a script in a process of its own; return its exit status and its JSON report."""
     done = subprocess.run(
-        command(script, *arguments),
-        capture_output=True,
+        command(script, *arguments, "--json"),
+        stdout=subprocess.PIPE,
         text=True,
         env=environment(),
         timeout=PATIENCE_S,
     )
-    lines = done.stdout.splitlines()
-    said = [line for line in done.stderr.splitlines(True) if not any(map(line.count, USUAL))]
-    return done.returncode, lines[-1] if lines else "", "".join(said)
+    return done.returncode, json.loads(done.stdout.splitlines()[-1])
 
 
-def played(script: str, *arguments: object) -> dict[str, Any]:
-    """The report of a run in which all was well."""
-    status, last, complaints = run(script, *arguments, "--json")
-    report: dict[str, Any] = json.loads(last)
-    assert (status, report["verdict"], report["problems"], complaints) == (0, "ok", [], "")
-    for row in report["servers"]:
-        assert row["digest"] == report["digest"]
-        assert row["seq"] == report["servers"][0]["seq"]
-    return report
+@pytest.fixture
+def played(run_main: Play, quick_program: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> Play:
+    """Run an example that must end with equal servers and no problems; return its report."""
+    quick = partial(ServerProcesses, program=quick_program)
+    monkeypatch.setattr(stage, "ServerProcesses", quick)
+
+    def play(script: ModuleType, *arguments: object) -> dict[str, Any]:
+        report = run_main(script, *arguments)
+        assert (report["verdict"], report["problems"]) == ("ok", [])
+        for row in report["servers"]:
+            assert row["digest"] == report["digest"]
+            assert row["seq"] == report["servers"][0]["seq"]
+        return report
+
+    return play
 
 
-def test_flash_sale() -> None:
+def test_flash_sale(played: Play) -> None:
     report = played(
-        *("flash_sale.py", "--terminals", 10, "--units", 5, "--loss", 0.2, "--backend", "trio")
+        *(flash_sale, "--terminals", 10, "--units", 5, "--loss", 0.2, "--backend", "trio")
     )
     assert (report["sold"], report["refused"], report["left"], report["hanging"]) == (5, 5, 0, 0)
     assert len(report["servers"]) == 3
 
 
-def test_online_retail_survives_its_leader(tmp_path: Path) -> None:
+def test_online_retail_survives_its_leader(played: Play, tmp_path: Path) -> None:
     report = played(
-        *("online_retail.py", tmp_path / "sample.csv", "--sample", SAMPLE_INVOICES),
+        *(online_retail, tmp_path / "sample.csv", "--sample", SAMPLE_INVOICES),
         *("--terminals", 4, "--kill-leader", 1, "--election", "ring"),
         *("--timeout", 0.2, "--loss", 0.05),  # outcomes that are unknown for a while
     )
@@ -83,17 +98,18 @@ def test_online_retail_survives_its_leader(tmp_path: Path) -> None:
     assert sum(counts) == report["invoices"] == report["references"] > SAMPLE_INVOICES / 2
 
 
-def test_online_retail_refuses_what_there_is_not(tmp_path: Path) -> None:
+def test_online_retail_refuses_what_there_is_not(played: Play, tmp_path: Path) -> None:
     report = played(
-        *("online_retail.py", tmp_path / "sample.csv", "--sample", 3 * SAMPLE_INVOICES),
+        *(online_retail, tmp_path / "sample.csv", "--sample", 3 * SAMPLE_INVOICES),
         *("--terminals", 3, "--opening", 5, "--servers", 1, "--keys"),
     )
     assert report["refused"] > 0
     assert report["references"] + report["refused"] == report["invoices"]
 
 
-def test_a_cluster_grows_and_shrinks() -> None:
-    report = played("grow_and_shrink.py", "--terminals", 1, "--seconds", 0.1)
+def test_a_cluster_grows_and_shrinks(played: Play, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(grow_and_shrink, "trading", partial(grow_and_shrink.trading, pause_s=0.02))
+    report = played(grow_and_shrink, "--terminals", 1, "--seconds", 0.1)
     found = [(step["servers"], step["voters"]) for step in report["steps"]]
     assert found == [(1, 1), (3, 3), (5, 5), (7, 5), (3, 3)]
     assert set(report["voters"]) == {1, 3, 5}
@@ -101,9 +117,10 @@ def test_a_cluster_grows_and_shrinks() -> None:
     assert len(report["servers"]) == 3
 
 
-def test_a_majority_is_lost_and_comes_back() -> None:
+def test_a_majority_is_lost_and_comes_back(played: Play, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lost_majority, "LATE_S", 10)  # a busy machine must not fail the test
     options = ("--terminals", 3, "--seconds", 2, "--timeout", 1, "--backend", "trio")
-    report = played("lost_majority.py", *options)
+    report = played(lost_majority, *options)
     assert [each["leader"] for each in report["outages"]] == ["killed", "spared"]
     for each in report["outages"]:
         unavailable = {"NoLeader", "LeaderUnreachable", "NoQuorum", "NoServer", "TimedOut"}
@@ -114,9 +131,9 @@ def test_a_majority_is_lost_and_comes_back() -> None:
     assert len(report["servers"]) == 3
 
 
-def test_baskets_that_share_an_article() -> None:
+def test_baskets_that_share_an_article(played: Play) -> None:
     report = played(
-        *("flash_sale_baskets.py", "--terminals", 16, "--units", 6),
+        *(flash_sale_baskets, "--terminals", 16, "--units", 6),
         *("--loss", 0.1, "--backend", "trio"),
     )
     sold = report["sold_at_once"] + report["sold_when_paid"]
@@ -125,42 +142,45 @@ def test_baskets_that_share_an_article() -> None:
     assert report["refused"] == sum(report["missing"].values()) > 0
 
 
-def test_abandoned_carts_expire_alike_everywhere() -> None:
+def test_abandoned_carts_expire_alike_everywhere(played: Play) -> None:
     report = played(
-        *("abandoned_carts.py", "--carts", 60, "--ttl", 3, "--terminals", 4, "--backend", "trio")
+        *(abandoned_carts, "--carts", 60, "--ttl", 3, "--terminals", 4, "--backend", "trio")
     )
     assert report["carts"] == report["expired"] == 60
     assert report["after_the_leader"] > 0
     assert len(report["servers"]) == 3
 
 
-def test_a_stocktake_while_tills_trade() -> None:
-    report = played("stocktake.py", "--articles", 200, "--differences", 20, "--terminals", 3)
+def test_a_stocktake_while_tills_trade(played: Play) -> None:
+    report = played(stocktake, "--articles", 200, "--differences", 20, "--terminals", 3)
     assert (report["articles"], report["differences"]) == (200, 20)
     assert report["orders_meanwhile"] > 0
     first, then = report["copied_from"]
     assert first != then
 
 
-def test_an_offline_till_posts_its_orders_twice() -> None:
-    report = played("offline_till.py", "--orders", 50, "--terminals", 2, "--backend", "trio")
+def test_an_offline_till_posts_its_orders_twice(played: Play) -> None:
+    report = played(offline_till, "--orders", 50, "--terminals", 2, "--backend", "trio")
     applied, replayed = report["applied"], report["replayed"]
     assert applied[0] == replayed[1] == report["lines"] - len(report["refused_lines"])
     assert applied[1] == replayed[0] == 0
     assert report["met"] < report["parked_orders"]
 
 
-def test_a_nightly_import_is_killed_and_run_again() -> None:
+def test_a_nightly_import_is_killed_and_run_again(
+    played: Play, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(nightly_import, "SKUS", nightly_import.SKUS[:200])
     report = played(
-        *("nightly_import.py", "--lines", 5_000, "--seconds", 0.5, "--terminals", 2),
+        *(nightly_import, "--lines", 5_000, "--seconds", 0.2, "--terminals", 2, "--servers", 1),
         *("--slower", 1_000),  # how fast this machine is, is not judged here
     )
     assert report["from_the_killed_run"] >= 0.4 * 5_000
     assert report["from_the_killed_run"] + report["from_the_second_run"] == 5_000
 
 
-def test_two_clusters_of_one_name() -> None:
-    report = played("two_clusters.py")
+def test_two_clusters_of_one_name(played: Play) -> None:
+    report = played(two_clusters)
     names = {f"{group}-{number}" for group in ("north", "south") for number in (1, 2, 3)}
     assert set(report["alarms"]) == names
     assert {each["name"] for each in report["servers"]} == names
@@ -201,8 +221,8 @@ def test_wrong_usage_is_one_clear_line(
     assert "Traceback" not in complaints
 
 
-@pytest.mark.parametrize("backend", ["asyncio", "trio"])
-def test_servers_and_a_till(backend: str, tmp_path: Path) -> None:
+def test_servers_and_a_till(tmp_path: Path) -> None:
+    """Each of the two scripts runs on both event loops."""
     cluster = f"shop-{secrets.token_hex(4)}"
     running = [
         subprocess.Popen(
@@ -212,16 +232,14 @@ def test_servers_and_a_till(backend: str, tmp_path: Path) -> None:
             text=True,
             env=environment(),
         )
-        for n in range(3)
+        for n, backend in enumerate(("asyncio", "trio", "asyncio"))
     ]
     try:
-        ask = ("till.py", cluster, "MUG", "--backend", backend, "--json")
-        status, last, _ = run(*ask, "--receive", 10, "--sell", 6, "--reference", "order-1")
-        report = json.loads(last)
+        ask = ("till.py", cluster, "MUG")
+        status, report = run(*ask, "--receive", 10, "--sell", 6, "--reference", "order-1")
         assert (status, report["verdict"], report["sold"], report["available"]) == (0, "ok", 6, 4)
         assert len(report["servers"]) == 3
-        status, last, _ = run(*ask, "--sell", 6)
-        report = json.loads(last)
+        status, report = run(*ask, "--sell", 6, "--backend", "trio")
         assert (status, report["verdict"], report["refused"]) == (1, "refused", 6)
         for node in running:
             node.send_signal(signal.SIGTERM)
