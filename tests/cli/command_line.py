@@ -2,13 +2,24 @@
 
 from __future__ import annotations
 
+import argparse
 import json
+import os
+from functools import cache
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from attrs import frozen
 
-from distinv.cli.main import main
+from distinv.cli.main import main, make_parser
+from distinv.cli.options import CLUSTER_VARIABLE
+
+
+@cache
+def _parser(default_cluster: str | None) -> argparse.ArgumentParser:
+    """Building the parser takes longer than most commands. It depends on this variable alone."""
+    return make_parser()
 
 
 @frozen
@@ -32,8 +43,10 @@ class CommandLine:
 
     def __call__(self, *arguments: str) -> Ran:
         self._capsys.readouterr()
+        parser = _parser(os.environ.get(CLUSTER_VARIABLE))
         try:
-            status = main([*arguments, *self._options])
+            with patch("distinv.cli.main.make_parser", lambda: parser):
+                status = main([*arguments, *self._options])
         except SystemExit as usage:
             status = int(str(usage.code))
         printed = self._capsys.readouterr()

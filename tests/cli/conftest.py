@@ -18,11 +18,13 @@ def distinv(capsys: pytest.CaptureFixture[str]) -> CommandLine:
 
 
 @pytest.fixture(scope="session")
-def one_server() -> Iterator[ServerProcesses]:
+def one_server(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
     """A cluster of one server process, for all commands of this folder."""
     with (
         start_blocking_portal() as portal,
-        portal.wrap_async_context_manager(ServerProcesses(1, cluster="cli")) as servers,
+        portal.wrap_async_context_manager(
+            ServerProcesses(1, cluster="cli", program=quick_program)
+        ) as servers,
     ):
         yield servers
 

@@ -414,13 +414,16 @@ def test_a_server_that_was_restarted_is_no_second_one() -> None:
 # --- the command, against a real server -----------------------------------------------------------
 
 
-def test_the_doctor_finds_a_cluster_well(shop: CommandLine) -> None:
-    done = shop("doctor", "--timeout", "1")
+def test_the_doctor_finds_a_cluster_well(
+    shop: CommandLine, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("distinv.cli.doctor.LISTEN_S", 0.3)  # it listens on if nobody has answered
+    done = shop("doctor", "--timeout", "60")
     assert done.status == 0
     assert "leads in term" in done.out
     assert done.out.startswith("ok  ")
     assert done.err == ""
-    (finding,) = shop("doctor", "--timeout", "1", "--json").json["findings"]
+    (finding,) = shop("doctor", "--timeout", "60", "--json").json["findings"]
     assert finding["good"] is True
 
 
@@ -450,7 +453,11 @@ def test_the_doctor_names_another_key(
     key = tmp_path / "key"
     assert distinv("keygen", str(key)).status == 0
     port = ("--beacon-port", str(one_server.beacon_port))
-    done = distinv("doctor", "--cluster", one_server.cluster, *port, "--key", str(key))
+    command = ("doctor", "--cluster", one_server.cluster, *port, "--key", str(key))
+    for _ in range(60):  # until a beacon falls into the time in which it listens
+        done = distinv(*command, "--timeout", "0.6")
+        if "heard with another key" in done.out:
+            break
     assert done.status == 1
     assert "!!  heard with another key: 127.0.0.1:" in done.out
     assert "it has no key, this process has the key" in done.out

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator
+from contextlib import ExitStack
 from types import SimpleNamespace
 from typing import Any
 
@@ -48,22 +49,27 @@ class Cluster:
         return len(self.named("leader")) == 1 and len(self.named("follower")) == 2
 
 
+Four = Callable[[], tuple[BlockingPortal, ServerProcesses]]
+
+
 @pytest.fixture(scope="module")
-def four() -> Iterator[tuple[BlockingPortal, ServerProcesses]]:
-    with (
-        start_blocking_portal() as portal,
-        portal.wrap_async_context_manager(
-            ServerProcesses(4, cluster="members", expect=3)
-        ) as servers,
-    ):
-        yield portal, servers
+def four(quick_program: tuple[str, str]) -> Iterator[Four]:
+    """Return the shared servers; new ones if a test has sent one away, so any order works."""
+    with start_blocking_portal() as portal, ExitStack() as stack:
+        started: list[ServerProcesses] = []
+
+        def complete() -> tuple[BlockingPortal, ServerProcesses]:
+            if not started or len(started[-1].running) < 4:
+                new = ServerProcesses(4, cluster="members", expect=3, program=quick_program)
+                started.append(stack.enter_context(portal.wrap_async_context_manager(new)))
+            return portal, started[-1]
+
+        yield complete
 
 
 @pytest.fixture
-def cluster(
-    four: tuple[BlockingPortal, ServerProcesses], capsys: pytest.CaptureFixture[str]
-) -> Cluster:
-    portal, processes = four
+def cluster(four: Four, capsys: pytest.CaptureFixture[str]) -> Cluster:
+    portal, processes = four()
     cluster = Cluster(portal, processes, CommandLine(capsys, *processes.client_arguments))
     cluster.eventually(cluster.settled)
     return cluster
@@ -146,7 +152,7 @@ def test_a_server_may_be_named_by_its_id(cluster: Cluster) -> None:
 
 
 def test_three_become_one_only_with_yes(cluster: Cluster) -> None:
-    """Last in this file: of the four servers two are left, then."""
+    """Last in this file, because the next test would need new servers."""
     cluster.eventually(lambda: len(cluster.named("learner", votes=False)) == 1)
     (learner,) = cluster.named("learner", votes=False)
     done = cluster.run("remove", learner, "--json")

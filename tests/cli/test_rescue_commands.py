@@ -29,12 +29,12 @@ class Stopped:
 
 
 @pytest.fixture(scope="module")
-def served(tmp_path_factory: pytest.TempPathFactory) -> Stopped:
+def served(tmp_path_factory: pytest.TempPathFactory, quick_program: tuple[str, str]) -> Stopped:
     directory = tmp_path_factory.mktemp("rescue")
     with (
         start_blocking_portal() as portal,
         portal.wrap_async_context_manager(
-            ServerProcesses(1, cluster="rescue", directory=directory)
+            ServerProcesses(1, cluster="rescue", directory=directory, program=quick_program)
         ) as servers,
     ):
         where = servers.client_arguments

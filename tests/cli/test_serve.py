@@ -23,11 +23,15 @@ LOG_LINE = re.compile(
     r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3} (INFO   |WARNING|ERROR  |DEBUG  ) node: .+"
 )
 
+Program = tuple[str, str]
+
 
 @contextmanager
-def serving(directory: Path, *options: str) -> Iterator[subprocess.Popen[str]]:
+def serving(
+    directory: Path, *options: str, program: Program = ("-m", "distinv")
+) -> Iterator[subprocess.Popen[str]]:
     command = [
-        *(sys.executable, "-m", "distinv", "serve", "--cluster", "shop", "--expect", "1"),
+        *(sys.executable, *program, "serve", "--cluster", "shop", "--expect", "1"),
         *("--data", str(directory / "node"), "--bind", "127.0.0.1:0"),
         *("--beacon-port", str(free_port()), *options),
     ]
@@ -59,7 +63,8 @@ def events_until(process: subprocess.Popen[str], event: str) -> list[dict[str, A
 def test_a_signal_stops_it_in_order(number: signal.Signals, backend: str, tmp_path: Path) -> None:
     if number == signal.SIGHUP and signal.getsignal(number) is signal.SIG_IGN:
         pytest.skip("under nohup a server ignores SIGHUP")
-    with serving(tmp_path, "--json", "--backend", backend) as process:
+    # It waits for two more servers, so it cannot print "ready" before the signal arrives.
+    with serving(tmp_path, "--json", "--backend", backend, "--expect", "3") as process:
         (listening,) = events_until(process, "listening")
         assert listening["address"][0] == "127.0.0.1"
         assert (listening["name"], listening["cluster"]) == ("node", "shop")
@@ -88,8 +93,8 @@ def test_nohup_lets_it_outlive_its_terminal(tmp_path: Path) -> None:
     assert process.returncode == 0
 
 
-def test_its_log_tells_how_it_came_to_lead(tmp_path: Path) -> None:
-    with serving(tmp_path, "--json") as process:
+def test_its_log_tells_how_it_came_to_lead(tmp_path: Path, quick_program: Program) -> None:
+    with serving(tmp_path, "--json", program=quick_program) as process:
         events = events_until(process, "ready")
         process.terminate()
         _, log = process.communicate(timeout=DEADLINE_S)
@@ -141,9 +146,9 @@ def test_a_failure_while_it_runs_is_status_three(tmp_path: Path) -> None:
     assert "Traceback" not in ran.stderr
 
 
-def test_a_data_directory_that_is_removed_stops_it(tmp_path: Path) -> None:
+def test_a_data_directory_that_is_removed_stops_it(tmp_path: Path, quick_program: Program) -> None:
     """It went on confirming what no restart would find, and ended with status 0."""
-    with serving(tmp_path, "--json") as process:
+    with serving(tmp_path, "--json", program=quick_program) as process:
         events_until(process, "ready")
         shutil.rmtree(tmp_path / "node")
         process.terminate()
@@ -154,9 +159,11 @@ def test_a_data_directory_that_is_removed_stops_it(tmp_path: Path) -> None:
     assert "Traceback" not in log
 
 
-def test_a_log_that_nobody_takes_stops_nothing(tmp_path: Path) -> None:
+def test_a_log_that_nobody_takes_stops_nothing(tmp_path: Path, quick_program: Program) -> None:
     """Its next line stopped the event loop, and with it the shop."""
-    with serving(tmp_path, "--json", "--log-level", "debug") as process:
+    short_exit = "from distinv.cli import background; background.PATIENCE_S = 0.2"
+    program = ("-c", short_exit + quick_program[1])
+    with serving(tmp_path, "--json", "--log-level", "debug", program=program) as process:
         assert process.stderr is not None
         writer = os.open(f"/proc/{process.pid}/fd/2", os.O_WRONLY | os.O_NONBLOCK)
         with suppress(BlockingIOError):

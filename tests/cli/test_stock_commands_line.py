@@ -223,7 +223,7 @@ def test_an_unknown_sku_is_refused_with_its_place_in_the_order(shop: CommandLine
 
 
 def test_no_server_is_status_three(distinv: CommandLine) -> None:
-    arguments = ("--cluster", "nobody", "--beacon-port", "11999", "--timeout", "0.3", "--json")
+    arguments = ("--cluster", "nobody", "--beacon-port", "11999", "--timeout", "0.1", "--json")
     for command in (
         *(("status",), ("level", "a"), ("receive", "a=1"), ("reserve", "a=1")),
         *(("count", "list"), ("watch",), ("watch", "--after", "0")),

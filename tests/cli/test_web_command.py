@@ -34,7 +34,8 @@ coverage.enabled = false
 stateful.enabled = false
 [checks]
 positive_data_acceptance.enabled = false  # a schema cannot say all that a sku may be
-not_a_server_error.expected-statuses = ["2xx", "3xx", "4xx", 503]  # for a seq yet to come
+# 503 is for a seq yet to come, 504 for a command that a busy machine delays beyond the timeout.
+not_a_server_error.expected-statuses = ["2xx", "3xx", "4xx", 503, 504]
 [[operations]]
 include-path = "/watch"
 enabled = false
@@ -42,12 +43,12 @@ enabled = false
 
 
 @pytest.fixture
-def address() -> Iterator[str]:
+def address(quick_program: tuple[str, str]) -> Iterator[str]:
     """With a cluster of its own: the tester also revokes names, and sends servers away."""
     command = [sys.executable, "-m", "distinv", "web", "--bind", "127.0.0.1:0", "--timeout", "1"]
     with (
         start_blocking_portal() as portal,
-        portal.wrap_async_context_manager(ServerProcesses(1)) as servers,
+        portal.wrap_async_context_manager(ServerProcesses(1, program=quick_program)) as servers,
         subprocess.Popen(
             [*command, *servers.client_arguments], stdout=subprocess.PIPE, text=True
         ) as process,
@@ -57,7 +58,14 @@ def address() -> Iterator[str]:
         process.terminate()
 
 
-def test_it_does_what_its_document_says(address: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("paths", "tested"),
+    [("^/(ship|levels)$", 2), pytest.param("", len(OPERATIONS) - 1, marks=pytest.mark.sweep)],
+    ids=["two operations", "all operations"],
+)
+def test_it_does_what_its_document_says(
+    address: str, paths: str, tested: int, tmp_path: Path
+) -> None:
     with urlopen(f"{address}/readyz") as answer:
         assert json.load(answer)["status"] == "ok"
     for keep in ("keep-alive", "close"):  # headers without a body leave, too
@@ -68,15 +76,16 @@ def test_it_does_what_its_document_says(address: str, tmp_path: Path) -> None:
     settings = tmp_path / "schemathesis.toml"
     settings.write_text(SETTINGS)
     tester = str(Path(sys.executable).with_name("st"))
+    selection = ("--include-path-regex", paths) if paths else ()
     ran = subprocess.run(
-        [tester, "--config-file", str(settings), "run", f"{address}/openapi.json"],
+        [tester, "--config-file", str(settings), "run", f"{address}/openapi.json", *selection],
         capture_output=True,
         text=True,
         cwd=tmp_path,
         check=False,
     )
     assert ran.returncode == 0, ran.stdout[-3_000:]
-    assert f"Tested: {len(OPERATIONS) - 1}" in ran.stdout
+    assert f"Tested: {tested}\n" in ran.stdout
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ import argparse
 import re
 import shlex
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -44,9 +45,14 @@ class Command:
         """With a cluster exported, as in the quickstart. Raises SystemExit for wrong usage."""
         if self.is_fuzzing:
             return fuzzing.make_parser().parse_args(self.words[3:])
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setenv(CLUSTER_VARIABLE, "shop")
-            return make_parser().parse_args(self.words[1:])
+        return _parser().parse_args(self.words[1:])
+
+
+@cache
+def _parser() -> argparse.ArgumentParser:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv(CLUSTER_VARIABLE, "shop")
+        return make_parser()
 
 
 def commands(path: Path) -> Iterator[Command]:

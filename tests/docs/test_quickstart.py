@@ -13,11 +13,13 @@ from distinv.testing.processes import ServerProcesses
 
 
 @pytest.fixture(scope="module")
-def servers() -> Iterator[ServerProcesses]:
+def servers(quick_program: tuple[str, str]) -> Iterator[ServerProcesses]:
     """One without a key, as after the page's first commands, with the goods of the page."""
     with (
         start_blocking_portal() as portal,
-        portal.wrap_async_context_manager(ServerProcesses(1, cluster="shop")) as servers,
+        portal.wrap_async_context_manager(
+            ServerProcesses(1, cluster="shop", program=quick_program)
+        ) as servers,
     ):
         with InventoryClient(servers.cluster, config=servers.config) as inventory:
             inventory.put_item("85123A")
