@@ -6,6 +6,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Any
 
+import pytest
+
 from distinv import PartitionedClient, calls
 from distinv.api.backend import backend_of
 from distinv.partitions.routing import partition_number
@@ -17,6 +19,9 @@ ORDER = {C: 3, A: 1, B: 2}
 UNSOLD = [(10, 10), (10, 10), (10, 10)]
 SOLD = [(9, 9), (8, 8), (7, 7)]
 
+in_real_time = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
+"""For tests with files: while a thread works, a jumping clock runs through hours of heartbeats."""
+
 
 @asynccontextmanager
 async def memory_clusters(count: int = 3, **settings: Any) -> AsyncIterator[list[MemoryCluster]]:
@@ -27,8 +32,10 @@ async def memory_clusters(count: int = 3, **settings: Any) -> AsyncIterator[list
         ]
 
 
-def client_of(clusters: list[MemoryCluster], **settings: Any) -> PartitionedClient:
-    return PartitionedClient([each.client(timeout=2, **settings) for each in clusters])
+def client_of(
+    clusters: list[MemoryCluster], timeout: float = 2, **settings: Any
+) -> PartitionedClient:
+    return PartitionedClient([each.client(timeout=timeout, **settings) for each in clusters])
 
 
 @asynccontextmanager

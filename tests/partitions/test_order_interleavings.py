@@ -14,6 +14,7 @@ from random import Random
 from typing import Any
 
 import anyio
+import pytest
 from anyio.abc import TaskGroup
 from partitioned_shop import A, B, C
 
@@ -210,8 +211,11 @@ def check(seed: int) -> None:
         raise
 
 
-def test_sold_once_everywhere_or_nowhere() -> None:
-    for seed in range(100):
+@pytest.mark.parametrize(
+    "seeds", [range(25), pytest.param(range(25, 100), marks=pytest.mark.sweep)], ids=str
+)
+def test_sold_once_everywhere_or_nowhere(seeds: range) -> None:
+    for seed in seeds:
         check(seed)
 
 

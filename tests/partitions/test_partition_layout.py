@@ -8,7 +8,7 @@ from typing import Any
 
 import anyio
 import pytest
-from partitioned_shop import SKUS, A, B, C, client_of, cut, memory_clusters, stocked
+from partitioned_shop import SKUS, A, B, C, client_of, cut, in_real_time, memory_clusters, stocked
 
 from distinv import ConfigError, InvalidLocation, InventoryStore, PartitionedClient, Unavailable
 from distinv.api.backend import backend_of
@@ -195,6 +195,7 @@ async def test_an_empty_cluster_can_be_declared_a_partition() -> None:
             assert [each.on_hand for each in await shop.levels([A, B])] == [10, 0]
 
 
+@in_real_time
 async def test_repartitioning_never_puts_quarantined_stock_on_sale(tmp_path: Path) -> None:
     with InventoryStore() as old:
         old.put_item(A)
@@ -203,7 +204,7 @@ async def test_repartitioning_never_puts_quarantined_stock_on_sale(tmp_path: Pat
         old.export(tmp_path / "items.csv", what="items")
         old.export(tmp_path / "stock.csv")
         locations = old.list_locations()
-    async with memory_clusters() as clusters, client_of(clusters) as shop:
+    async with memory_clusters() as clusters, client_of(clusters, timeout=60) as shop:
         for each in locations:
             await shop.put_location(each.name, sellable=each.sellable)
         await shop.import_file(tmp_path / "items.csv", kind="items")

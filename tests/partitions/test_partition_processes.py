@@ -24,11 +24,11 @@ DECISION = 6
 
 
 @pytest.fixture(scope="module")
-def addresses() -> Iterator[list[str]]:
+def addresses(quick_program: tuple[str, str]) -> Iterator[list[str]]:
     with start_blocking_portal() as portal, ExitStack() as stack:
         found = []
         for name in (f"{NAME}-{number}" for number in (1, 2, 3)):
-            servers = ServerProcesses(1, arguments=("--cluster", name))
+            servers = ServerProcesses(1, arguments=("--cluster", name), program=quick_program)
             servers.cluster = name
             stack.enter_context(portal.wrap_async_context_manager(servers))
             found.append("{}:{}".format(*servers.servers[0].address))
@@ -60,7 +60,14 @@ def kill_after(step: int, key: str, shop: sync.PartitionedClient, options: list[
     assert ended.returncode == -signal.SIGKILL
 
 
-@pytest.mark.parametrize("step", range(1, 9))
+@pytest.mark.parametrize(
+    "step",
+    [
+        DECISION - 1,
+        DECISION,
+        *(pytest.param(n, marks=pytest.mark.sweep) for n in (1, 2, 3, 4, 7, 8)),
+    ],
+)
 def test_a_killed_order_is_finished_by_another_process(
     step: int, shop: sync.PartitionedClient, options: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:

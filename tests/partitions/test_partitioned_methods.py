@@ -19,6 +19,7 @@ from partitioned_shop import (
     before,
     client_of,
     cut,
+    in_real_time,
     memory_clusters,
     stock,
     stocked,
@@ -158,12 +159,13 @@ async def test_a_watch_attributes_each_line_to_its_operation() -> None:
         assert sorted(found) == sorted((sku, f"PO-{n}", n) for sku in (A, B) for n in (1, 2))
 
 
+@in_real_time
 async def test_files_move_an_inventory_into_partitions(tmp_path: Path) -> None:
     with InventoryStore() as store:
         skus = [*SKUS, *map(str.lower, SKUS)][10:30]
         store.execute([calls.put_location("back"), *map(calls.put_item, skus)])
         store.receive(dict.fromkeys(skus, 3), location="back")
-        async with memory_clusters() as clusters, client_of(clusters) as shop:
+        async with memory_clusters() as clusters, client_of(clusters, timeout=60) as shop:
             for what, kind in (("items", "items"), ("levels", "set")):
                 old, new = tmp_path / f"{what}.csv", tmp_path / "new.csv"
                 store.export(old, what=what)

@@ -95,7 +95,8 @@ async def test_each_command_and_each_leadership_is_told_once():
     assert told.events[second.name][-1] == Stopped(None)
 
 
-async def test_an_idle_server_ticks_and_notices_that_its_quorum_is_gone():
+async def test_an_idle_server_ticks_and_notices_that_its_quorum_is_gone(monkeypatch):
+    monkeypatch.setattr("distinv.runtime.driver._TICK_S", 0.05)
     told = Recorder()
     async with MemoryCluster(plugins=[told]) as shop:
         leader = await shop.leader()
@@ -167,9 +168,11 @@ def test_a_connection_over_the_limit_is_closed(monkeypatch):
         assert last.recv(1) == b""
 
 
-async def test_a_real_server_passes_promtool(anyio_backend):
+async def test_a_real_server_passes_promtool(anyio_backend, quick_program):
     arguments = ("--metrics", "127.0.0.1:0")
-    async with ServerProcesses(1, backend=anyio_backend, arguments=arguments) as servers:
+    async with ServerProcesses(
+        1, backend=anyio_backend, arguments=arguments, program=quick_program
+    ) as servers:
         async with servers.client() as client:
             await trade(client)
         _, text = get(re.search(r"metrics are at (\S+)", servers.servers[0].log)[1])

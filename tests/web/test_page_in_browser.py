@@ -42,13 +42,18 @@ def shop():
             process.terminate()
 
 
-@pytest.fixture
-def page(shop):
+@pytest.fixture(scope="module")
+def browser():
     with sync_playwright() as playwright:
-        browser = playwright.chromium.launch(
+        yield playwright.chromium.launch(
             executable_path=CHROMIUM, ignore_default_args=["--disable-back-forward-cache"]
         )
-        page = browser.new_page(base_url=shop.url)
+
+
+@pytest.fixture
+def page(shop, browser):
+    with browser.new_context(base_url=shop.url) as context:
+        page = context.new_page()
         problems = []
         page.on("pageerror", lambda error: problems.append(error))
         page.on("console", lambda line: "Security Policy" in line.text and problems.append(line))
@@ -134,15 +139,18 @@ def test_no_scan_is_lost_or_counted_twice_on_a_bad_network(shop, page):
     assert shop.client.available("4006381333931") == 20
 
 
-def test_every_view_fits_and_passes_axe(shop, page):
+@pytest.mark.parametrize("first", [0, pytest.param(1, marks=pytest.mark.sweep)])
+def test_every_view_fits_and_passes_axe(shop, page, first):
+    """The views take turns with the two looks; the sweep gives each view the other one."""
     count = shop.client.open_count()
     shop.client.record_count(count, {"MUG": 1, "LONG": 0})
     paths = "/?", "/ui/article?sku=MUG", "/ui/stocktakes?", f"/ui/stocktake?id={count.id}&last=MUG"
-    for width, scheme, language in (360, "dark", "de"), (1920, "light", "en"):
+    looks = (360, "dark", "de"), (1920, "light", "en")
+    for turn, path in enumerate(paths, first):
+        width, scheme, language = looks[turn % 2]
         page.set_viewport_size({"width": width, "height": 800})
         page.emulate_media(color_scheme=scheme)
-        for path in paths:
-            assert page.goto(f"{path}&lang={language}").ok
-            assert page.evaluate("document.documentElement.scrollWidth") <= width, path
-            found = Axe().run(page)
-            assert not found.violations_count, found.generate_report()
+        assert page.goto(f"{path}&lang={language}").ok
+        assert page.evaluate("document.documentElement.scrollWidth") <= width, path
+        found = Axe().run(page)
+        assert not found.violations_count, found.generate_report()

@@ -16,6 +16,7 @@ from distinv.errors import (
     TooManyKeys,
     WatchCompacted,
 )
+from distinv.testing import jumping_clock
 from distinv.testing.cluster import MemoryCluster
 from distinv.web import access, app, bodies, make_app
 from distinv.web.problems import problem
@@ -56,6 +57,7 @@ ONE = {"lines": {"MUG": 1}}
     ],
     ids=lambda each: str(each)[:40],
 )
+@pytest.mark.parametrize("anyio_backend", [jumping_clock("asyncio")], ids=["asyncio"])
 async def test_it_is_said_what_is_wrong(
     call: Caller, method: str, path: str, value: object, headers: dict, status: int, code: str
 ) -> None:

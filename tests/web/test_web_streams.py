@@ -34,7 +34,7 @@ def events_in(part):
     return [json.loads(line[6:]) for line in part.splitlines() if line.startswith(b"data: ")]
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, *(pytest.param(n, marks=pytest.mark.sweep) for n in (1, 2))])
 async def test_slow_and_interrupted_readers_miss_nothing(seed):
     random, got = Random(seed), []
 
