@@ -16,7 +16,7 @@ NEVER = (
     *("distinv.inventory.apply", "distinv.inventory.database", "distinv.inventory.state"),
     "sqlite3",
 )
-NOT_ON_IMPORT = ("asyncio", "distinv.discovery.beacon", "distinv.transport.udp")
+NOT_ON_IMPORT = ("asyncio", "pluggy", "distinv.discovery.beacon", "distinv.transport.udp")
 
 ASYNC = """
 import anyio

@@ -57,7 +57,6 @@ from distinv.errors import (
     PermissionDenied,
     TimedOut,
 )
-from distinv.plugins.manager import plugins_with
 from distinv.transport.addresses import choose_binding, parse_addresses
 from distinv.transport.api import Address, TransportContext, TransportFactory
 from distinv.wire.endpoint import Endpoint
@@ -122,6 +121,8 @@ class InventoryClient(AsyncInventory):
 
         Raises ConfigError and PluginError.
         """
+        from distinv.plugins.manager import plugins_with  # pluggy takes long to import
+
         self._config = config or lan()
         limits = self._config.limits
         self._cluster_name = text_name("a cluster's name", cluster_name, limits)

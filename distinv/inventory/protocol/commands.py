@@ -5,8 +5,7 @@ client but `execute` makes a list of one. It is encoded as a MessagePack array. 
 is an `outcomes.Outcome`.
 """
 
-from __future__ import annotations
-
+# No `from __future__ import annotations`: msgspec would compile each one again at every import.
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 from functools import lru_cache, reduce

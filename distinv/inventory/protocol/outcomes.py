@@ -4,8 +4,7 @@ The rows are those of the store's tables, of its ledger and of answers, too: an 
 reservation looks the same wherever it is told. All of it is encoded as MessagePack arrays.
 """
 
-from __future__ import annotations
-
+# No `from __future__ import annotations`: msgspec would compile each one again at every import.
 from enum import IntEnum
 from typing import TypeAlias
 

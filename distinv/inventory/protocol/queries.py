@@ -4,8 +4,7 @@ Every answer says at which `seq` it holds. A question that has no answer is answ
 `Failure` with an error's code; nothing a user may ask makes a server raise.
 """
 
-from __future__ import annotations
-
+# No `from __future__ import annotations`: msgspec would compile each one again at every import.
 from enum import StrEnum
 from functools import reduce
 from operator import or_
