@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, TypedDict, TypeVar, Unpack
 
-from attrs import field, frozen
+import msgspec
 
 from distinv.api.arguments import (
     check_keywords,
@@ -84,13 +84,12 @@ def checked(options: ReadOptions) -> ReadOptions:
     return options
 
 
-@frozen
-class Ask(Generic[T_co]):
+class Ask(msgspec.Struct, Generic[T_co], frozen=True):
     """A checked question, and how its answer becomes a value of type T."""
 
     query: queries.Query
     read: Callable[[Any], T_co]
-    options: ReadOptions = field(factory=ReadOptions, eq=False)
+    options: ReadOptions = msgspec.field(default_factory=ReadOptions)
 
     def encode(self) -> bytes:
         return queries.encode_query(self.query)
@@ -376,7 +375,7 @@ def _same(kind: type[T]) -> Callable[[Any], T]:
 
 def _ask(query: queries.Query, options: ReadOptions, read: Callable[[Any], T]) -> Ask[T]:
     queries.check_query(query)
-    return Ask(query, read, checked(options))
+    return Ask(query, read, options and checked(options))
 
 
 # --- the methods ------------------------------------------------------------------------------

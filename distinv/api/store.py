@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from threading import Condition
+from functools import partial
+from threading import Condition, RLock
 from types import TracebackType
-from typing import Self, TypeVar
+from typing import Any, Self, TypeVar
 
 from distinv.api import asks
 from distinv.api.asks import Ask
@@ -103,8 +104,9 @@ class StoreBackend(Backend):
         self._agreement = Agreement(SPEAKS[1], told(limits or LIMITS))
         self._name = name
         self._clock = StoreClock(clock)
-        self._changed = Condition()
-        """Guards all of it; whoever watches waits for it."""
+        self._lock = RLock()
+        self._changed = Condition(self._lock)
+        """Wakes the watches. Calls take its lock directly, which is faster."""
         self._process = os.getpid()
         self._session: int | None = None
 
@@ -112,10 +114,10 @@ class StoreBackend(Backend):
         if self._is_of_another_process:
             self.machine.abandon()
             return
-        with self._changed:
+        with self._lock:
             self.machine.close()
 
-    def _turn(self) -> Condition:
+    def _turn(self) -> RLock:
         """What to hold while the store is used. Raises StorageError in a forked process.
 
         There its memory is a copy that the next command of whoever opened it makes wrong.
@@ -125,27 +127,30 @@ class StoreBackend(Backend):
                 f"The store {self.machine.path} belongs to process {self._process}, which opened "
                 "it and then forked: only one of them can have it open."
             )
-        return self._changed
+        return self._lock
 
     @property
     def _is_of_another_process(self) -> bool:
         return os.getpid() != self._process and self.machine.path != MEMORY
 
     async def send(self, call: Call[T], timeout: float | None) -> T:
-        return await self.end(await self.begin(call, timeout))
+        return call.value(*self._commit(call))
 
-    async def begin(self, call: Call[T], timeout: float | None) -> tuple[Call[T], Applied]:
+    async def begin(self, call: Call[T], timeout: float | None) -> Callable[[], T]:
+        return partial(call.value, *self._commit(call))
+
+    async def end(self, begun: Callable[[], T]) -> T:
+        return begun()
+
+    def _commit(self, call: Call[Any]) -> tuple[bytes, str]:
+        """Apply a command durably. Return its outcome, and the key that its session gave it."""
         command = call.encode()
         with self._turn():
             self._tick()
             applied = self._apply(command)
             self.machine.flush()
             self._changed.notify_all()
-        return call, applied
-
-    async def end(self, begun: tuple[Call[T], Applied]) -> T:
-        call, applied = begun
-        return call.value(applied.result, session_key(applied.session, applied.number))
+        return applied.result, session_key(applied.session, applied.number)
 
     async def ask(self, ask: Ask[T]) -> T:
         read = ask.options.get("read", "linearizable")
