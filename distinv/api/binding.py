@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from functools import update_wrapper
 from inspect import Parameter, Signature, signature
+from types import CoroutineType
 from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
 
 P = ParamSpec("P")
@@ -16,6 +17,11 @@ T = TypeVar("T")
 
 Method: TypeAlias = Callable[Concatenate[Any, P], T]
 AsyncMethod: TypeAlias = Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]
+
+MYPY = False
+if not MYPY:
+    # Only pyright gives `async def` this narrower type, and needs it to match a user's Protocol.
+    AsyncMethod: TypeAlias = "Callable[Concatenate[Any, P], CoroutineType[Any, Any, T]]"
 
 
 def described_as(source: Callable[..., Any], method: Callable[..., Any], returns: str) -> Any:
