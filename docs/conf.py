@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from importlib.metadata import version as installed_version
 from pathlib import Path
@@ -24,7 +25,19 @@ smartquotes_action = "qe"  # no dashes: `--loss` is an option
 default_role = "code"  # docstrings write `name` for code
 autoclass_content = "both"  # what a constructor takes stands in its own docstring
 autodoc_member_order = "bysource"
-autodoc_preserve_defaults = True
 autodoc_typehints_format = "short"
 python_use_unqualified_type_names = True
 autodoc_type_aliases = {"InventoryClient": "distinv.InventoryClient"}  # there is a blocking one
+
+
+def _readable_defaults(app, what, name, obj, options, signature, returns):
+    """Shorten the defaults whose repr is no help: functions, settings and attrs factories."""
+    if signature is None:
+        return None
+    signature = re.sub(r"<function (\w+)>", r"\1", signature)
+    signature = re.sub(r"([A-Z]\w+)\(\w+=(?:[^()]|\([^()]*\))*\)", r"\1()", signature)
+    return signature.replace("NOTHING", "..."), returns
+
+
+def setup(app):
+    app.connect("autodoc-process-signature", _readable_defaults)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import ast
 import inspect
 import re
+import shutil
+import subprocess
 import sys
 from pathlib import Path
 from typing import get_args
@@ -14,6 +16,7 @@ from documents import DOCS, documented_blocks, table
 
 import distinv
 from distinv import errors
+from distinv.api import asks, calls
 from distinv.files.import_rows import FILE_KINDS, kind_of
 from distinv.plugins import hookspecs
 from distinv.wire import frame, messages
@@ -190,6 +193,34 @@ def test_every_public_name_is_in_the_reference() -> None:
     in_tables = {name for name in distinv.__all__ if hasattr(errors, name)}
     assert "automodule:: distinv.errors" in text
     assert sorted(set(distinv.__all__) - in_tables) == sorted(told - {"errors"})
+
+
+@pytest.fixture(scope="module")
+def sphinx_reference(tmp_path_factory: pytest.TempPathFactory) -> str:
+    """The library reference as Sphinx renders it, in one line of text."""
+    pytest.importorskip("sphinx")
+    source = tmp_path_factory.mktemp("reference")
+    shutil.copy(DOCS / "api.md", source / "index.md")
+    build = [sys.executable, "-m", "sphinx", "-Q", "-b", "text", "-c", DOCS, source, source / "out"]
+    subprocess.run(build, check=True)
+    return " ".join((source / "out" / "index.txt").read_text("utf-8").split())
+
+
+def test_sphinx_shows_no_internals_as_defaults(sphinx_reference: str) -> None:
+    assert re.findall(r"attr_dict\[|NOTHING|= ?<\w+", sphinx_reference) == []
+
+
+def test_sphinx_shows_each_derived_method_with_its_signature(sphinx_reference: str) -> None:
+    """For the two clients and the store, and for a command also in `distinv.calls`."""
+    for name, builder in (calls.BUILDERS | asks.BUILDERS).items():
+        parameters = "[^()]*?".join(
+            rf"\b{each}: " for each in inspect.signature(builder).parameters
+        )
+        summary = " ".join(str(builder.__doc__).replace("`", '"').split()[:5])
+        entry = rf"( async | |calls\.){name}\([*, ]*{parameters}\S+\) -> (Call)?[^(]*?"
+        found = re.findall(entry + re.escape(summary), sphinx_reference)
+        expected = [(" async ", ""), (" ", ""), (" ", "")]
+        assert found == expected + [("calls.", "Call")] * (name in calls.BUILDERS), name
 
 
 def test_the_changelog_names_the_version() -> None:
