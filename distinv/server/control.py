@@ -91,15 +91,15 @@ class Control:
             if not self.admin.denies(client, message, self._front.situation):
                 self.commits.on_request(client, message.number)
         elif message.what == "whoami":
-            self._decide(client, message, now)
+            self._decide_admin_request(client, message, now)
         else:
             self._on_cluster_request(client, message, now)
 
     def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
         """A serving leader has applied every earlier request, so it decides at once."""
-        self._decide(client, message, now)
+        self._decide_admin_request(client, message, now)
 
-    def _decide(
+    def _decide_admin_request(
         self, client: NodeId, message: AdminRequest, now: int, term: int | None = None
     ) -> None:
         self._update_situation()

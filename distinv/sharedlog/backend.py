@@ -81,7 +81,7 @@ class _RelayControl(Control):
                 self.admin.ask_again(client, message, self._front.situation)
             elif client == relay.self_id or client in self._front.clients:
                 # The rights of a client that has gone are not known any more.
-                self._decide(client, message, relay.now, term)
+                self._decide_admin_request(client, message, relay.now, term)
 
         self._front.reads.after_barrier(client, message.number, decide)
 
