@@ -126,9 +126,6 @@ class Driver:
         self._unflushed = 0
         """Entries applied in the store's present transaction."""
         self._flush_at: int | None = None
-        self._apply_at = 0
-        """A follower for which nobody waits applies nothing before this: a heartbeat after the last
-        time. Entries cost less when many are applied together."""
         self._deadline = 0
         """When a turn is to be taken though nothing happens."""
         self._clock_read_at = -_CLOCK_US
@@ -426,7 +423,7 @@ class Driver:
             return
         engine, applier, now = self.engine, self.engine.applier, monotonic_us()
         self._process_input(now)
-        defers = now < self._apply_at and not self._stopping and applier.may_defer(now)
+        defers = not self._stopping and applier.defers(now)
         ended = defers or not applier.waiting or engine.has_output
         if ended:
             self._answer_and_write(now, group)
@@ -440,7 +437,6 @@ class Driver:
                 if engine.has_output or not ended:
                     ended = True
                     self._carry_out(engine.end_turn(now), group)
-            self._apply_at = 0 if applier.waiting else now + self._timing.heartbeat_us
         if self._flush_at is not None and self._flush_at <= now:
             self._flush()
         if engine.leaving.done and not self._stopping:
@@ -454,16 +450,10 @@ class Driver:
         self._deadline = engine.deadline()
         if self._flush_at is not None and self._flush_at < self._deadline:
             self._deadline = self._flush_at
-        self._plan(defers=defers)
-
-    def _plan(self, *, defers: bool) -> None:
-        """See to it that the next turn is not later than it has to be."""
-        waiting = self.engine.applier.waiting
-        if self._inbox or self._refused or (waiting and not defers):
+        if self._inbox or self._refused or (applier.waiting and not defers):
             self._alarm.ring()
         else:
-            due = min(self._deadline, self._apply_at) if waiting else self._deadline
-            self._alarm.set(max(0, due - monotonic_us()) / _SECOND_US)
+            self._alarm.set(max(0, self._deadline - monotonic_us()) / _SECOND_US)
 
     def _process_input(self, now: int) -> None:
         engine = self.engine

@@ -1,4 +1,16 @@
-"""Applies committed entries to the store, and wakes the parts that wait for them."""
+"""Applies committed entries to the store, and wakes the parts that wait for them.
+
+Entries cost less when many are applied together, so an idle follower applies them at most once per
+heartbeat. Invariants:
+
+1. No answer relies on the commit index. A linearizable read, a read with `min_seq`, a barrier and a
+   new leader wait for the store to reach their position. A local read, a watch, a snapshot and the
+   status report the position of the store that they come from.
+2. Only a follower that has a leader defers, and only while no command, read, watcher or commit
+   check waits at it.
+3. Deferring ends one heartbeat after the last apply, even if nothing arrives: `Engine.deadline` is
+   no later than `defer_until` while entries wait.
+"""
 
 from __future__ import annotations
 
@@ -34,6 +46,8 @@ class Applier:
         """The last entry that may be applied: committed, and durable here."""
         self.waiting = False
         """Committed entries wait to be applied."""
+        self.defer_until = 0
+        """A heartbeat after the store last caught up; 0 while it works through a backlog."""
         self.has_readers_until = 0
         """A client has sent a query, and will probably send another before this time."""
 
@@ -41,14 +55,15 @@ class Applier:
         self.commit = max(self.commit, effect.index)
         self.waiting = self.machine.position.index < self.commit
 
-    def may_defer(self, now: int) -> bool:
-        """Whether this server follows a leader, serves no client, and is not far behind."""
-        node = self._context.node
+    def defers(self, now: int) -> bool:
+        """Whether the driver should leave committed entries unapplied in this turn."""
+        node, front = self._context.node, self._front
         return (
-            type(node.role) is Follower
+            self.has_readers_until <= now < self.defer_until
+            and type(node.role) is Follower
             and node.leader is not None
-            and now >= self.has_readers_until
-            and not self._front.pending
+            and not (front.pending or front.reads.linearizable or front.reads.behind)
+            and not (self._watchers.waiting or self._control.commits.waiting)
             and self.commit - self.machine.position.index < self._context.limits.store_flush_entries
         )
 
@@ -68,6 +83,7 @@ class Applier:
         if control.admin.naming:
             control.admin.on_applied()
         self.waiting = index < self.commit
+        self.defer_until = 0 if self.waiting else now + context.timing.heartbeat_us
         context.step(events.EntryApplied(index), now)
         if self._watchers.waiting:
             self._watchers.on_applied()

@@ -271,6 +271,8 @@ class Engine:
             first = due
         if watchers.waiting and (due := watchers.deadline()) is not None and due < first:
             first = due
+        if self.applier.waiting and self.applier.defer_until < first:
+            first = self.applier.defer_until
         return first
 
     def on_deadline(self, now: int) -> None:

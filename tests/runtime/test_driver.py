@@ -11,7 +11,7 @@ from typing import Any
 import anyio
 import pytest
 from attrs import define, evolve, field
-from cluster_kit import DEADLINE_S, eventually, with_timing
+from cluster_kit import DEADLINE_S, with_timing
 
 from distinv import Config
 from distinv.config import Limits
@@ -121,7 +121,7 @@ class StubEngine:
     def waiting(self) -> bool:
         return self.to_apply > 0
 
-    def may_defer(self, now: int) -> bool:
+    def defers(self, now: int) -> bool:
         return self.is_idle_follower
 
     def apply_next(self, now: int) -> None:
@@ -377,33 +377,20 @@ async def test_answers_leave_before_anything_is_applied() -> None:
         ]
 
 
-async def commit_two_in_turn(bench: Bench) -> None:
-    """At a follower for which nobody waits. The first is applied at once."""
-    bench.engine.is_idle_follower = True
-    for body in (b"first", b"second"):
-        bench.engine.to_apply += 1
-        bench.transport.arrive(body)
-        await bench.until("received", body)
-        assert bench.transport.sent[-1] == (PEER, body), "it answers all the same"
-
-
 @pytest.mark.parametrize("reason", ["somebody waits", "it stops"])
 async def test_a_follower_defers_its_apply_until_there_is_a_reason(reason: str) -> None:
-    async with Bench(with_timing(quick(), heartbeat_us=FAR_US)) as bench:
-        await commit_two_in_turn(bench)
-        assert bench.engine.to_apply == 1
+    async with Bench() as bench:
+        engine = bench.engine
+        engine.is_idle_follower, engine.to_apply = True, 1
+        bench.transport.arrive(b"entry")
+        await bench.until("received", b"entry")
+        assert bench.transport.sent[-1] == (PEER, b"entry"), "it answers anyway"
+        assert engine.to_apply == 1
         if reason == "somebody waits":
-            bench.engine.is_idle_follower = False
+            engine.is_idle_follower = False
             bench.transport.arrive(b"query")
-            await bench.until("received", b"query")
-            assert bench.engine.to_apply == 0
-    assert bench.engine.to_apply == 0
-
-
-async def test_a_deferred_apply_needs_no_further_datagram() -> None:
-    async with Bench(with_timing(quick(), store_flush_us=FAR_US)) as bench:
-        await commit_two_in_turn(bench)
-        await eventually(lambda: bench.engine.to_apply == 0)
+            await bench.until("applied")
+    assert engine.to_apply == 0
 
 
 async def test_the_store_is_flushed_in_groups_and_when_it_is_quiet() -> None:

@@ -5,9 +5,7 @@ from __future__ import annotations
 from virtual_cluster import VirtualCluster, level_of, shown, status
 
 from distinv.api import asks, calls
-from distinv.config import Limits
 from distinv.errors import Unavailable
-from distinv.testing.virtual_hosts import Server
 
 
 def test_a_replica_serves_linearizable_reads() -> None:
@@ -79,31 +77,3 @@ def test_a_till_outlives_all_the_servers_it_knew() -> None:
     cluster.run(100_000)
     names = {each.name for each in cluster.till.session.servers}
     assert names == set(shown(cluster.settle())) == {each.name for each in cluster.servers[3:]}
-
-
-def test_only_a_follower_that_serves_nobody_may_apply_later() -> None:
-    cluster = VirtualCluster(3)
-    leader = cluster.settle()
-    cluster.put_mugs()
-    home, other = (each for each in cluster.servers if each is not leader)
-
-    def may(server: Server) -> bool:
-        return server.engine.applier.may_defer(cluster.now)
-
-    assert [may(leader), may(home), may(other)] == [False, True, True]
-    cluster.partition([cluster.till], [leader, other])
-    call = cluster.till.submit(calls.ship({"mug": 1}))
-    cluster.until(lambda: home.engine.front.pending > 0)
-    assert not may(home)
-    cluster.ends(call)
-    assert may(home)
-    cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=False))
-    assert not may(home)
-    cluster.run(cluster.timing.client_read_us)
-    assert may(home)
-    home.engine.applier.commit += Limits().store_flush_entries
-    assert not may(home), "far behind"
-    home.engine.applier.commit -= Limits().store_flush_entries
-    cluster.isolate(other)
-    cluster.until(lambda: other.engine.node.leader is None)
-    assert not may(other)

@@ -8,6 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
+from distinv.core.events import ServerState
 from distinv.core.leader import Leader
 from distinv.core.log import Log
 from distinv.election.api import ElectionFactory
@@ -102,6 +103,7 @@ class SimServer(Process):
         self._persisted = 0
         self._due = 0
         """The engine's deadline, as it was after the turn before."""
+        self._applied_at = 0
         self._falls_at: tuple[int, int] | None = None
         """The write soon after which it crashes, and for how long."""
         self.broken = ""
@@ -456,11 +458,20 @@ class SimServer(Process):
             engine.persisted(ticket, now)
         if self._due <= now:
             engine.on_deadline(now)
-        for _ in range(APPLY_PER_TURN):
-            if not engine.apply_waiting:
-                break
-            engine.apply_more(now)
-        self._carry_out(engine, engine.end_turn(now))
+        # As in the runtime, messages and the write leave before anything is applied.
+        defers = engine.applier.defers(now)
+        if defers and engine.apply_waiting:
+            self._check_deferral(engine, now)
+        ended = defers or not engine.apply_waiting or engine.has_output
+        if ended:
+            self._carry_out(engine, engine.end_turn(now))
+        if self.engine is not None and engine.apply_waiting and not defers:
+            self._applied_at = now
+            for _ in range(APPLY_PER_TURN):
+                if engine.apply_waiting:
+                    engine.apply_more(now)
+            if engine.has_output or not ended:
+                self._carry_out(engine, engine.end_turn(now))
         if self.engine is None:
             return
         if engine.neighbours.duplicates.displaced is not None:
@@ -470,7 +481,7 @@ class SimServer(Process):
             return
         self._check(engine, now)
         self._due = engine.deadline()
-        if engine.apply_waiting:
+        if engine.apply_waiting and not defers:
             self.wake(self.world.now + 20)
         else:
             self.wake(self.clock.when(self._due) + 20 + int(self.random.random() * 380))
@@ -537,6 +548,16 @@ class SimServer(Process):
             self.world.after(soon, self._fall, self._life, self._falls_at[1])
             self._falls_at = None
         self.wake(self.world.now)
+
+    def _check_deferral(self, engine: Engine, now: int) -> None:
+        """Check invariants 2 and 3 of `server/applier.py`. Clients' histories check the first."""
+        node, queues = engine.node, engine.queues()
+        if node.standing is not ServerState.FOLLOWER or node.leader is None:
+            raise SafetyViolation(f"{self.name} defers applying although it follows no leader")
+        if queues["commands"] or queues["reads"] or queues["watchers"]:
+            raise SafetyViolation(f"{self.name} defers applying although a client waits")
+        if max(now, engine.deadline()) > self._applied_at + self.world.timing.heartbeat_us:
+            raise SafetyViolation(f"{self.name} defers applying for more than a heartbeat")
 
     def _check(self, engine: Engine, now: int) -> None:
         node = engine.consensus

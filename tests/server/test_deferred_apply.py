@@ -1,0 +1,135 @@
+"""An idle follower applies at most once per heartbeat: the invariants of `server/applier.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+import pytest
+from virtual_cluster import VirtualCluster, status
+
+from distinv.api import asks, calls
+from distinv.server.engine import Engine
+from distinv.testing.virtual_hosts import Server
+
+
+@pytest.fixture
+def cluster(monkeypatch: pytest.MonkeyPatch) -> VirtualCluster:
+    """Three servers that defer as the runtime's do. Virtual servers normally apply at once."""
+    cluster = VirtualCluster(3)
+
+    def is_due(engine: Engine) -> bool:
+        return engine.applier.waiting and not engine.applier.defers(cluster.now)
+
+    monkeypatch.setattr(Engine, "apply_waiting", property(is_due))
+    cluster.settle()
+    cluster.put_mugs()
+    return cluster
+
+
+def followers(cluster: VirtualCluster) -> list[Server]:
+    return [each for each in cluster.servers if each is not cluster.leader]
+
+
+def lagging_follower(cluster: VirtualCluster) -> Server:
+    """Receive mugs until a follower leaves a committed entry unapplied."""
+    follower = followers(cluster)[0]
+    for _ in range(10):
+        assert cluster.ends(cluster.till.submit(calls.receive({"mug": 1}))).error is None
+        if follower.engine.applier.waiting:
+            return follower
+    raise AssertionError("the follower never deferred")
+
+
+@contextmanager
+def frozen_store(server: Server) -> Iterator[None]:
+    """Make a server defer whatever happens: no answer may rely on deferring being short."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(server.engine.applier, "defers", lambda now: True)
+        patch.setattr(server.engine.applier, "defer_until", 1 << 60)
+        yield
+    server.wake()
+
+
+def would_defer(cluster: VirtualCluster, server: Server) -> bool:
+    """Whether the server would defer if it had just applied an entry."""
+    server.engine.applier.defer_until = cluster.now + 1
+    return server.engine.applier.defers(cluster.now)
+
+
+def test_a_deferred_entry_is_applied_in_time_though_nothing_arrives(
+    cluster: VirtualCluster,
+) -> None:
+    follower = lagging_follower(cluster)
+    applier = follower.engine.applier
+    cluster.isolate(follower)
+    assert applier.defer_until <= cluster.now + cluster.timing.heartbeat_us
+    cluster.run(applier.defer_until - cluster.now + 1_000)
+    assert follower.machine.position.index == applier.commit
+
+
+def test_the_status_of_a_deferring_follower_shows_its_lag(cluster: VirtualCluster) -> None:
+    follower = lagging_follower(cluster)
+    shown = status(follower)
+    assert shown.applied == follower.machine.position.index < shown.commit
+    assert shown.seq == follower.machine.seq < cluster.leader.machine.seq
+
+
+def test_a_read_waits_for_the_store_however_long_it_lags(cluster: VirtualCluster) -> None:
+    follower, seen = lagging_follower(cluster), []
+    with frozen_store(follower):
+        follower.engine.front.reads.after_barrier(
+            None, 0, lambda: seen.append(follower.machine.seq)
+        )
+        follower.wake()
+        cluster.run(4 * cluster.timing.heartbeat_us)
+    cluster.until(lambda: seen)
+    assert seen == [cluster.leader.machine.seq]
+
+
+def test_a_new_leader_does_not_serve_while_its_store_lags(cluster: VirtualCluster) -> None:
+    follower, leader = lagging_follower(cluster), cluster.leader
+    with frozen_store(follower):
+        leader.engine.transfer(follower.id, cluster.now)
+        leader.wake()
+        cluster.until(lambda: follower.engine.node.leader == follower.id)
+        assert not cluster.run(4 * cluster.timing.heartbeat_us, lambda: follower.serves)
+    cluster.until(lambda: follower.serves)
+    assert follower.machine.seq == leader.machine.seq
+
+
+def test_only_a_follower_that_has_a_leader_and_is_not_far_behind_defers(
+    cluster: VirtualCluster,
+) -> None:
+    behind, alone = followers(cluster)
+    assert not would_defer(cluster, cluster.leader)
+    assert would_defer(cluster, behind)
+    assert would_defer(cluster, alone)
+    cluster.isolate(alone)
+    cluster.until(lambda: alone.engine.node.leader is None)
+    assert not would_defer(cluster, alone)
+    behind.engine.applier.commit += cluster.config.limits.store_flush_entries
+    assert not would_defer(cluster, behind)
+
+
+def test_a_follower_does_not_defer_while_it_serves_a_client(cluster: VirtualCluster) -> None:
+    home, other = followers(cluster)
+    cluster.partition([cluster.till], [cluster.leader, other])
+    call = cluster.till.submit(calls.ship({"mug": 1}))
+    cluster.until(lambda: home.engine.front.pending > 0)
+    assert not would_defer(cluster, home)
+    cluster.ends(call)
+    assert would_defer(cluster, home)
+    cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=False))
+    assert not would_defer(cluster, home), "the client will probably read again"
+    cluster.run(cluster.timing.client_read_us)
+    assert would_defer(cluster, home)
+
+
+def test_a_follower_does_not_defer_while_a_barrier_waits(cluster: VirtualCluster) -> None:
+    follower, passed = followers(cluster)[0], []
+    follower.engine.front.reads.after_barrier(None, 0, lambda: passed.append(True))
+    follower.wake()
+    assert not would_defer(cluster, follower)
+    cluster.until(lambda: passed)
+    assert would_defer(cluster, follower)

@@ -1,0 +1,53 @@
+"""The simulator runs the deferred apply, and notices when it breaks an invariant."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from distinv.core.follower import Follower
+from distinv.server.applier import Applier
+from distinv.server.engine import Engine
+from distinv.testing.simulator.simulation import simulate
+
+Fault = Callable[[pytest.MonkeyPatch], None]
+
+
+def deadline_ignores_deferred_entries(monkeypatch: pytest.MonkeyPatch) -> None:
+    right = Engine.deadline
+
+    def deadline(engine: Engine) -> int:
+        waiting, engine.applier.waiting = engine.applier.waiting, False
+        due = right(engine)
+        engine.applier.waiting = waiting
+        return due
+
+    monkeypatch.setattr(Engine, "deadline", deadline)
+
+
+def leader_defers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Applier, "defers", lambda applier, now: now < applier.defer_until)
+
+
+def follower_defers_for_clients(monkeypatch: pytest.MonkeyPatch) -> None:
+    def defers(applier: Applier, now: int) -> bool:
+        node = applier._context.node
+        return now < applier.defer_until and type(node.role) is Follower and bool(node.leader)
+
+    monkeypatch.setattr(Applier, "defers", defers)
+
+
+@pytest.mark.parametrize(
+    ("fault", "failure"),
+    [
+        (deadline_ignores_deferred_entries, "defers applying for more than a heartbeat"),
+        (leader_defers, "defers applying although it follows no leader"),
+        (follower_defers_for_clients, "defers applying although a client waits"),
+    ],
+)
+def test_the_simulator_finds_a_faulty_deferral(
+    fault: Fault, failure: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    fault(monkeypatch)
+    assert any(failure in simulate(seed).failure for seed in range(100))
