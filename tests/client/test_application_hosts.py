@@ -21,6 +21,7 @@ import pytest
 from anyio.from_thread import start_blocking_portal
 from attrs import evolve
 from client_shop import Shop
+from sweeps import sweep
 
 from distinv import Cluster, sync
 from distinv._util.threads import _ThreadSignal
@@ -47,7 +48,9 @@ def server(tmp_path: Path) -> Iterator[str]:
         yield f"localhost:{cluster.address[1]}"
 
 
-@pytest.mark.parametrize("start", ["in the worker", "preloaded, used", "patched, preloaded, used"])
+@pytest.mark.parametrize(
+    "start", sweep(["patched, preloaded, used", "preloaded, used", "in the worker"], default=1)
+)
 def test_blocking_client_in_a_gevent_worker_of_gunicorn(
     server: str, start: str, tmp_path: Path
 ) -> None:

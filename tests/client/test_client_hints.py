@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from client_world import CLIENT_ADDRESS, MILLISECOND, SECOND, World
+from sweeps import sweep
 
 from distinv.entry import Ballot, NodeId
 from distinv.transport.api import Address
@@ -49,7 +50,7 @@ def flood(world: World, naming: Naming, per_turn: int) -> Iterator[None]:
         yield
 
 
-@pytest.mark.parametrize("per_turn", [1, BEACONS_PER_DATAGRAM])
+@pytest.mark.parametrize("per_turn", sweep([BEACONS_PER_DATAGRAM, 1], default=1))
 @pytest.mark.parametrize("naming", [known_servers, few_strangers, only_strangers, one_address])
 def test_a_flood_of_leaders_is_not_multiplied(naming: Naming, per_turn: int) -> None:
     """A datagram of thirty beacons made a client send 44, with 2.8 times the bytes."""

@@ -6,6 +6,7 @@ from random import Random
 
 import pytest
 from client_world import MILLISECOND, SECOND, FakeServer, World
+from sweeps import sweep
 
 from distinv.entry import NodeId
 from distinv.errors import OutcomeUnknown, Unavailable
@@ -118,7 +119,7 @@ class Chaos:
         assert not self.world.completions.keys() - self.calls.keys()
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", sweep(range(30), default=5))
 def test_exactly_once_and_in_order(seed: int) -> None:
     chaos = Chaos(seed)
     chaos.run()
@@ -126,7 +127,7 @@ def test_exactly_once_and_in_order(seed: int) -> None:
     assert chaos.world.log.opened == 1
 
 
-@pytest.mark.parametrize("seed", range(100, 120))
+@pytest.mark.parametrize("seed", sweep(range(100, 120), default=4))
 def test_exactly_once_and_in_order_when_sessions_expire(seed: int) -> None:
     chaos = Chaos(seed, expiry=True)
     chaos.run()

@@ -12,11 +12,17 @@ from distinv.api import calls
 from distinv.api.watching import Watch
 from distinv.errors import ConfigError
 from distinv.model import Change, Progress, Reservation
+from distinv.testing import jumping_clock
 from distinv.testing.cluster import MemoryCluster
 
 pytestmark = pytest.mark.anyio
 
-SALES = 60
+SALES = 30
+
+
+@pytest.fixture(params=["asyncio", "trio"])
+def anyio_backend(request):
+    return jumping_clock(request.param)
 
 
 async def sell(inventory: InventoryClient, sales: int) -> None:

@@ -12,11 +12,17 @@ from distinv.client.client import InventoryClient
 from distinv.client.servers import Server
 from distinv.client.status import KnownServer, known_servers
 from distinv.entry import NodeId
+from distinv.testing import jumping_clock
 from distinv.testing.cluster import MemoryCluster
 
 pytestmark = pytest.mark.anyio
 
 PATIENCE_S = 60
+
+
+@pytest.fixture(params=["asyncio", "trio"])
+def anyio_backend(request):
+    return jumping_clock(request.param)
 
 
 async def until(holds: Callable[[], bool]) -> None:

@@ -9,6 +9,7 @@ from random import Random
 import anyio
 import pytest
 from attrs import evolve
+from sweeps import sweep
 
 from distinv import (
     ConfigError,
@@ -71,7 +72,8 @@ async def trade(client, random, commands):
             await client.execute([any_call(random) for _ in range(random.choice([1, 1, 2]))])
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("anyio_backend", ["trio"], indirect=True)
+@pytest.mark.parametrize("seed", sweep(range(4), default=1))
 async def test_it_equals_the_servers(seed, monkeypatch):
     monkeypatch.setattr(live, "PAGE_ROWS", 1)
     random = Random(seed)
@@ -95,7 +97,7 @@ async def test_it_equals_the_servers(seed, monkeypatch):
                 assert stock.copy.scanned("2") == [i.sku for i in items if i.attributes["ean"] == 2]
 
 
-@pytest.mark.parametrize("lost", [2, 3])
+@pytest.mark.parametrize("lost", sweep([2, 3], default=1))
 async def test_it_starts_before_the_servers_and_outlasts_them(lost):
     async with MemoryCluster() as shop, shop.client() as client:
         await client.execute([calls.put_item("MUG"), calls.receive({"MUG": 5})])

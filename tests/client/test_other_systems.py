@@ -25,7 +25,11 @@ WINDOWS_PYTHON = shlex.split(os.environ.get("DISTINV_WINDOWS_PYTHON", ""))
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize(
     ("system", "python"),
-    [("win32", [sys.executable]), ("darwin", [sys.executable]), ("win32", WINDOWS_PYTHON)],
+    [
+        ("win32", [sys.executable]),
+        pytest.param("darwin", [sys.executable], marks=pytest.mark.sweep),
+        ("win32", WINDOWS_PYTHON),
+    ],
     ids=["like-windows", "like-macos", "python-for-windows"],
 )
 async def test_a_client_works(system, python, tmp_path):

@@ -38,6 +38,7 @@ def _no_loop_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
 async def test_a_watch_waits_until_there_is_room() -> None:
     """It once asked again without awaiting anything, so that no other call could ever end."""
     shop = Shop()
+    shop.config = evolve(shop.config, timing=evolve(shop.config.timing, watch_patience_us=50_000))
     async with shop.server(), _small_client(shop) as inventory:
         await inventory.put_item("a")
         changes = inventory.watch()

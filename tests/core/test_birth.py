@@ -7,6 +7,7 @@ from itertools import permutations
 import pytest
 from scene import CLUSTER_ID, MS, Scene, Server, voter_set
 from storm import Storm
+from sweeps import sweep
 
 from distinv.core import events
 from distinv.core.events import ServerState
@@ -58,7 +59,7 @@ def test_servers_wait_for_those_they_expect() -> None:
 
 
 @pytest.mark.parametrize("kept", [0, 1])
-@pytest.mark.parametrize("victim", [1, 2, 3])
+@pytest.mark.parametrize("victim", sweep([1, 2, 3], default=1))
 def test_a_crash_at_any_point_leaves_one_cluster(victim: int, kept: int) -> None:
     for step in range(1, 160, 9):
         scene = Scene(3, born=False, seed=step, sync_us=700)
@@ -85,14 +86,14 @@ def test_all_crash_at_once_at_any_point() -> None:
         assert len(clusters(scene)) == 1
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", sweep(range(12), default=3))
 def test_a_birth_in_a_storm_gives_one_cluster(seed: int) -> None:
     storm = Storm(seed, born=False)
     storm.run(2_500)
     assert len(clusters(storm.scene)) == 1
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", sweep(range(12), default=2))
 def test_who_expects_nobody_may_split_but_no_two_clusters_share_an_acceptor(seed: int) -> None:
     """The witness looks at the disks of all acceptors at every birth."""
     storm = Storm(seed, born=False, expect=0)
@@ -208,7 +209,7 @@ def test_beacons_of_another_name_and_the_own_one_introduce_nobody(source: int, n
     assert scene.messages(Join) == []
 
 
-@pytest.mark.parametrize("order", [(1, 2, 3), (3, 2, 1), (2, 1, 3)])
+@pytest.mark.parametrize("order", sweep([(1, 2, 3), (3, 2, 1), (2, 1, 3)], default=1))
 def test_a_cluster_that_is_gone_keeps_no_new_servers_from_founding_one(
     order: tuple[int, ...],
 ) -> None:

@@ -17,6 +17,7 @@ from typing import Any
 import pytest
 from attrs import evolve
 from nursery import MS, Nursery, Weather
+from sweeps import sweep
 
 import distinv.core.birth as birth_module
 from distinv.core.birth import Birth, Exists, SendAnswer, odd_voters
@@ -112,16 +113,16 @@ def settled(nursery: Nursery) -> Nursery:
     return nursery
 
 
-@pytest.mark.parametrize("block", range(8))
+@pytest.mark.parametrize("block", sweep(range(24), default=1))
 def test_servers_that_expect_all_of_them_form_one_cluster(block: int) -> None:
-    for seed in range(block * 150, block * 150 + 150):
+    for seed in range(block * 50, block * 50 + 50):
         nursery = settled(weathered(seed, draw(seed, "all")))
         assert len(nursery.born) == 1, f"seed {seed}"
         (cluster,) = nursery.born.values()
         assert len(cluster.ids) == odd_voters(len(nursery.servers), 5), f"seed {seed}"
 
 
-@pytest.mark.parametrize("expect", ["none", "some"])
+@pytest.mark.parametrize("expect", sweep(["none", "some"], default=1))
 def test_servers_that_expect_less_all_belong_somewhere(expect: str) -> None:
     """Those that do not hear one another may form clusters of their own; each is whole."""
     clusters: Counter[int] = Counter()
@@ -132,35 +133,38 @@ def test_servers_that_expect_less_all_belong_somewhere(expect: str) -> None:
     assert sum(count for born, count in clusters.items() if born > 1) > 5, clusters
 
 
-@pytest.mark.parametrize("block", range(4))
+@pytest.mark.parametrize("block", sweep(range(12), default=1))
 def test_proposals_that_meet_come_to_an_end(block: int) -> None:
     """Each server accepts one of them; whichever cannot win is dropped, and then everybody is born
     or joins."""
-    for seed in range(block * 150, block * 150 + 150):
+    for seed in range(block * 50, block * 50 + 50):
         settled(weathered(seed, draw_rivals(seed)))
 
 
-def test_servers_that_expect_more_than_there_are_wait() -> None:
-    for seed in range(150):
+@pytest.mark.parametrize("block", sweep(range(5), default=1))
+def test_servers_that_expect_more_than_there_are_wait(block: int) -> None:
+    for seed in range(block * 30, block * 30 + 30):
         nursery = weathered(seed, draw(seed, "too many"))
         nursery.advance(nursery.now + LONG_AFTER_US)
         assert not nursery.born, f"seed {seed}"
 
 
-def test_servers_that_expect_different_numbers_never_share_two_clusters() -> None:
+@pytest.mark.parametrize("block", sweep(range(5), default=1))
+def test_servers_that_expect_different_numbers_never_share_two_clusters(block: int) -> None:
     """Some may wait for ever: they are told to. Those that are born are born well."""
     born = 0
-    for seed in range(300):
+    for seed in range(block * 60, block * 60 + 60):
         nursery = weathered(seed, draw(seed, "mixed"))
         nursery.advance(nursery.now + LONG_AFTER_US)
         nursery.check()
         born += bool(nursery.born)
-    assert born > 100
+    assert born > 20
 
 
 # --- would they notice? ---------------------------------------------------------------------------
 
 
+@pytest.mark.sweep
 def test_these_schedules_hold_what_they_promise() -> None:
     """Rivals, dead proposers and late servers are in them, and births that took a second try.
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from scene import MS, Scene, Server
+from sweeps import sweep
 from test_changes import QUICK, grown, propose, voters_of
 
 from distinv.config import Timing
@@ -70,7 +71,7 @@ def test_learners_far_away_get_votes(latency_ms: int) -> None:
     assert scene.run(15_000, lambda: len(voters_of(leader)) == 3)
 
 
-@pytest.mark.parametrize("at_ms", [0, 300, 700, 900])
+@pytest.mark.parametrize("at_ms", sweep([0, 300, 700, 900], default=1))
 def test_a_replica_a_little_behind_takes_the_place_of_who_is_removed(at_ms: int) -> None:
     """It was taken for one that does not keep up: one voter was left of three."""
     scene = grown(3, 1, Timing())
@@ -101,7 +102,7 @@ def test_learners_whose_disks_are_slow_now_and_then_get_votes(usual_ms: int, slo
 # --- who does not write -----------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("at_ms", [0, 300, 600, 900])
+@pytest.mark.parametrize("at_ms", sweep([0, 300, 600, 900], default=1))
 def test_who_has_written_nothing_for_a_second_loses_its_seat(at_ms: int) -> None:
     """And not one that writes, when there is a seat less."""
     scene = grown(5, 0, Timing())

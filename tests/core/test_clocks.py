@@ -262,15 +262,21 @@ def test_clocks_that_are_a_day_ahead_for_seconds_leave_no_trace(count: int) -> N
     assert abs(write(scene, 7)) < SKEW
 
 
+@pytest.fixture
+def quick_settling(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Believe a jump after three seconds instead of sixty, which saves most of the heartbeats."""
+    monkeypatch.setattr("distinv.core.clocks.SETTLED_US", 3_000 * MS)
+
+
 def ahead(count: int) -> Scene:
     """Clocks that were a day ahead for so long that they were believed, and are right again."""
     scene = Scene(count)
     write(scene, 1)
     set_clocks(scene, DAY)
-    scene.run(70_000)
+    scene.run(5_000)
     assert abs(write(scene, 2) - DAY) < SKEW, "legitimate jumps exist"
     set_clocks(scene, 0)
-    scene.run(70_000)
+    scene.run(5_000)
     return scene
 
 
@@ -284,6 +290,7 @@ def goes_on(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.usefixtures("quick_settling")
 def test_the_logs_time_goes_on_though_it_is_ahead(count: int) -> None:
     """It stood still until the clocks had come so far: for a day nothing expired."""
     scene = ahead(count)
@@ -291,6 +298,7 @@ def test_the_logs_time_goes_on_though_it_is_ahead(count: int) -> None:
     goes_on(scene)
 
 
+@pytest.mark.usefixtures("quick_settling")
 def test_it_goes_on_with_another_leader() -> None:
     scene = ahead(3)
     write(scene, 3)
@@ -299,6 +307,7 @@ def test_it_goes_on_with_another_leader() -> None:
 
 
 @pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.usefixtures("quick_settling")
 def test_it_goes_on_when_all_were_restarted(count: int) -> None:
     scene = ahead(count)
     for server in scene.servers.values():
@@ -309,6 +318,7 @@ def test_it_goes_on_when_all_were_restarted(count: int) -> None:
     goes_on(scene)
 
 
+@pytest.mark.usefixtures("quick_settling")
 def test_it_goes_on_from_a_snapshot() -> None:
     scene = ahead(3)
     leader = scene.settle()
@@ -322,12 +332,13 @@ def test_it_goes_on_from_a_snapshot() -> None:
     goes_on(scene)
 
 
+@pytest.mark.usefixtures("quick_settling")
 def test_they_meet_again() -> None:
     scene = Scene()
     write(scene, 1)
     set_clocks(scene, 2 * SKEW)
-    scene.run(70_000)
+    scene.run(5_000)
     write(scene, 2)
     set_clocks(scene, 0)
-    scene.run(SETTLED_US // MS + 10 * 2 * SKEW // MS + 1_000)
+    scene.run(3_000 + 10 * 2 * SKEW // MS + 1_000)
     assert abs(write(scene, 3)) < 100 * MS

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 from scene import MS, Scene, Server
+from sweeps import sweep
 from test_changes import grown, voters_of
 from test_changes_under_load import again_and_again, write_as_clients_do
 
@@ -50,7 +51,7 @@ def terms(scene: Scene) -> int:
     return max([server.node.promised.term for server in scene.servers.values()])
 
 
-@pytest.mark.parametrize("apart_ms", [0, 3, 10, 17, 25, 33, 40, 49])
+@pytest.mark.parametrize("apart_ms", sweep([17, 0, 3, 10, 25, 33, 40, 49], default=1))
 @pytest.mark.parametrize("leaving", [(1, 3), (3, 1), (1, 2, 3)])
 def test_servers_that_leave_together_do_not_lead_in_turns(
     leaving: tuple[int, ...], apart_ms: int
@@ -68,7 +69,7 @@ def test_servers_that_leave_together_do_not_lead_in_turns(
     assert scene.run(20_000, done)
 
 
-@pytest.mark.parametrize("at_ms", [3_000, 3_200, 3_600, 3_800])
+@pytest.mark.parametrize("at_ms", sweep([3_000, 3_200, 3_600, 3_800], default=1))
 def test_no_vote_for_who_has_just_stopped_writing(at_ms: int) -> None:
     scene = Scene(1, learners=2)
     leader = scene.settle()
@@ -143,7 +144,7 @@ def test_who_leaves_is_not_the_only_voter(away: tuple[int, int], after_ms: int) 
     assert scene.run(15_000, lambda: scene.leader is not None)
 
 
-@pytest.mark.parametrize("sync_ms", [430, 450, 490, 500, 700, 900])
+@pytest.mark.parametrize("sync_ms", sweep([450, 700, 430, 490, 500, 900], default=2))
 def test_a_slow_first_write_costs_no_vote(sync_ms: int) -> None:
     """Idle servers: below half a second the removal never ended, above it one voter was left."""
     scene = grown(3, 1, Timing())
@@ -167,7 +168,7 @@ def test_a_pause_of_a_disk_costs_no_vote() -> None:
     assert seen == {(1, 2, 3), (1, 2, 4)}
 
 
-@pytest.mark.parametrize("apart_ms", [5, 17, 34, 49])
+@pytest.mark.parametrize("apart_ms", sweep([17, 5, 34, 49], default=1))
 def test_two_that_leave_do_not_hand_over_to_each_other(apart_ms: int) -> None:
     """Each asked itself first, 50 ms after it last had, and before the other had asked it."""
     scene = Scene(3, learners=1, preempt=True, timing=Timing())
@@ -204,7 +205,7 @@ def test_nobody_hands_over_to_who_is_losing_its_vote() -> None:
     assert scene.leader is not scene[5]
 
 
-@pytest.mark.parametrize("sync_ms", [0, 30, 100, 200, 300])
+@pytest.mark.parametrize("sync_ms", sweep([100, 300, 0, 30, 200], default=2))
 def test_who_should_lead_leaves_while_disks_are_slow(sync_ms: int) -> None:
     """It asked its successor before that one served, and led again before it asked anew."""
     scene = Scene(3, preempt=True, timing=Timing())

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import pytest
 from scene import MS, Scene, Server, command
+from sweeps import sweep
 
 from distinv.core import events, votes
 from distinv.election.api import ElectionFactory
@@ -40,7 +41,7 @@ def promise_in_secret(scene: Scene, id: int, term: int) -> None:
 # --- elections --------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("latency_ms", [0, 10, 40])
+@pytest.mark.parametrize("latency_ms", sweep([40, 0, 10], default=1))
 def test_two_nominators_out_ballot_each_other_for_ever(latency_ms: int) -> None:
     scene = Scene(election=AlwaysMe, latency_us=latency_ms * MS + 100, sync_us=40 * MS)
     assert scene.run(10_000, lambda: scene.leader is not None)
@@ -481,7 +482,7 @@ def test_failover_is_quick(name: str) -> None:
 # --- slow is not dead -------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("sync_ms", [700, 950])
+@pytest.mark.parametrize("sync_ms", sweep([950, 700], default=1))
 def test_slow_disks_of_followers_cost_no_leader(sync_ms: int) -> None:
     """Each write waits for the sync before it: with that counted, 950 ms looked like a stall."""
     scene = Scene()
@@ -493,7 +494,8 @@ def test_slow_disks_of_followers_cost_no_leader(sync_ms: int) -> None:
         scene.run(10)
         assert scene.leader is leader
     assert leaderships(scene) == 1
-    assert scene.run(5_000, lambda: scene.numbers() == list(range(1, 1_001)))
+    scene.run(5_000)
+    assert scene.numbers() == list(range(1, 1_001))
 
 
 @pytest.mark.parametrize("seed", range(6))

@@ -11,6 +11,7 @@ from functools import partial
 import pytest
 from scene import MS, Scene, Server
 from scene_server import EPOCH_US
+from sweeps import sweep
 
 from distinv.config import Timing
 from distinv.core import events
@@ -48,7 +49,7 @@ def leaderships(scene: Scene) -> int:
 
 
 @SLOW
-@pytest.mark.parametrize("count", [1, 3, 5])
+@pytest.mark.parametrize("count", sweep([1, 3, 5], default=2))
 def test_a_cluster_whose_disks_are_all_slow_sells(count: int, sync_ms: int) -> None:
     """Today's failure: no campaign had time for its promises, and each leader, one that votes alone
     as well, stepped down after a second."""

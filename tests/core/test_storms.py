@@ -12,9 +12,10 @@ from __future__ import annotations
 
 import pytest
 from storm import Storm
+from sweeps import sweep
 
 
-@pytest.mark.parametrize("seed", [*range(40), 345, 548])
+@pytest.mark.parametrize("seed", sweep([*range(40), 345, 548], default=4))
 def test_a_cluster_weathers_a_storm(seed: int) -> None:
     Storm(seed).run()
 

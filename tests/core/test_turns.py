@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import pytest
 from scene import Scene, log_of
+from sweeps import sweep
 
 from distinv.entry import Ballot, NodeId
 from distinv.wire.messages import Prepare, Promise, PullReply
@@ -21,7 +22,7 @@ def campaigners(scene: Scene) -> list[int]:
     return [ballot.node for ballot in prepared]
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", sweep(range(40), default=8))
 def test_whose_promises_are_lost_campaigns_once_before_who_can_win(seed: int) -> None:
     scene = Scene(5, seed=seed)
     scene.lose = lambda source, to, message: isinstance(message, Promise) and to != 5
@@ -30,7 +31,7 @@ def test_whose_promises_are_lost_campaigns_once_before_who_can_win(seed: int) ->
     assert len(set(before)) == len(before)
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", sweep(range(40), default=8))
 def test_who_cannot_get_what_it_lacks_campaigns_once_before_who_has_it(seed: int) -> None:
     """They look like leaders while they pull: that alone ends nobody's waiting."""
     logs = dict.fromkeys(FIVE, log_of(FIVE, (1, 5)))

@@ -47,7 +47,10 @@ class Witness:
 
     def on_durable(self, server: Server) -> None:
         hashes = self._ever_durable.setdefault(server.id, set())
-        hashes.update(entry.hash for entry in server.durable)
+        for entry in reversed(server.durable):
+            if entry.hash in hashes:
+                break  # Hashes form a chain, so the earlier ones are known too.
+            hashes.add(entry.hash)
         accepted = server.storage._durable.birth.accepted
         if accepted is not None:
             self._accepted.setdefault(accepted.cluster_id, set()).add(server.id)

@@ -6,8 +6,6 @@ from functools import partial
 from random import Random
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from distinv.election.api import ElectionContext, ElectionFactory, Nominate, SendElection
 from distinv.election.bully import Bully
@@ -197,24 +195,29 @@ BODIES: dict[type[Bully] | type[Ring], list[bytes]] = {Bully: bodies(Bully), Rin
 
 
 @each_election
-@given(data=st.data())
-@settings(max_examples=150)
 def test_hostile_bytes_never_raise_and_start_nothing_that_does_not_end(
-    factory: type[Bully] | type[Ring], data: st.DataObject
+    factory: type[Bully] | type[Ring],
 ) -> None:
+    for seed in range(300):
+        feed_hostile_bytes(factory, Random(seed))
+
+
+def feed_hostile_bytes(factory: type[Bully] | type[Ring], random: Random) -> None:
     node = factory(ElectionContext(NodeId(2), Random(1), TIMING))
     list(node.on_members((NodeId(1), NodeId(2), NodeId(3)), 0))
-    if data.draw(st.booleans()):
+    if random.randrange(2):
         list(node.on_leader(NodeId(3), Ballot(1, 3), 0))
     known = BODIES[factory]
     now = 0
-    for _ in range(data.draw(st.integers(1, 12))):
-        now += data.draw(st.integers(0, ANSWER_US))
-        source = NodeId(data.draw(st.integers(0, 5)))
-        body = data.draw(st.one_of(st.binary(max_size=80), st.sampled_from(known)))
-        if data.draw(st.booleans()) and body:
-            place = data.draw(st.integers(0, len(body) - 1))
-            body = body[:place] + data.draw(st.binary(max_size=3)) + body[place + 1 :]
+    for _ in range(random.randint(1, 12)):
+        now += random.randint(0, ANSWER_US)
+        source = NodeId(random.randint(0, 5))
+        body = (
+            random.choice(known) if random.randrange(2) else random.randbytes(random.randrange(81))
+        )
+        if random.randrange(2) and body:
+            place = random.randint(0, len(body) - 1)
+            body = body[:place] + random.randbytes(random.randrange(4)) + body[place + 1 :]
         answers = list(node.on_message(source, body, now))
         assert len(answers) <= 4
         if source not in (1, 2, 3):

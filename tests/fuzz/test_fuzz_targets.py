@@ -14,6 +14,7 @@ import pytest
 from attrs import evolve
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from sweeps import sweep
 
 from distinv.entry import HASH_BYTES, Ballot, Entry
 from distinv.errors import ConfigError
@@ -45,9 +46,10 @@ def test_every_function_for_untrusted_bytes_has_a_target() -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_a_short_campaign(name: str) -> None:
-    count = 600 // TARGETS[name].cost
-    report = campaign.run_seed(name, 5, count)
+@pytest.mark.parametrize("inputs", sweep([100, 600], default=1))
+def test_a_short_campaign(name: str, inputs: int) -> None:
+    count = max(1, inputs // TARGETS[name].cost)
+    report = campaign.run_seed(name, inputs + 1, count)
     assert [failure.problem for failure in report.failures] == []
     assert report.inputs == count
     assert sum(report.outcomes.values()) == count
@@ -60,6 +62,7 @@ def test_any_bytes_to_a_decoder(name: str, data: bytes) -> None:
     scene(name).feed(data)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("name", DECODERS)
 @settings(LITTLE, max_examples=60)
 @given(
@@ -78,6 +81,7 @@ def test_an_edited_example_to_a_decoder(
     scene(name).feed(data[: len(data) - cut] if cut < len(data) else data)
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("name", SCENES)
 @settings(LITTLE, max_examples=6)
 @given(inputs=st.lists(st.binary(max_size=120), max_size=40))
@@ -146,10 +150,12 @@ def whole(kind: type) -> st.SearchStrategy[Any]:
     )
 
 
+@pytest.mark.sweep
 @pytest.mark.parametrize("kind", get_args(Message), ids=lambda kind: str(kind.__name__))
 @settings(LITTLE, max_examples=20)
 @given(data=st.data())
 def test_every_message_survives_the_wire(kind: type, data: st.DataObject) -> None:
+    """The default run has one example of each, in tests/wire/test_codec.py."""
     message = data.draw(whole(kind))
     assert decode_untrusted(encode(message)) == message
 

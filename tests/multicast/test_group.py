@@ -14,6 +14,7 @@ from random import Random
 
 import pytest
 from attrs import evolve
+from sweeps import sweep
 
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
@@ -370,7 +371,7 @@ def test_who_is_lost_takes_nothing_of_the_others_for_its_own() -> None:
     net.check_arrived(1, 4, [b"%d" % number for number in range(50)])
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", sweep(range(40), default=5))
 def test_whatever_happens_it_is_in_order_and_goes_on(seed: int) -> None:
     """Loss, lost links, others whom the core means, and other sizes, all by chance."""
     random = Random(seed)

@@ -8,6 +8,7 @@ two if clients have used both.
 from __future__ import annotations
 
 import pytest
+from sweeps import sweep
 from virtual_cluster import log_of
 
 from distinv import config
@@ -153,7 +154,7 @@ class Weather(VirtualNetwork):
         )
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), default=1))
 def test_in_the_end_there_is_one_cluster(seed: int) -> None:
     weather = Weather(seed)
     while weather.now < STORM_US:

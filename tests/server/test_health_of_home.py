@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import pytest
+from sweeps import sweep
 from virtual_cluster import VirtualCluster, level_of, status
 
 from distinv.api import asks, calls
 from distinv.errors import Unavailable
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", sweep(range(5), default=1))
 @pytest.mark.parametrize("who", ["leader", "follower"])
 def test_a_home_without_a_quorum_is_left_within_a_heartbeat(who: str, seed: int) -> None:
     """And the till does not come back to it while another serves."""
@@ -66,7 +67,7 @@ def test_what_only_a_server_without_a_quorum_can_tell_is_read_there() -> None:
     assert list(seen.values()) == ["unreachable", "unreachable"]
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", sweep(range(8), default=2))
 @pytest.mark.parametrize("spared", [False, True])
 def test_a_majority_that_comes_back_is_served_at_once(seed: int, spared: bool) -> None:
     """A leader told its clients that it leads before it served, and not when it did: what they

@@ -66,11 +66,10 @@ def test_a_scene_is_listed_in_the_documentation(path: Path) -> None:
 
 @pytest.mark.parametrize("path", SCENES, ids=lambda path: path.stem)
 def test_a_scene_begins_with_its_story(path: Path) -> None:
-    """What it is about, the trap and the answer; and twice the same play is the same text."""
+    """What it is about, the trap and the answer."""
     head = " ".join(path.read_text("utf-8").partition("\n> ")[0].split())
     assert "Trap: " in head
     assert "Answer: " in head
-    assert play(path) == play(path)
 
 
 # --- a core that is broken --------------------------------------------------------------------

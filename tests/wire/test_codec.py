@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from random import Random
 from types import UnionType
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
@@ -182,17 +183,18 @@ def test_any_bytes(body: bytes) -> None:
         pass
 
 
-@settings(max_examples=500)
-@given(st.sampled_from(CLASSES), st.data())
-def test_damaged_messages(kind: Any, data: st.DataObject) -> None:
-    body = bytearray(encode(example(kind)))
-    for _ in range(data.draw(st.integers(1, 4))):
-        body[data.draw(st.integers(0, len(body) - 1))] = data.draw(st.integers(0, 255))
-    try:
-        message = decode_untrusted(bytes(body))
-    except BadDatagram:
-        return
-    assert decode_untrusted(encode(message)) == message
+@pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
+def test_damaged_messages(kind: Any) -> None:
+    random, intact = Random(kind.__name__), encode(example(kind))
+    for _ in range(50):
+        body = bytearray(intact)
+        for _ in range(random.randint(1, 4)):
+            body[random.randrange(len(body))] = random.randrange(256)
+        try:
+            message = decode_untrusted(bytes(body))
+        except BadDatagram:
+            continue
+        assert decode_untrusted(encode(message)) == message
 
 
 def test_what_passes_can_be_hashed() -> None:

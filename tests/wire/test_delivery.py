@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 from lossy_network import CLEAN, ROUGH, SECOND, Faults, Host, Network, pair
+from sweeps import sweep
 
 from distinv.wire.frame import HEADER_BYTES, Data, parse_chunks_untrusted
 from distinv.wire.seal import KeySeal, PlainSeal
@@ -19,7 +20,7 @@ def words(random: Random, count: int, size_max: int = 200) -> list[bytes]:
     return [b"%06d" % number + bytes(random.randrange(size_max)) for number in range(count)]
 
 
-@pytest.mark.parametrize("seed", range(100))
+@pytest.mark.parametrize("seed", sweep(range(100), default=12))
 def test_small_messages_both_ways(seed: int) -> None:
     network = Network(seed, ROUGH)
     seal = KeySeal(bytes(32)) if seed % 4 == 0 else PlainSeal()
@@ -48,7 +49,7 @@ def test_small_messages_both_ways(seed: int) -> None:
         assert host.endpoint._timers == {}, "nothing is left to do"
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", sweep(range(20), default=3))
 @pytest.mark.parametrize("faults", [LOSSY, ROUGH], ids=["10 %", "30 %"])
 def test_large_messages_among_small_ones(faults: Faults, seed: int) -> None:
     network = Network(seed, faults)
@@ -59,7 +60,9 @@ def test_large_messages_among_small_ones(faults: Faults, seed: int) -> None:
     assert b.bodies == bodies
 
 
-@pytest.mark.parametrize("faults", [CLEAN, LOSSY, ROUGH], ids=["0 %", "10 %", "30 %"])
+@pytest.mark.parametrize(
+    "faults", sweep([LOSSY, CLEAN, ROUGH], default=1), ids=["10 %", "0 %", "30 %"]
+)
 def test_the_largest_message(faults: Faults) -> None:
     network = Network(1, faults)
     a, b = pair(network)
@@ -111,7 +114,7 @@ def test_a_lost_last_message_is_noticed(losses: int) -> None:
     assert b.bodies == [b"the last"]
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", sweep(range(60), default=8))
 def test_resets_in_the_middle(seed: int) -> None:
     """Of every stream a prefix arrives, streams do not mix, and the last one arrives whole."""
     network = Network(seed, ROUGH)
@@ -142,7 +145,7 @@ def test_resets_in_the_middle(seed: int) -> None:
     assert grouped[-1] == (streams - 1, list(range(40)))
 
 
-@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("seed", sweep(range(60), default=8))
 def test_receivers_restart_in_the_middle(seed: int) -> None:
     """The sender is told of every restart; no process hears a stream but from its beginning."""
     network = Network(seed, ROUGH)

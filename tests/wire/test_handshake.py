@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from lossy_network import ROUGH, SECOND, Faults, Host, Network, both_connected, pair
+from sweeps import sweep
 
 from distinv.config import Timing
 from distinv.transport.api import Address
@@ -194,7 +195,7 @@ def test_one_that_was_forgotten_is_told_and_begins_afresh() -> None:
     assert not b.resets()
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", sweep(range(40), default=10))
 def test_they_find_each_other_again_whatever_is_lost(seed: int) -> None:
     network = Network(seed, ROUGH)
     a, b = pair(network)

@@ -52,8 +52,8 @@ def untrusted_functions() -> list[str]:
     found: list[str] = []
     for path in sorted(root.rglob("*.py")):
         module = path.relative_to(root).with_suffix("")
-        if module.parts[0] != "testing":
-            tree = ast.parse(path.read_text("utf-8"))
+        if module.parts[0] != "testing" and "_untrusted" in (text := path.read_text("utf-8")):
+            tree = ast.parse(text)
             found += (".".join((*module.parts, name)) for name in _functions(tree, ()))
     return found
 

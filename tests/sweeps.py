@@ -1,0 +1,16 @@
+"""Split the cases of a parametrized test between the default run and `pytest -m sweep`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Any
+
+import pytest
+
+
+def sweep(cases: Iterable[Any], *, default: int) -> list[Any]:
+    """Return `cases` for one parameter, with all but the first `default` marked as a sweep."""
+    return [
+        pytest.param(case, marks=pytest.mark.sweep if number >= default else ())
+        for number, case in enumerate(cases)
+    ]
