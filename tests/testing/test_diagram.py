@@ -175,8 +175,8 @@ def test_the_command_draws_and_says_what(
     file = tmp_path / "run.svg"
     assert main(["simulate", "--seed", "5"]) == 0
     plain = capsys.readouterr().out
-    assert main(["simulate", "--seed", "5", "--diagram", str(file), "--window", "0.1:0.8"]) == 0
-    assert capsys.readouterr().out.startswith(plain + f"{file} shows 0.100 to 0.800 s, with ")
+    assert main(["simulate", "--seed", "5", "--diagram", str(file), "--window", "0.1:0.3"]) == 0
+    assert capsys.readouterr().out.startswith(plain + f"{file} shows 0.100 to 0.300 s, with ")
     assert ET.fromstring(file.read_text("utf-8"))[0].text == "Seed 5: 3 servers, election ring"
 
 

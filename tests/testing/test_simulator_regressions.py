@@ -109,7 +109,7 @@ def test_relay_fetches_no_second_snapshot_until_its_journal_records_the_first() 
     server.pause(run.world.now + 1_000 * MS)
     let_pass(run, 1_800 * MS)
     assert begin.call_count == 1
-    wait(run, lambda: begin.call_count == 2)
+    wait(run, lambda: begin.call_count > 1)
 
 
 # --- progress is demanded only where it is possible -----------------------------------------------

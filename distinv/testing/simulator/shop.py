@@ -7,6 +7,7 @@ from random import Random
 from typing import Any, NamedTuple
 
 from distinv.testing.reference.model import Operation
+from distinv.testing.reference.operations import COMMANDS, Draw
 from distinv.testing.simulator.checkers import History
 
 SKUS = ("apple", "Äpfel", "bolt")
@@ -45,6 +46,8 @@ class Shop:
     def __init__(self, random: Random, history: History) -> None:
         self._random = random
         self._history = history
+        # The spare names can be created and deleted without stopping the trade.
+        self._draw = Draw(random, (*SKUS * 3, "spare"), (*LOCATIONS * 3, "van"), _LASTS_S)
 
     def next(self) -> Order:
         return Order(self._random.choice(_WORK)(self))
@@ -54,6 +57,11 @@ class Shop:
         if self._random.random() < 0.5:
             return Order(_one("receive", lines=self._lines()), key)
         return Order(_one("reserve", lines=self._lines(), ttl=self._ttl()), key)
+
+    def _any(self) -> list[Operation]:
+        """Any command of the reference model, so that a new one is a part of every campaign."""
+        name = self._draw.one(*COMMANDS)
+        return [(name, self._draw.arguments(name, self._history.model.state))]
 
     # --- stock --------------------------------------------------------------------------------
 
@@ -144,6 +152,7 @@ _WORK: tuple[Callable[[Shop], list[Operation]], ...] = (
     *(Shop._settle,) * 5,
     *(Shop._count,) * 3,
     *(Shop._several,) * 2,
+    *(Shop._any,) * 5,
     Shop._set_on_hand,
     Shop._reverse,
     Shop._ship_unknown,

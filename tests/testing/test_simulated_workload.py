@@ -1,0 +1,13 @@
+"""The simulator's workload includes every command of the reference model."""
+
+from random import Random
+
+from distinv.config import Limits
+from distinv.testing.reference.operations import COMMANDS
+from distinv.testing.simulator.checkers import History
+from distinv.testing.simulator.shop import Shop
+
+
+def test_shop_draws_every_command_of_the_reference_model() -> None:
+    shop = Shop(Random(0), History(Limits()))
+    assert {name for _ in range(5_000) for name, _ in shop.next().operations} == set(COMMANDS)
