@@ -8,29 +8,26 @@ from __future__ import annotations
 
 from abc import abstractmethod
 from collections.abc import Collection
-from random import Random
 from typing import Any, Protocol
 
 from attrs import define
 
 from distinv._util.throttle import Throttle
-from distinv.config import Limits, Timing
+from distinv.config import Timing
 from distinv.core.birth import Birth
 from distinv.core.elector import Elector
 from distinv.core.events import Committed, Effect, InvariantBroken, MembersChanged, Send
 from distinv.core.failure import FailureDetector, LocalHealth
 from distinv.core.quorum import VoterSets, is_quorum
 from distinv.core.reads import ReadQuestions, ReadRounds
-from distinv.core.sequencer import Sequencer
+from distinv.core.sequencer import Sequencer, Startup
 from distinv.election.api import Election
 from distinv.entry import NO_BALLOT, TERM_JUMP_MAX, Ballot, Entry, EntryKind, NodeId
 from distinv.storage.api import (
     EntryRecord,
     PromiseRecord,
-    Recovered,
     TruncateRecord,
 )
-from distinv.wire.frame import SPEAKS
 from distinv.wire.messages import BallotRefused, Promise
 
 # --- campaigns --------------------------------------------------------------------------------
@@ -136,39 +133,18 @@ class Replica(Sequencer):
 
     def __init__(
         self,
+        startup: Startup,
         *,
-        self_id: NodeId,
-        server_name: str,
-        cluster_name: str,
         expect: int,
-        recovered: Recovered,
-        applied: int,
         election_label: str,
         election: Election,
-        timing: Timing,
-        limits: Limits,
-        random: Random,
-        now: int,
         preempt: bool = False,
-        protocol: int = SPEAKS[1],
-        has_client_data: bool = True,
         joins: int = 0,
     ) -> None:
-        """`has_client_data`: the store may hold something of clients. `joins`: a blank server knows
-        already which cluster it is going to join."""
-        super().__init__(
-            self_id=self_id,
-            server_name=server_name,
-            cluster_name=cluster_name,
-            recovered=recovered,
-            applied=applied,
-            timing=timing,
-            limits=limits,
-            now=now,
-            protocol=protocol,
-            has_client_data=has_client_data,
-        )
-        self.random = random
+        """`joins`: the cluster that a blank server is going to join, if that is known."""
+        super().__init__(startup)
+        self_id, timing, now, recovered = self.self_id, self.timing, self.now, startup.recovered
+        self.random = startup.random
         self.preempt = preempt
         self._abstains_from: int | None = None
         """It was removed on request: a leader may give it a vote on request only, with a voter set
@@ -200,10 +176,10 @@ class Replica(Sequencer):
             self.elector.on_members(self.voters, now)
         else:
             self.birth = Birth(
-                *(self_id, server_name, cluster_name, expect, recovered.birth),
+                *(self_id, self.server_name, self.cluster_name, expect, recovered.birth),
                 timing=timing,
-                limits=limits,
-                random=random,
+                limits=self.limits,
+                random=self.random,
                 now=now,
                 joins=joins,
             )

@@ -8,7 +8,10 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from random import Random
 from typing import Any
+
+from attrs import frozen
 
 from distinv.config import Limits, Timing
 from distinv.core.birth import Birth
@@ -20,10 +23,30 @@ from distinv.core.quorum import Membership
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.storage.api import IdentityRecord, Recovered
 from distinv.transport.api import Address
+from distinv.wire.frame import SPEAKS
 from distinv.wire.messages import LogStatus, ServerInfo
 
 _DEAD_DISK = 10
 """Times `disk_stall_us`: an SD card and a RAID that rebuilds take seconds, not ten."""
+
+
+@frozen
+class Startup:
+    """The arguments that every `Sequencer` is made from."""
+
+    self_id: NodeId
+    server_name: str
+    cluster_name: str
+    recovered: Recovered
+    applied: int
+    timing: Timing
+    limits: Limits
+    random: Random
+    now: int
+    has_client_data: bool = True
+    """The store may hold commands or sessions of clients."""
+    speaks: tuple[int, int] = SPEAKS
+    boot: int = 0
 
 
 class Sequencer(ABC):
@@ -34,30 +57,18 @@ class Sequencer(ABC):
     voters: tuple[NodeId, ...] = ()
     """The members of all voter sets in play, ascending; this server may be among them."""
 
-    def __init__(
-        self,
-        *,
-        self_id: NodeId,
-        server_name: str,
-        cluster_name: str,
-        recovered: Recovered,
-        applied: int,
-        timing: Timing,
-        limits: Limits,
-        now: int,
-        protocol: int,
-        has_client_data: bool,
-    ) -> None:
-        self.self_id = self_id
-        self.server_name = server_name
-        self.cluster_name = cluster_name
-        self.timing = timing
-        self.limits = limits
-        self.now = now
-        self.protocol = protocol
+    def __init__(self, startup: Startup) -> None:
+        recovered, applied = startup.recovered, startup.applied
+        self.self_id = self_id = startup.self_id
+        self.server_name = startup.server_name
+        self.cluster_name = startup.cluster_name
+        self.timing = timing = startup.timing
+        self.limits = limits = startup.limits
+        self.now = now = startup.now
+        self.protocol = startup.speaks[1]
         """The newest that this server speaks."""
         self.log = Log(recovered.entries, cache_bytes=limits.log_cache_bytes, base=recovered.base)
-        self._has_client_data = has_client_data
+        self._has_client_data = startup.has_client_data
         self.membership = Membership(self.log)
         self.durability = Durability(self.log.last_index, self.dead_disk_us)
         self.commit = max(applied, min(1, self.log.last_index))
@@ -84,7 +95,7 @@ class Sequencer(ABC):
         """The write that makes the journal begin behind the last snapshot."""
         self.identity_ticket = 0
         if recovered.node is None:
-            self.record(IdentityRecord(self_id, cluster_name))
+            self.record(IdentityRecord(self_id, self.cluster_name))
             self.identity_ticket = self.durability.open_ticket
 
     # --- the interface ----------------------------------------------------------------------------

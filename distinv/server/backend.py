@@ -7,9 +7,9 @@ from collections.abc import Callable
 from attrs import frozen
 
 from distinv.core.node import Node
-from distinv.core.sequencer import Sequencer
+from distinv.core.sequencer import Sequencer, Startup
 from distinv.election.api import ElectionContext, ElectionFactory
-from distinv.server.context import Startup, plugin_random
+from distinv.server.context import Settings, plugin_random
 from distinv.server.control import Control
 from distinv.server.front import Front
 from distinv.server.neighbours import Neighbours
@@ -25,27 +25,17 @@ class Backend:
     neighbours: type[Neighbours] = Neighbours
 
 
-def consensus_backend(election: ElectionFactory, joins: int) -> Backend:
+def consensus_backend(settings: Settings, election: ElectionFactory, joins: int) -> Backend:
     """Return the backend of servers that replicate the log among themselves."""
 
     def make_node(startup: Startup) -> Node:
-        settings, timing, random = startup.settings, startup.config.timing, startup.random
+        context = ElectionContext(startup.self_id, plugin_random(startup.random), startup.timing)
         return Node(
-            self_id=startup.self_id,
-            server_name=settings.server_name,
-            cluster_name=settings.cluster_name,
+            startup,
             expect=settings.expect,
-            recovered=startup.recovered,
-            applied=startup.machine.position.index,
             election_label=settings.election_label,
-            election=election(ElectionContext(startup.self_id, plugin_random(random), timing)),
-            timing=timing,
-            limits=startup.config.limits,
-            random=random,
-            now=startup.now,
+            election=election(context),
             preempt=settings.preempt,
-            protocol=startup.endpoint.speaks[1],
-            has_client_data=startup.machine.has_client_data,
             joins=joins,
         )
 

@@ -9,12 +9,10 @@ from typing import Any
 import msgspec
 from attrs import define, frozen
 
-from distinv.config import Config, Limits, Timing
+from distinv.config import Limits, Timing
 from distinv.core import events
 from distinv.core.sequencer import Sequencer
 from distinv.entry import Entry, NodeId
-from distinv.server.machine import Machine
-from distinv.storage.api import Recovered
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.frame import SPEAKS
@@ -32,20 +30,6 @@ class Settings:
     preempt: bool = False
     put_back_us: int = 0
     """When it last set aside a state that its disk had been put back to; 0: none is there."""
-
-
-@frozen
-class Startup:
-    """The arguments from which a `Sequencer` is made."""
-
-    self_id: NodeId
-    settings: Settings
-    config: Config
-    recovered: Recovered
-    machine: Machine
-    endpoint: Endpoint
-    random: Random
-    now: int
 
 
 def plugin_random(random: Random) -> Random:

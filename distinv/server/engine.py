@@ -23,6 +23,7 @@ from distinv.config import Config
 from distinv.core import events
 from distinv.core.leader import Leader
 from distinv.core.node import Node
+from distinv.core.sequencer import Startup
 from distinv.election.api import ElectionFactory
 from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
 from distinv.errors import BadDatagram
@@ -31,7 +32,7 @@ from distinv.server.agreement import AgreementProposer
 from distinv.server.applier import Applier
 from distinv.server.backend import Backend, consensus_backend
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
-from distinv.server.context import Context, Settings, Situation, Startup, plugin_random
+from distinv.server.context import Context, Settings, Situation, plugin_random
 from distinv.server.dissolving import Dissolved, Outdated, Past
 from distinv.server.effects import Effects
 from distinv.server.front import CheckCommand, EarlierClients
@@ -96,7 +97,7 @@ class Engine:
         `group`: where one datagram reaches all servers, if the transport has such an address.
         `keyring`: the cluster keys; without it they cannot be changed here. `backend`: by default
         consensus, with `election` and `joins`."""
-        backend = backend or consensus_backend(election, joins)
+        backend = backend or consensus_backend(settings, election, joins)
         timing, limits = config.timing, config.limits
         self.self_id = self_id
         self.machine = machine
@@ -124,9 +125,21 @@ class Engine:
             begin_links_anew=lambda now: self._router.reset_links(now),
             tell=self._lines.append,
         )
-        self.node = node = backend.make_node(
-            Startup(self_id, settings, config, recovered, machine, endpoint, random, now)
+        startup = Startup(
+            self_id=self_id,
+            server_name=settings.server_name,
+            cluster_name=settings.cluster_name,
+            recovered=recovered,
+            applied=machine.position.index,
+            timing=timing,
+            limits=limits,
+            random=random,
+            now=now,
+            has_client_data=machine.has_client_data,
+            speaks=endpoint.speaks,
+            boot=endpoint.boot,
         )
+        self.node = node = backend.make_node(startup)
         current = node.membership.current()
         endpoint.cluster_id = ClusterId(current.cluster_id if current is not None else 0)
         self._context = context = Context(

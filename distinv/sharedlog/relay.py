@@ -34,10 +34,9 @@ from attrs import define, frozen
 from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv._util.throttle import Throttle
 from distinv.core import events
-from distinv.core.sequencer import Sequencer
+from distinv.core.sequencer import Sequencer, Startup
 from distinv.entry import Ballot, Entry, NodeId, SnapshotHead
 from distinv.errors import ConfigError, LogLost
-from distinv.server.context import Startup
 from distinv.sharedlog import events as log_events
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogRecord
@@ -99,20 +98,9 @@ class _Pending:
 
 class Relay(Sequencer):
     def __init__(self, settings: LogSettings, startup: Startup) -> None:
-        timing, limits, now = startup.config.timing, startup.config.limits, startup.now
-        boot, speaks = startup.endpoint.boot, startup.endpoint.speaks
-        super().__init__(
-            self_id=startup.self_id,
-            server_name=startup.settings.server_name,
-            cluster_name=startup.settings.cluster_name,
-            recovered=startup.recovered,
-            applied=startup.machine.position.index,
-            timing=timing,
-            limits=limits,
-            now=now,
-            protocol=speaks[1],
-            has_client_data=True,  # its cluster never gives way to another of its name
-        )
+        super().__init__(startup)
+        timing, limits, now, boot = self.timing, self.limits, self.now, startup.boot
+        self.touch()  # its cluster never gives way to another of its name
         self.commit = self.log.last_index
         self.leader_ballot = _BALLOT
         self.settings = settings
@@ -126,7 +114,13 @@ class Relay(Sequencer):
         current = self.membership.current()
         self.cluster_id = 0 if current is None else current.cluster_id
         self._sender = Sender(
-            self.self_id, boot, self.server_name, (), *speaks, told(limits), settings.advertised
+            self.self_id,
+            boot,
+            self.server_name,
+            (),
+            *startup.speaks,
+            told(limits),
+            settings.advertised,
         )
         self._addresses_at = now
         self._complaints = Throttle(timing.alarm_us, limits.notices_max)

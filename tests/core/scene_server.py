@@ -14,6 +14,7 @@ from distinv.core import events
 from distinv.core.candidate import Candidate
 from distinv.core.leader import Leader
 from distinv.core.node import Node
+from distinv.core.sequencer import Startup
 from distinv.election.api import ElectionContext
 from distinv.entry import Ballot, Entry, NodeId
 from distinv.storage.api import Record
@@ -87,22 +88,25 @@ class Server:
         self._inbox.clear()
         self._syncing = False
         self.heard_boots.clear()
-        self.node = Node(
+        startup = Startup(
             self_id=self.id,
             server_name=f"s{self.id}",
             cluster_name="shop",
-            expect=self.expect,
             recovered=recovered,
             applied=self.stored,
-            election_label="scene",
-            election=scene.election(context),
             timing=scene.timing,
             limits=scene.limits,
             random=random,
             now=scene.now,
-            preempt=scene.preempt,
-            protocol=self.protocol,
             has_client_data=False,
+            speaks=(SPEAKS[0], self.protocol),
+        )
+        self.node = Node(
+            startup,
+            expect=self.expect,
+            election_label="scene",
+            election=scene.election(context),
+            preempt=scene.preempt,
         )
         current = self.node.membership.current()
         self.cluster_id = current.cluster_id if current is not None else 0

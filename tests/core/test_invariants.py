@@ -14,6 +14,7 @@ from distinv.config import Limits, Timing
 from distinv.core import events
 from distinv.core.events import InvariantBroken
 from distinv.core.node import Node
+from distinv.core.sequencer import Startup
 from distinv.election.api import ElectionContext
 from distinv.entry import (
     NO_BALLOT,
@@ -432,18 +433,10 @@ def test_7_a_store_that_is_ahead_of_its_journal_is_not_served_from() -> None:
     timing = Timing()
     with pytest.raises(InvariantBroken, match="store is at 5, the journal ends at 0"):
         Node(
-            self_id=A,
-            server_name="s1",
-            cluster_name="shop",
+            Startup(A, "s1", "shop", MemoryStorage().recover(), 5, timing, Limits(), Random(1), 0),
             expect=3,
-            recovered=MemoryStorage().recover(),
-            applied=5,
             election_label="scene",
             election=Silent(ElectionContext(A, Random(1), timing)),
-            timing=timing,
-            limits=Limits(),
-            random=Random(1),
-            now=0,
         )
 
 

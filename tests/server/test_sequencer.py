@@ -12,21 +12,18 @@ import pytest
 import distinv
 from distinv import config
 from distinv.core import events
-from distinv.core.sequencer import Sequencer
+from distinv.core.sequencer import Sequencer, Startup
 from distinv.entry import NodeId
-from distinv.inventory.apply.machine import StateMachine
 from distinv.server.backend import Backend, consensus_backend
-from distinv.server.context import Settings, Startup
+from distinv.server.context import Settings
 from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.relay import LogSettings
 from distinv.storage.memory import MemoryStorage
 from distinv.testing.simulator.hostile import Silent
 from distinv.wire.batch import OpenCommand
-from distinv.wire.endpoint import Endpoint
-from distinv.wire.seal import PlainSeal
 
 BACKENDS = {
-    "consensus": consensus_backend(Silent, joins=0),
+    "consensus": consensus_backend(Settings("shop", "one", 3, "silent"), Silent, joins=0),
     "shared log": shared_log_backend(LogSettings("the log", lambda: ())),
 }
 
@@ -66,24 +63,12 @@ def test_nothing_depends_on_the_class_of_the_sequencer(package: str) -> None:
 def blank(request: pytest.FixtureRequest) -> Iterator[Sequencer]:
     """The sequencer of a server that has just started with an empty disk."""
     backend: Backend = request.param
-    own, preset, random = NodeId(1), config.test(), Random(1)
-    endpoint = Endpoint(
-        self_id=own,
-        boot=1,
-        seal=PlainSeal(),
-        random=random,
-        timing=preset.timing,
-        limits=preset.limits,
-        payload_bytes=1_200,
-    )
-    settings, recovered = Settings("shop", "one", 3, "silent"), MemoryStorage().recover()
-    machine = StateMachine(":memory:", preset.limits)
+    preset, recovered = config.test(), MemoryStorage().recover()
     node = backend.make_node(
-        Startup(own, settings, preset, recovered, machine, endpoint, random, now=0)
+        Startup(NodeId(1), "one", "shop", recovered, 0, preset.timing, preset.limits, Random(1), 0)
     )
     yield node
     node.check()
-    machine.close()
 
 
 def test_a_blank_sequencer_knows_no_other_server(blank: Sequencer) -> None:
