@@ -8,9 +8,11 @@ import sys
 from collections.abc import Generator
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
-settings.register_profile("same-every-time", deadline=None, derandomize=True)
+settings.register_profile(
+    "same-every-time", deadline=None, derandomize=True, suppress_health_check=[HealthCheck.too_slow]
+)
 settings.load_profile("same-every-time")
 
 # Without cached byte code, each of several hundred child processes compiles the package again.
