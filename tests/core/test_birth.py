@@ -12,7 +12,7 @@ from sweeps import sweep
 from distinv.core import events
 from distinv.core.events import ServerState
 from distinv.entry import NO_BALLOT, Ballot, NodeId, VoterSet
-from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer, Join
+from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer, Heartbeat, Join
 from distinv.wire.shared_limits import Limit
 
 
@@ -154,6 +154,20 @@ def test_the_refusal_of_a_member_waits_until_its_log_is_durable() -> None:
     learner.stalled = False
     learner.sync()
     assert scene.messages(BirthAnswer, source=4) == [BirthAnswer(5, False, None)]
+
+
+def test_a_server_that_follows_a_leader_before_it_learns_of_the_birth_keeps_following() -> None:
+    scene = Scene(3, born=False)
+    scene.isolate(3)
+    server, leader = scene[3], NodeId(1)
+    server.turn(events.Received(leader, BirthOffer(voter_set((1, 2, 3)))))
+    scene.run(1)
+    server.turn(events.Received(leader, Heartbeat(Ballot(1, leader), 1, 1, 0)))
+    assert (server.cluster_id, server.node.leader) == (0, leader)
+    server.turn(events.Received(leader, BirthAnswer(CLUSTER_ID, True, None)))
+    assert server.node.role._suspect_at > scene.now, "it must not call an election"
+    scene.run(100)
+    assert (server.cluster_id, server.node.leader) == (CLUSTER_ID, leader)
 
 
 def test_fresh_servers_do_not_outvote_an_old_one() -> None:

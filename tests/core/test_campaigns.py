@@ -512,3 +512,20 @@ def test_a_denial_that_was_overtaken_by_a_grant_does_not_count() -> None:
         reply = PreVoteReply(number, granted, NO_BALLOT, 0)
         server.turn(events.Received(NodeId(source), reply))
     assert server.campaigns, "with the servers 2 and 5 it can still win"
+
+
+def test_a_leader_counts_a_late_promise_only_for_its_own_ballot() -> None:
+    scene = Scene()
+    scene.isolate(3)
+    leader = scene.elect(1)
+    ballot, progress = leader.node.promised, leader.node.role.progress_of(C)
+    leader.turn(events.Received(C, Promise(Ballot(ballot.term - 1, A), ORIGIN, 0, 0, ())))
+    assert not progress.in_ballot
+    leader.turn(events.Received(C, Promise(ballot, ORIGIN, 0, 0, ())))
+    assert progress.in_ballot
+
+
+def test_a_node_has_the_sequencers_defaults_for_a_log_without_a_service() -> None:
+    node = Scene().elect(1).node
+    assert node.may_change_agreement
+    assert node.log_status() is None

@@ -244,6 +244,14 @@ def write(scene: Scene, number: int) -> int:
     return log_time_us(scene)
 
 
+def test_time_us_of_leader_and_follower_advances_between_entries() -> None:
+    scene = Scene()
+    write(scene, 1)
+    scene.run(1_000)
+    for server in scene.servers.values():
+        assert 800 * MS < server.node.time_us - scene.committed[-1].time_us <= 1_001 * MS
+
+
 def set_clocks(scene: Scene, skew_us: int) -> None:
     for server in scene.servers.values():
         server.skew_us = skew_us

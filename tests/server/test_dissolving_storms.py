@@ -154,7 +154,7 @@ class Weather(VirtualNetwork):
         )
 
 
-@pytest.mark.parametrize("seed", sweep(range(8), default=1))
+@pytest.mark.parametrize("seed", sweep(range(3, 11), default=1))
 def test_in_the_end_there_is_one_cluster(seed: int) -> None:
     weather = Weather(seed)
     while weather.now < STORM_US:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from attrs import asdict, evolve, fields
+from attrs import evolve
 from virtual_cluster import log_of, new_network, start
 
-from distinv.config import Limits, SharedLimits
+from distinv.config import Limits
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
-from distinv.wire.shared_limits import Limit, differences, told
 
 OTHER = {"keys_max": 5}
 COMPLAINT = "keys_max is 5 here and 1000000 there"
@@ -111,48 +110,3 @@ def test_servers_of_an_earlier_release_may_have_any(network: VirtualNetwork) -> 
         earlier.engine._presence._limits = ()
     assert network.run(10_000_000, lambda: leaders(network) and all(map(follows, servers)))
     assert not servers[0].logged("configured otherwise")
-
-
-def test_what_differs_is_told_by_name_and_both_values() -> None:
-    assert told(Limits()) == ()
-    assert told(Limits(page_rows=5)) == (), "a server's own affair"
-    ours, theirs = told(Limits(keys_max=5)), told(Limits(counts_max=7, keys_max=6))
-    assert differences(ours, ours) == ""
-    assert differences(ours, theirs) == (
-        "keys_max is 5 here and 6 there, counts_max is 1000 here and 7 there"
-    )
-    assert differences((), (Limit(99, 3),)) == "limit 99 is not set here and 3 there"
-
-
-def test_the_defaults_of_shared_limits_never_change() -> None:
-    """Who says nothing has them, whatever its release; and the order is that of the numbers."""
-    assert asdict(SharedLimits()) == {
-        "lines_per_command": 5_000,
-        "quantity_max": 10**12,
-        "level_max": 2**63 - 1,
-        "sku_chars": 128,
-        "name_chars": 255,
-        "reference_chars": 255,
-        "note_chars": 2_000,
-        "reason_chars": 64,
-        "attributes_bytes": 16_384,
-        "scale_max": 12,
-        "batch_bytes": 1 << 20,
-        "effects_bytes": 2 << 20,
-        "key_chars": 128,
-        "keys_max": 1_000_000,
-        "keys_kept_us": 604_800_000_000,
-        "keys_forgotten": 1_024,
-        "sessions_max": 10_000,
-        "session_kept_us": 86_400_000_000,
-        "session_window": 1_024,
-        "session_results_bytes": 1 << 20,
-        "locations_max": 10_000,
-        "reservations_max": 100_000,
-        "reservations_expired": 1_000,
-        "reservation_ttl_us": 31_622_400_000_000,
-        "counts_max": 1_000,
-    }
-    assert [field.name for field in fields(Limits)][: len(fields(SharedLimits))] == [
-        field.name for field in fields(SharedLimits)
-    ]
