@@ -8,6 +8,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
+from scene import Scene
 
 import distinv
 from distinv import config
@@ -96,3 +97,18 @@ def test_a_sequencer_is_identified_once_its_first_write_is_durable(blank: Sequen
     assert not blank.identified
     blank.step(events.Persisted(write.ticket), 2)
     assert blank.identified
+
+
+def test_a_leader_knows_the_time_although_nobody_writes() -> None:
+    """A follower counts on from the last entry, which is a no-op without a time here."""
+    scene = Scene()
+    leader = scene.elect(1).node
+    scene.run(1_000)
+    assert leader.time_us == leader.clock_us
+    assert leader.log.last_time_us <= scene[2].node.time_us < leader.time_us
+
+
+def test_a_leader_needs_no_log_service_and_no_consent_to_an_agreement() -> None:
+    leader = Scene().elect(1).node
+    assert leader.log_status() is None
+    assert leader.may_change_agreement
