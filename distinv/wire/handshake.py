@@ -65,6 +65,9 @@ class Handshake:
         self._their_challenge = 0
         self._hello_counter = 0
         self._retired: tuple[int, ...] = ()
+        self._incompatible: int | None = None
+        """A process without a common protocol. It is answered, but not asked to answer: neither
+        side ever adopts the other, so they would greet each other for ever."""
 
     def is_newest(self, counter: int) -> bool:
         return counter == self.seen.highest
@@ -72,7 +75,8 @@ class Handshake:
     def hello_to(self, boot: int, echo: int) -> bytes:
         """A Hello chunk for the process `boot` (0: whoever it is)."""
         challenge = self._bond if self.boot and boot in (0, self.boot) else self._offer
-        return encode_hello(challenge, echo, boot != self.boot or not boot, self._speaks)
+        wants_answer = not boot or boot not in (self.boot, self._incompatible)
+        return encode_hello(challenge, echo, wants_answer, self._speaks)
 
     def probe(self) -> bytes:
         """A Hello chunk that the known process answers, and that changes nothing there."""
@@ -92,6 +96,7 @@ class Handshake:
         if boot in self._retired and not silent:
             return Meeting.DUPLICATE
         if not common_protocol(hello.speaks, self._speaks):
+            self._incompatible = boot
             return Meeting.MISMATCH
         return self._adopt(hello, boot, counter)
 

@@ -62,6 +62,9 @@ def test_without_a_common_protocol_both_say_so() -> None:
     assert b.events == [
         Notice("version_mismatch", a.address, words.format("1 to 2", "3 to 4")),
     ]
+    sent = a.endpoint.stats.sent_datagrams, b.endpoint.stats.sent_datagrams
+    network.run(SECOND)
+    assert (a.endpoint.stats.sent_datagrams, b.endpoint.stats.sent_datagrams) == sent
 
 
 def test_both_greet_at_once() -> None:
