@@ -12,16 +12,19 @@ import anyio
 import pytest
 
 from benchmarks import __main__ as benchmarks
-from benchmarks import gap, load, rolling, web
+from benchmarks import gap, load, rates, rolling, web
+from distinv.testing.processes import ServerProcesses
 
 ROOT = Path(__file__).parents[2]
 
 Run = Callable[..., dict[str, Any]]
 
 
-@pytest.fixture
-def run(run_main: Run, monkeypatch: pytest.MonkeyPatch) -> Run:
-    """Run one round, with short pauses: no figure is judged."""
+@pytest.fixture(autouse=True)
+def short_waits(quick_program: tuple[str, str], monkeypatch: pytest.MonkeyPatch) -> None:
+    """No figure is judged, so nothing needs to warm up or calm down."""
+    monkeypatch.setattr(rates, "ServerProcesses", partial(ServerProcesses, program=quick_program))
+    monkeypatch.setattr(load, "run_round", partial(load.run_round, warm_up_s=0.05))
     monkeypatch.chdir(ROOT)  # where servers find benchmarks.short_log
     for module, pause in (
         (gap, "QUIET_S"),
@@ -30,12 +33,17 @@ def run(run_main: Run, monkeypatch: pytest.MonkeyPatch) -> Run:
         (rolling, "AROUND_S"),
     ):
         monkeypatch.setattr(module, pause, 0.1)
+
+
+@pytest.fixture
+def run(run_main: Run) -> Run:
     return partial(run_main, benchmarks, "--rounds", 1)
 
 
 def test_rates_and_memory_have_their_figures(run: Run) -> None:
     found = run(
-        *("updates", "reads", "memory", "--seconds", "0.2", "--callers", "4", "--levels", "1000"),
+        *("updates", "reads", "memory", "--seconds", "0.1", "--callers", "4", "--levels", "1000"),
+        *("--servers", "1"),
     )
     assert found["machine"]["cores"] == os.cpu_count()
     rows = {(row["what"], row["callers"]): row for row in found["rates"]}
@@ -53,7 +61,7 @@ def test_leaders_are_killed_and_come_back(run: Run) -> None:
 
 def test_a_curve_has_its_points() -> None:
     """The exit status would depend on the machine: it is 1 if a round has no response."""
-    options = benchmarks.read_options(["lines", "--quick", "--seconds", "0.2"])
+    options = benchmarks.read_options(["lines", "--quick", "--seconds", "0.1"])
     found = anyio.run(benchmarks.measure, options)
     assert found["failed"] == {}
     rows = found["lines"]["rows"]

@@ -134,7 +134,7 @@ def test_a_majority_is_lost_and_comes_back(played: Play, monkeypatch: pytest.Mon
 def test_baskets_that_share_an_article(played: Play) -> None:
     report = played(
         *(flash_sale_baskets, "--terminals", 16, "--units", 6),
-        *("--loss", 0.1, "--backend", "trio"),
+        *("--loss", 0.1, "--backend", "trio", "--servers", 1),
     )
     sold = report["sold_at_once"] + report["sold_when_paid"]
     assert report["sold_when_paid"] + report["given_back"] == report["set_aside"] > 0
@@ -160,7 +160,9 @@ def test_a_stocktake_while_tills_trade(played: Play) -> None:
 
 
 def test_an_offline_till_posts_its_orders_twice(played: Play) -> None:
-    report = played(offline_till, "--orders", 50, "--terminals", 2, "--backend", "trio")
+    report = played(
+        offline_till, "--servers", 1, "--orders", 50, "--terminals", 2, "--backend", "trio"
+    )
     applied, replayed = report["applied"], report["replayed"]
     assert applied[0] == replayed[1] == report["lines"] - len(report["refused_lines"])
     assert applied[1] == replayed[0] == 0
