@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import anyio
+import pytest
 from attrs import evolve
 
 from distinv import Cluster, Config, InventoryClient, Timing
@@ -17,6 +18,11 @@ from distinv.transport.memory import MemoryNetwork
 
 DEADLINE_S = 30
 """For a machine that does other things as well; nothing here takes a second by itself."""
+
+both_loops = pytest.mark.parametrize("virtual_time", ["asyncio", "trio"], indirect=True)
+"""For a test in virtual time that reaches tasks or cancel scopes which no other test does."""
+real_time = pytest.mark.parametrize("anyio_backend", ["asyncio"])
+"""In a file with virtual time: for a test with sockets, or a thread that waits or reads clocks."""
 
 
 def free_port() -> int:
@@ -83,7 +89,7 @@ async def eventually(condition: Callable[[], bool]) -> None:
     """Look until it holds. Time passes by itself here: nothing is assumed about how much."""
     with anyio.fail_after(DEADLINE_S):
         while not condition():
-            await anyio.sleep(0.002)
+            await anyio.sleep(0.005)
 
 
 def leader_of(servers: list[Cluster]) -> Cluster:

@@ -2,10 +2,50 @@
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator, Callable
+from typing import Any
+
+import anyio.lowlevel
 import pytest
+from trio.testing import MockClock
+from virtual_time import loop_factory
+
+from distinv.runtime.storage_thread import StorageInline
+from distinv.testing.clock import loop_time
 
 
 @pytest.fixture(params=["fanout", "group"])
 def multicast(request: pytest.FixtureRequest) -> str:
     """What a cluster does must not depend on how its entries travel."""
     return str(request.param)
+
+
+@pytest.fixture
+def virtual_time(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Any:
+    """For a fixture `anyio_backend` to return: asyncio with a clock that jumps.
+
+    `cluster_kit.both_loops` adds trio, where the work of threads is done on the loop instead.
+    """
+    if getattr(request, "param", "asyncio") == "asyncio":
+        return "asyncio", {"loop_factory": loop_factory(monkeypatch)}
+
+    async def run_sync(work: Callable[..., Any], *arguments: Any, **_: Any) -> Any:
+        await anyio.lowlevel.checkpoint()
+        return work(*arguments)
+
+    monkeypatch.setattr("anyio.to_thread.run_sync", run_sync)
+    monkeypatch.setattr("distinv.runtime.driver.StorageThread", StorageInline)
+    clock = MockClock(rate=0.01, autojump_threshold=0)  # It also moves for restless tasks.
+    return "trio", {"clock": clock}
+
+
+@pytest.fixture
+async def _loop_time() -> AsyncIterator[None]:
+    with loop_time():
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _servers_use_virtual_time(request: pytest.FixtureRequest) -> None:
+    if "virtual_time" in request.fixturenames:
+        request.getfixturevalue("_loop_time")

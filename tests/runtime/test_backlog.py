@@ -29,8 +29,8 @@ SEQ = 2
 
 
 @pytest.fixture
-def anyio_backend() -> str:
-    return "asyncio"
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
 
 
 @pytest.fixture(autouse=True)

@@ -14,8 +14,10 @@ from attrs import evolve
 from cluster_kit import (
     DEADLINE_S,
     MemoryCluster,
+    both_loops,
     followers_of,
     leader_of,
+    real_time,
     running,
     with_timing,
 )
@@ -42,6 +44,11 @@ from distinv.wire.messages import StatusReply
 pytestmark = pytest.mark.anyio
 
 
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
+
+
 async def converged(client: InventoryClient, count: int) -> list[StatusReply]:
     """Ask until `count` servers are at the same log index."""
     with anyio.fail_after(DEADLINE_S):
@@ -52,6 +59,7 @@ async def converged(client: InventoryClient, count: int) -> list[StatusReply]:
                 and len({(reply.applied, reply.seq) for reply in replies}) == 1
             ):
                 return list(replies)
+            await anyio.sleep(0.01)
 
 
 async def test_three_servers_form_a_cluster_and_serve(tmp_path: Path, multicast: str) -> None:
@@ -75,6 +83,7 @@ async def test_three_servers_form_a_cluster_and_serve(tmp_path: Path, multicast:
             assert len({reply.state_digest for reply in replies}) == 1
 
 
+@both_loops
 async def test_leaving_hands_leadership_over_and_service_goes_on(
     tmp_path: Path, multicast: str
 ) -> None:
@@ -91,6 +100,7 @@ async def test_leaving_hands_leadership_over_and_service_goes_on(
             assert (await inventory.level("a")).on_hand == 5
 
 
+@both_loops
 async def test_a_server_returns_with_its_identity_and_catches_up(
     tmp_path: Path, multicast: str
 ) -> None:
@@ -135,6 +145,7 @@ async def test_leadership_is_transferred_to_whom_it_is_asked_for(
         assert not leader.is_leader
 
 
+@both_loops
 async def test_a_cluster_is_entered_once(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     server = shop.server(0)
@@ -153,6 +164,7 @@ async def test_a_cluster_is_entered_once(tmp_path: Path) -> None:
         await server.ready()
 
 
+@both_loops
 async def test_serve_returns_when_the_server_is_stopped(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (server,), anyio.create_task_group() as group:
@@ -181,6 +193,7 @@ class FailingStorage:
         self._inner.commit(records)
 
 
+@both_loops
 async def test_a_failing_disk_stops_the_server_and_nobody_else(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -219,6 +232,7 @@ class StallingStorage(FailingStorage):
         super().commit(records)
 
 
+@real_time
 async def test_a_leader_whose_disk_hangs_lets_others_lead(tmp_path: Path) -> None:
     disks: dict[str, StallingStorage] = {}
 
@@ -242,6 +256,7 @@ async def test_a_leader_whose_disk_hangs_lets_others_lead(tmp_path: Path) -> Non
             assert len({reply.state_digest for reply in replies}) == 1
 
 
+@both_loops
 async def test_a_failure_that_nobody_was_told_of_is_raised_on_leaving(tmp_path: Path) -> None:
     disks: list[FailingStorage] = []
 
@@ -263,6 +278,7 @@ async def test_a_failure_that_nobody_was_told_of_is_raised_on_leaving(tmp_path: 
         await leave_after_the_failure()
 
 
+@both_loops
 async def test_a_broken_rule_stops_the_server_with_one_clear_line(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (server,):
@@ -314,6 +330,7 @@ class Watching:
         return {"listener": self._make(Listener), "raiser": self._make(Raiser)}
 
 
+@real_time
 async def test_observers_hear_what_happens_and_cannot_harm(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -360,6 +377,7 @@ async def test_a_flood_is_dropped_and_counted(tmp_path: Path) -> None:
         assert (await inventory.get_item("a")).version == 1
 
 
+@both_loops
 async def test_cancelling_hands_leadership_over_too(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -14,6 +14,11 @@ from distinv.testing.cluster import quick
 pytestmark = pytest.mark.anyio
 
 
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
+
+
 async def test_a_server_returns_with_an_empty_disk_under_its_old_id(tmp_path: Path) -> None:
     """A blank directory means a new id, which gets the log and has no vote."""
     never = 3_600_000_000  # else it soon gets the vote of its old id

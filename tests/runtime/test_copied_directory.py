@@ -11,9 +11,11 @@ import pytest
 from cluster_kit import (
     DEADLINE_S,
     MemoryCluster,
+    both_loops,
     config_of_its_own,
     eventually,
     free_port,
+    real_time,
     running,
     with_timing,
 )
@@ -22,6 +24,11 @@ from distinv import Cluster, Config, IdentityInUse
 from distinv.testing.cluster import CutNetwork, quick
 
 pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
 
 
 def patient(config: Config) -> Config:
@@ -43,6 +50,7 @@ async def refusal_of(copy: Cluster) -> str:
     return text
 
 
+@both_loops
 async def test_the_copy_of_a_running_server_does_not_start(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -94,6 +102,7 @@ async def test_once_the_original_is_gone_the_copy_may_run(tmp_path: Path) -> Non
         assert moved.node_id == node
 
 
+@real_time
 async def test_on_real_sockets(tmp_path: Path) -> None:
     """The beacon port is shared: the call is heard there, and answered to where it came from."""
     config = patient(config_of_its_own())
@@ -108,6 +117,7 @@ async def test_on_real_sockets(tmp_path: Path) -> None:
         assert "another process at 127.0.0.1:" in await refusal_of(server("second"))
 
 
+@both_loops
 async def test_of_two_that_could_not_hear_each_other_the_newer_stops(tmp_path: Path) -> None:
     """Cut off while it asked, it takes part; as soon as they hear each other it stops."""
     network = CutNetwork()
@@ -145,6 +155,7 @@ class Deaf:
         pass
 
 
+@both_loops
 async def test_a_server_that_hears_nobody_starts_all_the_same(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

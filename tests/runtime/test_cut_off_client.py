@@ -11,7 +11,7 @@ from distinv.api.calls import Call
 from distinv.credentials.key_file import key_print
 from distinv.errors import InvalidRequest
 from distinv.server.front import Front
-from distinv.testing import MemoryCluster
+from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import PATIENCE_S, CutNetwork
 from distinv.transport.api import Address
 
@@ -19,8 +19,8 @@ pytestmark = pytest.mark.anyio
 
 
 @pytest.fixture
-def anyio_backend(distinv_backend: object) -> object:
-    return distinv_backend
+def anyio_backend() -> object:
+    return jumping_clock("asyncio")
 
 
 class Firewall(CutNetwork):

@@ -10,7 +10,7 @@ from typing import Any
 
 import anyio
 import pytest
-from cluster_kit import DEADLINE_S, eventually, with_timing
+from cluster_kit import DEADLINE_S, both_loops, eventually, with_timing
 
 from distinv import Cluster, Config, InventoryClient
 from distinv.core.birth import odd_voters
@@ -18,6 +18,12 @@ from distinv.testing.cluster import PORT, CutNetwork, MemoryCluster, quick
 from distinv.transport.api import Address
 
 pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
+
 
 NORTH = tuple((f"127.0.1.{number}", PORT) for number in (1, 2, 3))
 SOUTH = tuple((f"127.0.2.{number}", PORT) for number in (1, 2, 3))
@@ -199,6 +205,7 @@ async def test_one_server_alone_gives_way(tmp_path: Path) -> None:
         await eventually(lambda: are_one(servers, stays))
 
 
+@both_loops
 async def test_whoever_waits_is_served_by_the_cluster_that_stays(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -20,8 +20,8 @@ OLD, NEW = bytes(range(32)), bytes(32)
 
 
 @pytest.fixture
-def anyio_backend():
-    return "asyncio"
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
 
 
 def keys_of(server):

@@ -20,6 +20,11 @@ from distinv.multicast.group import group
 pytestmark = pytest.mark.anyio
 
 
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
+
+
 class Failing:
     """Does what another plugin does, until a test makes one of its methods fail."""
 

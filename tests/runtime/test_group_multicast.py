@@ -34,6 +34,11 @@ from distinv.transport.memory import MemoryNetwork, MemoryTransport
 pytestmark = pytest.mark.anyio
 
 
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
+
+
 def grouped(server: Cluster) -> int:
     """How many followers this one serves by the group."""
     multicast = server._require_driver().engine.multicaster.strategy
@@ -46,8 +51,10 @@ async def work_until(inventory: InventoryClient, condition: Callable[[], bool]) 
     with anyio.fail_after(DEADLINE_S):
         while not condition():
             await inventory.receive({"a": 1})
+            await anyio.sleep(0.01)
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
 async def test_a_leader_finds_out_who_hears_the_group(tmp_path: Path) -> None:
     """Over real sockets, sealed; when one has left, and one is alone, that one has its link."""
     config = config_of_its_own()

@@ -293,8 +293,8 @@ class TestSharedLog:
 
 class TestOwnLog:
     @pytest.fixture
-    def anyio_backend(self):
-        return "asyncio"
+    def anyio_backend(self, virtual_time):
+        return virtual_time
 
     @pytest.fixture
     def serving(self):

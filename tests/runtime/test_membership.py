@@ -10,7 +10,15 @@ from pathlib import Path
 import anyio
 import pytest
 from attrs import evolve
-from cluster_kit import DEADLINE_S, MemoryCluster, eventually, leader_of, running, with_timing
+from cluster_kit import (
+    DEADLINE_S,
+    MemoryCluster,
+    both_loops,
+    eventually,
+    leader_of,
+    running,
+    with_timing,
+)
 
 from distinv import Cluster, Config, InventoryClient
 from distinv.errors import InvalidRequest, NoLeader, OutcomeUnknown, StorageError
@@ -18,6 +26,11 @@ from distinv.server.leaving import Leaving
 from distinv.testing.cluster import quick
 
 pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
 
 
 def brisk(**limits: int) -> Config:
@@ -77,6 +90,7 @@ async def test_the_last_server_cannot_leave(tmp_path: Path) -> None:
         assert server.is_leader
 
 
+@both_loops
 async def test_nobody_leaves_without_a_leader(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, config=brisk())
     async with running(shop.server(0), shop.server(1), shop.server(2)) as servers:
@@ -87,6 +101,7 @@ async def test_nobody_leaves_without_a_leader(tmp_path: Path) -> None:
             await servers[0].leave(timeout=0.3)
 
 
+@both_loops
 async def test_who_gives_up_leaving_may_have_lost_its_vote(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -131,6 +146,7 @@ async def test_who_is_stopped_while_it_leaves_is_told(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("storage", ["journal", "memory"])
+@both_loops
 async def test_a_server_that_was_away_for_long_returns_by_a_snapshot(
     tmp_path: Path, storage: str
 ) -> None:

@@ -25,8 +25,8 @@ SERVICE, OTHER = 61_234, 61_235
 
 
 @pytest.fixture
-def anyio_backend() -> str:
-    return "asyncio"
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
 
 
 @pytest.fixture

@@ -11,6 +11,11 @@ from cluster_kit import MemoryCluster, eventually, running
 pytestmark = pytest.mark.anyio
 
 
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
+
+
 async def test_a_follower_whose_files_were_put_back_joins_as_a_new_server(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

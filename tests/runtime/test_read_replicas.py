@@ -18,6 +18,11 @@ from distinv.transport.memory import MemoryNetwork
 pytestmark = pytest.mark.anyio
 
 
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
+
+
 class NarrowNetwork(MemoryNetwork):
     """Clients reach some servers only."""
 

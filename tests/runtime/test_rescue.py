@@ -13,7 +13,7 @@ from typing import Any
 import anyio
 import anyio.to_thread
 import pytest
-from cluster_kit import DEADLINE_S, MemoryCluster, running
+from cluster_kit import DEADLINE_S, MemoryCluster, real_time, running
 
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.apply.machine import StateMachine
@@ -21,6 +21,11 @@ from distinv.runtime.recovery import inspect, recover
 from distinv.runtime.rescue import back_up, restore
 
 pytestmark = pytest.mark.anyio
+
+
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
 
 
 async def sold_some(shop: MemoryCluster) -> str:
@@ -52,6 +57,7 @@ async def test_a_backup_is_restored_as_a_new_cluster_that_others_join(tmp_path: 
         assert await till.available("a") == 0
 
 
+@real_time
 async def test_a_backup_is_made_while_the_server_runs(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as till:
@@ -159,7 +165,6 @@ async def refuses_to_begin_anew(shop: MemoryCluster, node: Path) -> None:
     assert not node.exists()
 
 
-@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # it concerns files, not event loops
 @pytest.mark.parametrize(
     "error", [Stop(), OSError(errno.EIO, "Input/output error")], ids=["crash", "refusal"]
 )

@@ -28,9 +28,8 @@ pytestmark = pytest.mark.anyio
 
 
 @pytest.fixture
-def anyio_backend() -> str:
-    """What is tested is what lies on the disk: one event loop is enough."""
-    return "asyncio"
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
 
 
 @pytest.fixture

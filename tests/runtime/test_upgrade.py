@@ -16,6 +16,12 @@ from distinv.storage.journal import journal_storage
 
 pytestmark = pytest.mark.anyio
 
+
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
+
+
 LATER = 250
 """A kind that no release knows."""
 

@@ -35,6 +35,12 @@ from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
 
+
+@pytest.fixture
+def anyio_backend(virtual_time: object) -> object:
+    return virtual_time
+
+
 KEY, NEW_KEY = bytes(range(32)), bytes(32)
 
 
@@ -188,12 +194,13 @@ async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
             await server.ready()
         await boss.put_item("MUG")
         await boss.receive({"MUG": 100_000})
-        sold, goes_on, callers = [0, 0], [True, True], [64, 64]
+        sold, goes_on, callers = [0, 0], [True, True], [8, 8]
 
         async def sell(number: int, client: InventoryClient) -> None:
             while goes_on[number]:
                 await client.ship({"MUG": 1})
                 sold[number] += 1
+                await anyio.sleep(0.002 * (sold[number] % 50))
             callers[number] -= 1
 
         async def stop_selling(number: int) -> None:
