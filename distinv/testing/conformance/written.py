@@ -41,6 +41,8 @@ VOTERS = VoterSet("shop «süd»", 99, (Voter(7, "north"), Voter(8, "süd")))
 BIRTH = BirthRecord(VOTERS, (5, 6))
 BLOCK_BYTES = 512
 COPY_TRIES = 100
+STEPS_BEFORE_KILL = 10
+"""A process that is to be killed may take so many more steps: it should die within one."""
 
 
 class Contents(NamedTuple):
@@ -229,9 +231,9 @@ def flip_bit(path: Path, at: int, bit: int) -> None:
 
 
 def killed_after(count: int, work: Callable[[Callable[[int], None]], None]) -> int:
-    """Kill a process during the step that follows report number `count`; its last report.
+    """Kill a process soon after its report number `count`, and return its last report.
 
-    The process waits at its next report, so the outcome does not depend on how fast it runs.
+    If the signal is late, the process waits for it: it never finishes and closes its storage.
     """
     reading, writing = os.pipe()
     with warnings.catch_warnings():
@@ -256,5 +258,5 @@ def killed_after(count: int, work: Callable[[Callable[[int], None]], None]) -> i
 
 def _say(writing: int, number: int, count: int) -> None:
     os.write(writing, b"%d\n" % number)
-    while number > count:
+    while number >= count + STEPS_BEFORE_KILL:
         signal.pause()
