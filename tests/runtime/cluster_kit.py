@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
@@ -14,6 +13,7 @@ from attrs import evolve
 
 from distinv import Cluster, Config, InventoryClient, Timing
 from distinv.testing.cluster import quick
+from distinv.testing.ports import ReservedPorts
 from distinv.transport.memory import MemoryNetwork
 
 DEADLINE_S = 30
@@ -25,11 +25,8 @@ real_time = pytest.mark.parametrize("anyio_backend", ["asyncio"])
 """In a file with virtual time: for a test with sockets, or a thread that waits or reads clocks."""
 
 
-def free_port() -> int:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
+free_port = ReservedPorts().take
+"""Reserves the port for as long as this process lives, so no parallel test gets it."""
 
 
 def config_of_its_own() -> Config:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Any
 
 import anyio.lowlevel
@@ -11,6 +12,7 @@ from trio.testing import MockClock
 from virtual_time import loop_factory
 
 from distinv.runtime.storage_thread import StorageInline
+from distinv.storage.journal import Journal
 from distinv.testing.clock import loop_time
 
 
@@ -18,6 +20,12 @@ from distinv.testing.clock import loop_time
 def multicast(request: pytest.FixtureRequest) -> str:
     """What a cluster does must not depend on how its entries travel."""
     return str(request.param)
+
+
+@pytest.fixture(autouse=True)
+def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A new journal fills a whole segment with zeros, and many tests copy it."""
+    monkeypatch.setattr("distinv.storage.journal.Journal", partial(Journal, segment_bytes=1 << 18))
 
 
 @pytest.fixture

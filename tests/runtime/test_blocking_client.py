@@ -132,6 +132,7 @@ print(ends, client.level("A").on_hand)
 """
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # The program has a client of its own.
 def test_a_client_of_before_a_fork_works_in_every_process(shop: InventoryClient) -> None:
     """As in a web server that loads the application first and forks its workers then."""
     (server,) = shop.servers
@@ -167,6 +168,7 @@ shop = Shop()
 """
 
 
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # The program has a client of its own.
 def test_a_program_ends_though_a_client_is_closed_by_the_interpreter(shop: InventoryClient) -> None:
     """What is global goes when the thread of the event loop has been stopped already."""
     (server,) = shop.servers

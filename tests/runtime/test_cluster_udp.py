@@ -32,6 +32,8 @@ from distinv import (
 
 pytestmark = pytest.mark.anyio
 
+on_asyncio = pytest.mark.parametrize("anyio_backend", ["asyncio"])
+
 
 class LoopbackCluster:
     """Servers that find each other by beacons nobody else listens to."""
@@ -75,6 +77,7 @@ async def sell_until_refused(inventory: InventoryClient, callers: int) -> list[i
     return sold
 
 
+@pytest.mark.parametrize(("anyio_backend", "multicast"), [("asyncio", "group"), ("trio", "fanout")])
 async def test_sealed_servers_survive_their_leader(tmp_path: Path, multicast: str) -> None:
     shop = LoopbackCluster(tmp_path, key=new_key())
     async with running(
@@ -90,6 +93,7 @@ async def test_sealed_servers_survive_their_leader(tmp_path: Path, multicast: st
         assert len({server.leader for server in servers} - {None}) == 1
 
 
+@pytest.mark.parametrize(("anyio_backend", "multicast"), [("asyncio", "fanout"), ("trio", "group")])
 async def test_static_servers_over_a_bad_network(tmp_path: Path, multicast: str) -> None:
     config = config_of_its_own()
     network = evolve(config.network, faults=FaultSettings(loss=0.1, duplicate=0.05, seed=3))
@@ -115,6 +119,7 @@ async def test_static_servers_over_a_bad_network(tmp_path: Path, multicast: str)
             assert len(await sell_until_refused(inventory, callers=3)) == 10
 
 
+@on_asyncio
 async def test_a_wrong_key_is_named_on_both_sides(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -129,6 +134,7 @@ async def test_a_wrong_key_is_named_on_both_sides(
     assert any("it has the key" in record.getMessage() for record in caplog.records)
 
 
+@on_asyncio
 async def test_no_server_is_found(tmp_path: Path) -> None:
     shop = LoopbackCluster(tmp_path)
     async with shop.client(timeout=0.5) as inventory:
@@ -138,6 +144,7 @@ async def test_no_server_is_found(tmp_path: Path) -> None:
             await inventory.level("a")
 
 
+@on_asyncio
 async def test_without_a_quorum_nothing_is_taken(tmp_path: Path) -> None:
     shop = LoopbackCluster(tmp_path)
     async with running(*(shop.server(number) for number in range(3))) as servers:

@@ -15,11 +15,18 @@ from distinv.testing.processes import Place, ServerFailed, ServerProcesses
 pytestmark = pytest.mark.anyio
 
 
+@pytest.fixture
+def anyio_backend() -> str:
+    return "asyncio"
+
+
 @pytest.mark.parametrize("anyio_backend", ["trio"])
-async def test_a_sealed_cluster_is_killed_and_comes_back(tmp_path: Path) -> None:
+async def test_a_sealed_cluster_is_killed_and_comes_back(
+    tmp_path: Path, quick_program: tuple[str, str]
+) -> None:
     """The other backend's turn is in the tests of `distinv demo`."""
     async with ServerProcesses(
-        2, key=new_key(), backend="trio", election="ring", directory=tmp_path
+        2, key=new_key(), backend="trio", election="ring", directory=tmp_path, program=quick_program
     ) as servers:
         first, second = servers.servers
         leader = await servers.leader()
@@ -53,12 +60,11 @@ async def test_a_server_that_cannot_start_says_why() -> None:
     assert not servers.running
 
 
-@pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_no_process_outlives_an_error_of_the_body() -> None:
+async def test_no_process_outlives_an_error_of_the_body(quick_program: tuple[str, str]) -> None:
     pids: list[int] = []
 
     async def fail() -> None:
-        async with ServerProcesses(1) as servers:
+        async with ServerProcesses(1, program=quick_program) as servers:
             pids.append(servers.servers[0].pid or 0)
             raise RuntimeError("the application's own")
 
@@ -66,6 +72,22 @@ async def test_no_process_outlives_an_error_of_the_body() -> None:
         await fail()
     with pytest.raises(ProcessLookupError):
         os.kill(pids[0], 0)
+
+
+async def test_a_server_that_is_not_ready_or_has_died_is_reported(
+    quick_program: tuple[str, str],
+) -> None:
+    async with ServerProcesses(1, program=quick_program) as servers:
+        (server,) = servers.servers
+        await server.kill()
+        server.launch()
+        with pytest.raises(ServerFailed, match=r"^not ready: server-1 \(.+\) after 0 s$"):
+            await servers.wait_ready(0)
+        await servers.wait_ready()
+        assert server.pid is not None
+        os.kill(server.pid, signal.SIGKILL)
+        with pytest.raises(ServerFailed, match="server-1 ended with status -9"):
+            await servers.statuses()
 
 
 async def test_clients_of_one_cluster_do_not_find_another() -> None:
@@ -82,17 +104,6 @@ async def test_a_key_of_the_environment_does_no_harm(monkeypatch: pytest.MonkeyP
     servers.client()
 
 
-@pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_a_server_that_died_by_itself_is_no_quiet_loss() -> None:
-    async with ServerProcesses(1) as servers:
-        (server,) = servers.servers
-        assert server.pid is not None
-        os.kill(server.pid, signal.SIGKILL)
-        with pytest.raises(ServerFailed, match="server-1 ended with status -9"):
-            await servers.statuses()
-
-
-@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 async def test_whoever_ends_at_the_start_is_told_though_another_is_awaited() -> None:
     """Two servers with one port: the second could not start, and "server-1 is not ready after
     30 s" was all that was said."""
@@ -103,14 +114,3 @@ async def test_whoever_ends_at_the_start_is_told_though_another_is_awaited() -> 
     with pytest.raises(ServerFailed, match=r"server-[23] ended with status 2: .* is in use"):
         await servers.__aenter__()
     ports.release()
-
-
-@pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_who_is_not_ready_is_told_with_the_last_that_it_said() -> None:
-    async with ServerProcesses(1) as servers:
-        (server,) = servers.servers
-        await server.kill()
-        server.launch()
-        with pytest.raises(ServerFailed, match=r"^not ready: server-1 \(.+\) after 0 s$"):
-            await servers.wait_ready(0)
-        await servers.wait_ready()
