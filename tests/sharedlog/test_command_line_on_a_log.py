@@ -7,6 +7,7 @@ import anyio
 import pytest
 
 from distinv import InventoryStore
+from distinv.cli.main import main
 from distinv.testing import ServerProcesses
 from distinv.testing.log_services import is_installed, log_service
 
@@ -25,13 +26,20 @@ def kind(request):
     return request.param
 
 
-async def distinv(*arguments, status=0):
-    command = [sys.executable, "-m", "distinv", *map(str, arguments)]
-    done = await anyio.run_process(command, check=False)
-    assert done.returncode == status, (done.stdout + done.stderr).decode()
-    return (done.stdout or done.stderr).decode()
+@pytest.fixture
+def distinv(capsys):
+    async def run(*arguments, status=0):
+        returned = await anyio.to_thread.run_sync(main, [*map(str, arguments)])
+        out, err = capsys.readouterr()
+        assert returned == status, out + err
+        return out or err
+
+    return run
 
 
+@pytest.mark.parametrize(
+    "kind", [pytest.param("postgresql", marks=pytest.mark.sweep), "nats"], indirect=True
+)
 async def test_the_demo_survives_a_killed_server_and_a_killed_leader_of_the_service(kind):
     async with log_service(kind) as service:
         command = [sys.executable, "-um", "distinv", "demo", "--orders=1000", "--log", service.url]
@@ -46,7 +54,7 @@ async def test_the_demo_survives_a_killed_server_and_a_killed_leader_of_the_serv
     assert demo.returncode == 0
 
 
-async def test_a_store_moves_to_a_service_which_forgets_and_is_recovered(kind, tmp_path):
+async def test_a_store_moves_to_a_service_which_forgets_and_is_recovered(kind, distinv, tmp_path):
     with InventoryStore(tmp_path / "shop.db") as store:
         store.put_item("MUG")
         store.receive({"MUG": 10})
@@ -74,10 +82,13 @@ async def test_a_store_moves_to_a_service_which_forgets_and_is_recovered(kind, t
 
 @pytest.mark.skipif(not is_installed("nats"), reason="nats is not installed")
 async def test_a_short_campaign_on_a_service_passes():
-    said = await distinv(
+    command = (
+        *(sys.executable, "-m", "distinv"),
         *("torture", "--json", "--log=nats", "--duration=2", "--servers=2", "--clients=1"),
         *("--seed=1", "--faults=kill,log_twice"),
     )
-    report = json.loads(said.splitlines()[-1])
+    done = await anyio.run_process(command, check=False)
+    assert done.returncode == 0, (done.stdout + done.stderr).decode()
+    report = json.loads(done.stdout.splitlines()[-1])
     assert (report["verdict"], report["log"]) == ("ok", "nats")
     assert report["accepted"] > 0

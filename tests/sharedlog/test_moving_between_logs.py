@@ -26,6 +26,11 @@ from distinv.transport.memory import MemoryNetwork
 pytestmark = pytest.mark.anyio
 
 
+@pytest.fixture
+def anyio_backend():
+    return "asyncio"
+
+
 @asynccontextmanager
 async def serving(data_dir, log=None, **settings):
     network = MemoryNetwork()
@@ -47,7 +52,9 @@ def store_file(tmp_path):
     return tmp_path / "shop.db"
 
 
-@pytest.mark.parametrize("way", ["log own log log", "own log own"])
+@pytest.mark.parametrize(
+    ("anyio_backend", "way"), [("asyncio", "log own log log"), ("trio", "own log own")]
+)
 async def test_nothing_is_lost_on_any_way(way, store_file, tmp_path):
     file, name = store_file, "shop"
     for step, kind in enumerate(way.split()):

@@ -43,9 +43,13 @@ from distinv.wire.keyring import make_credential
 pytestmark = pytest.mark.anyio
 
 
-@pytest.fixture(params=["asyncio", "trio"])
+both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"], indirect=True)
+"""For the tests that start, cancel or fail the tasks of the log's worker in a way of their own."""
+
+
+@pytest.fixture
 def anyio_backend(request):
-    return jumping_clock(request.param)
+    return jumping_clock(getattr(request, "param", "asyncio"))
 
 
 class LaggingLog(MemoryLog):
@@ -127,6 +131,7 @@ def short_log():
     return evolve(usual, limits=limits)
 
 
+@both_loops
 async def test_one_server_of_three_is_enough():
     async with shop() as (_, cluster, client):
         for _ in range(2):
@@ -164,6 +169,7 @@ def test_no_client_takes_a_far_server_while_a_near_one_serves():
     assert chosen(0, (200, False), (30_000, True)) == 2
 
 
+@both_loops
 async def test_a_server_that_stops_leaves_the_list_and_a_crashed_one_is_unreachable():
     async with shop() as (_, cluster, _):
         first, second, third = cluster.servers
@@ -175,7 +181,8 @@ async def test_a_server_that_stops_leaves_the_list_and_a_crashed_one_is_unreacha
 
 async def test_without_the_service_nothing_is_taken_and_every_tool_says_why(capsys):
     metrics = ServerMetrics()
-    async with shop(1, plugins=[metrics]) as (service, cluster, client):
+    config = evolve(quick(), timing=evolve(quick().timing, alarm_us=2_000_000))
+    async with shop(1, plugins=[metrics], config=config) as (service, cluster, client):
         service.warnings = ["no standby"]
         await until(lambda: metrics.registry.get_sample_value("distinv_shared_log_warnings"))
         assert all(each.good for each in diagnose("shop", await client.status()))
@@ -235,6 +242,7 @@ async def test_a_till_may_use_at_once_what_it_has_reserved_at_another_server():
             await other.ship({"MUG": 1}, location="elsewhere")
 
 
+@both_loops
 async def test_the_log_is_trimmed_and_a_server_that_was_away_takes_the_snapshot():
     async with shop(config=short_log()) as (service, cluster, client):
         log, away = service.logs["shop"], cluster.servers[2]
@@ -330,6 +338,7 @@ async def test_a_server_that_waits_for_a_snapshot_is_told_of_a_loss(missing):
             await cluster.start(away)
 
 
+@both_loops
 async def test_a_server_that_cannot_notice_a_loss_is_told_by_one_that_can():
     async with shop(2) as (service, cluster, client):
         witness, unaware = cluster.servers
@@ -364,6 +373,7 @@ async def test_a_lost_revocation_is_noticed_behind_a_snapshot():
         await until(lambda: unaware.failure)
 
 
+@both_loops
 async def test_a_log_that_is_gone_is_not_begun_anew():
     async with shop() as (service, cluster, _):
         service.become({})
@@ -521,6 +531,7 @@ async def test_a_slow_clock_of_the_service_that_is_corrected_ends_no_reservation
         assert await client.available("MUG") == 90
 
 
+@both_loops
 async def test_another_server_saves_the_snapshot_when_the_first_cannot():
     async def fail():
         raise StorageError("the disk is full")

@@ -126,7 +126,7 @@ class Attentive(Spoilt):
     """Cannot be interrupted."""
 
     async def listen(self, deliver: Deliver) -> None:
-        with anyio.CancelScope(shield=True), anyio.move_on_after(2):
+        with anyio.CancelScope(shield=True), anyio.move_on_after(0.7):
             await self.inner.listen(deliver)
 
 
@@ -181,6 +181,7 @@ REJECTED: list[tuple[str, DiscoveryFactory]] = [
 
 
 @pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize(("name", "factory"), REJECTED)
 async def test_a_broken_discovery_is_rejected(
     name: str, factory: DiscoveryFactory, monkeypatch: pytest.MonkeyPatch

@@ -379,11 +379,14 @@ def test_the_election_of_the_documentation_passes(name: str) -> None:
         getattr(suite, name)(**arguments)
 
 
-def test_the_example_passes_in_its_own_folder_in_three_lines() -> None:
+@pytest.mark.parametrize(
+    "selected", ["not under_faults", pytest.param("under_faults", marks=pytest.mark.sweep)]
+)
+def test_the_example_passes_in_its_own_folder_in_three_lines(selected: str) -> None:
     lines = (EXAMPLE / "test_lowest_load_election.py").read_text("utf-8").splitlines()
     assert len([line for line in lines if line]) == 3
     ran = subprocess.run(
-        [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-q", "."],
+        [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", "-q", "-k", selected, "."],
         cwd=EXAMPLE,
         env={**os.environ, "PYTHONPATH": str(ROOT), "PYTHONDONTWRITEBYTECODE": "1"},
         capture_output=True,

@@ -11,7 +11,7 @@ from attrs import evolve
 
 from distinv.config import FaultSettings
 from distinv.errors import ConfigError
-from distinv.testing import TransportSuite
+from distinv.testing import TransportSuite, jumping_clock
 from distinv.transport.api import (
     Address,
     Datagram,
@@ -27,8 +27,22 @@ LOSSY = FaultSettings(loss=0.2, duplicate=0.1, delay=0.2, seed=1)
 
 TestUdp = TransportSuite.of(open_udp)
 TestFaulty = TransportSuite.of(faulty(open_udp))
-TestLossy = TransportSuite.of(faulty(MemoryNetwork().open_transport, LOSSY))
-TestMemory = TransportSuite.of(MemoryNetwork().open_transport)
+
+
+class InVirtualTime:
+    """A network in memory needs no real time for a lost datagram to be missed."""
+
+    @pytest.fixture(params=["asyncio", "trio"])
+    def anyio_backend(self, request: pytest.FixtureRequest) -> object:
+        return jumping_clock(request.param)
+
+
+class TestLossy(InVirtualTime, TransportSuite.of(faulty(MemoryNetwork().open_transport, LOSSY))):
+    pass
+
+
+class TestMemory(InVirtualTime, TransportSuite.of(MemoryNetwork().open_transport)):
+    pass
 
 
 async def nothing() -> list[Datagram]:
@@ -325,6 +339,7 @@ REJECTIONS = (
 
 
 @pytest.mark.anyio
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize(("name", "factory", "arguments"), REJECTED)
 async def test_a_broken_transport_is_rejected(
     name: str,

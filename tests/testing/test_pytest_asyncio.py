@@ -25,9 +25,9 @@ async def test_an_abandoned_cart(distinv_cluster):
     async with distinv_cluster.client() as inventory:
         await inventory.put_item("VASE")
         await inventory.receive({{"VASE": 1}})
-        cart = await inventory.reserve({{"VASE": 1}}, ttl=20)
+        cart = await inventory.reserve({{"VASE": 1}}, ttl=2)
         await distinv_cluster.restart(await distinv_cluster.leader())
-        await asyncio.sleep(21)
+        await asyncio.sleep(3)
         assert (await inventory.get_reservation(cart)).state == "expired"
 """
 

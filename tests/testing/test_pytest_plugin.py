@@ -7,7 +7,6 @@ import os
 import re
 import subprocess
 import sys
-import time
 from pathlib import Path
 from typing import Any
 
@@ -39,47 +38,52 @@ distinv_network = pytest_plugin.distinv_network
 distinv_cluster = pytest_plugin.distinv_cluster
 
 
-@pytest.fixture
-def anyio_backend(distinv_backend: Any) -> Any:
-    return distinv_backend
+@pytest.fixture(params=["asyncio", "trio"])
+def anyio_backend(request: pytest.FixtureRequest) -> Any:
+    return jumping_clock(request.param)
 
 
-class Stopwatch:
-    """Prints how long something took, in the world and in the loop; nothing depends on it."""
+class TestEveryClock:
+    @pytest.fixture
+    def anyio_backend(self, distinv_backend: Any) -> Any:
+        return distinv_backend
 
-    def __init__(self) -> None:
-        self.real_s, self.loop_s = time.perf_counter(), anyio.current_time()
+    async def test_what_does_my_checkout_do_when_the_leader_dies_now(
+        self,
+        distinv_cluster: MemoryCluster,
+    ) -> None:
+        async with distinv_cluster.client("shop-1") as inventory:
+            await inventory.put_item("MUG")
+            await inventory.receive({"MUG": 10})
+            leader = await distinv_cluster.leader()
+            async with anyio.create_task_group() as tasks:
+                for number in range(5):
+                    tasks.start_soon(check_out, inventory, f"order {number}")
+                tasks.start_soon(distinv_cluster.crash, leader)
+            again = await check_out(inventory, "order 4")
+            assert not leader.running
+            assert again.replayed
+            assert (await inventory.level("MUG")).on_hand == 5
+            await distinv_cluster.start(leader)
+            await distinv_cluster.converged()
+            assert (await inventory.digest()).seq == 7
 
-    def say(self, what: str) -> None:
-        real_ms = (time.perf_counter() - self.real_s) * 1_000
-        loop_ms = (anyio.current_time() - self.loop_s) * 1_000
-        print(f"{what}: {real_ms:.0f} ms, in which {loop_ms:.0f} ms passed in the loop")
+    async def test_the_clock_is_the_machines_again_afterwards(
+        self,
+    ) -> None:
+        before = driver.monotonic_us
+        async with MemoryCluster(1):
+            inside = driver.monotonic_us
+            async with MemoryCluster(1, name="other"):
+                assert driver.monotonic_us is inside
+            assert driver.monotonic_us is inside
+            assert inside is not before
+            assert abs(inside() - anyio.current_time() * 1_000_000) < 1_000_000
+        assert driver.monotonic_us is before
 
 
 async def check_out(inventory: InventoryClient, order: str) -> Receipt:
     return await inventory.ship({"MUG": 1}, reference=order, idempotency_key=order)
-
-
-async def test_what_does_my_checkout_do_when_the_leader_dies_now(
-    distinv_cluster: MemoryCluster,
-) -> None:
-    async with distinv_cluster.client("shop-1") as inventory:
-        await inventory.put_item("MUG")
-        await inventory.receive({"MUG": 10})
-        leader = await distinv_cluster.leader()
-        stopwatch = Stopwatch()
-        async with anyio.create_task_group() as tasks:
-            for number in range(5):
-                tasks.start_soon(check_out, inventory, f"order {number}")
-            tasks.start_soon(distinv_cluster.crash, leader)
-        again = await check_out(inventory, "order 4")
-        stopwatch.say("five checkouts and a dead leader")
-        assert not leader.running
-        assert again.replayed
-        assert (await inventory.level("MUG")).on_hand == 5
-        await distinv_cluster.start(leader)
-        await distinv_cluster.converged()
-        assert (await inventory.digest()).seq == 7
 
 
 async def test_all_servers_crash_and_nothing_is_forgotten(distinv_cluster: MemoryCluster) -> None:
@@ -147,7 +151,6 @@ async def test_stopping_hands_over_and_restarting_goes_on(distinv_cluster: Memor
 
 async def test_a_lossy_network_and_another_election() -> None:
     faults = FaultSettings(loss=0.1, duplicate=0.1, delay=0.2, seed=5)
-    stopwatch = Stopwatch()
     async with MemoryCluster(5, election="ring", faults=faults, key=bytes(range(32))) as cluster:
         async with cluster.client() as inventory:
             await inventory.put_item("MUG")
@@ -156,7 +159,6 @@ async def test_a_lossy_network_and_another_election() -> None:
             await inventory.receive({"MUG": 3})
             assert (await inventory.level("MUG")).on_hand == 3
         await cluster.converged()
-    stopwatch.say("five servers, two crashes, a bad network")
 
 
 async def test_a_server_that_fails_does_not_fail_the_test(distinv_cluster: MemoryCluster) -> None:
@@ -200,18 +202,6 @@ async def test_nothing_runs_in_a_thread(monkeypatch: pytest.MonkeyPatch) -> None
         await inventory.receive({"MUG": 1})
 
 
-async def test_the_clock_is_the_machines_again_afterwards() -> None:
-    before = driver.monotonic_us
-    async with MemoryCluster(1):
-        inside = driver.monotonic_us
-        async with MemoryCluster(1, name="other"):
-            assert driver.monotonic_us is inside
-        assert driver.monotonic_us is inside
-        assert inside is not before
-        assert abs(inside() - anyio.current_time() * 1_000_000) < 1_000_000
-    assert driver.monotonic_us is before
-
-
 async def test_everybody_lives_by_that_clock() -> None:
     """A module that was left out waited for ever, where the loop's clock is not the machine's."""
     async with MemoryCluster(1), MemoryCluster(1, name="other").client():
@@ -226,18 +216,7 @@ async def test_everybody_lives_by_that_clock() -> None:
         assert set(readers.values()) == {driver.monotonic_us}
 
 
-_JUMPING = pytest.mark.parametrize(
-    "anyio_backend",
-    [
-        pytest.param(jumping_clock(), id="jumping-clock"),
-        pytest.param(jumping_clock("asyncio"), id="jumping-clock-asyncio"),
-    ],
-)
-
-
-@_JUMPING
-async def test_ten_minutes_without_servers_pass_at_once(anyio_backend: Any) -> None:
-    stopwatch = Stopwatch()
+async def test_ten_minutes_without_servers_pass_at_once() -> None:
     async with MemoryCluster(3) as cluster, cluster.client() as inventory:
         await inventory.put_item("MUG")
         for server in cluster.servers:
@@ -248,11 +227,9 @@ async def test_ten_minutes_without_servers_pass_at_once(anyio_backend: Any) -> N
         assert 600 <= anyio.current_time() - began < 601
         await cluster.start(*cluster.servers)
         assert (await inventory.get_item("MUG")).sku == "MUG"
-    stopwatch.say("ten minutes without servers")
 
 
-@_JUMPING
-async def test_what_is_held_expires_in_a_time_that_jumps(anyio_backend: Any) -> None:
+async def test_what_is_held_expires_in_a_time_that_jumps() -> None:
     """The log was stamped with the machine's date: hours went by, and a cart stayed reserved."""
     async with MemoryCluster(1) as cluster, cluster.client() as inventory:
         await inventory.put_item("MUG")
@@ -289,10 +266,11 @@ async def test_the_network_loses_what_crosses_a_cut() -> None:
 
 def run_pytest(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     """In a project of its own, that knows distinv as an installed package."""
+    unused = ("-pno:cacheprovider", "-pno:hypothesispytest", "-pno:xdist")
     return subprocess.run(
-        [sys.executable, "-W", "error", "-m", "pytest", "-p", "no:cacheprovider", *arguments],
+        [sys.executable, "-W", "error", "-m", "pytest", *unused, *arguments],
         cwd=folder,
-        env={**os.environ, "PYTHONPATH": str(ROOT), "PYTHONDONTWRITEBYTECODE": "1"},
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
         capture_output=True,
         text=True,
         check=False,
