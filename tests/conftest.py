@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import sys
+import tempfile
 from collections.abc import Generator
 
 import pytest
@@ -18,6 +19,18 @@ settings.load_profile("same-every-time")
 # Without cached byte code, each of several hundred child processes compiles the package again.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
+
+
+def _has_room(directory: str) -> bool:
+    if not os.access(directory, os.W_OK):
+        return False
+    found = os.statvfs(directory)
+    return found.f_bavail * found.f_frsize > 4 << 30 and not found.f_flag & os.ST_NOEXEC
+
+
+# Tests cut no power, so waiting for a disk proves nothing. To use one anyway, set TMPDIR.
+if "TMPDIR" not in os.environ and _has_room("/dev/shm"):
+    os.environ["TMPDIR"] = tempfile.tempdir = "/dev/shm"
 
 _QUICK_PROGRAM = """
 import sys
