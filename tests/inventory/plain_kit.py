@@ -9,22 +9,23 @@ from distinv.config import Limits
 from distinv.testing.reference.model import OPENING, Operation, ReferenceModel
 from distinv.testing.reference.operations import COMMANDS, Draw
 
-LIMITS = Limits(keys_max=3, reservations_max=8, counts_max=2, levels_cached=4, page_scan_rows=5)
+LIMITS = Limits(keys_max=3, reservations_max=5, counts_max=2, levels_cached=4, page_scan_rows=5)
 """So small that random commands meet them."""
 
 
 class Workload:
     """Draws commands for the state of a model, from a random subset of the operations.
 
-    With fewer operations, situations come about that take several of them in a row (Groce et al.,
-    Swarm Testing, 2012).
+    With fewer operations and items, situations come about that take several steps in a row (Groce
+    et al., Swarm Testing, 2012).
     """
 
     def __init__(self, random: Random) -> None:
-        self.draw = Draw(random)
+        one_item = Draw(random, skus=("C",), locations=(*["main"] * 9, "back"), ttls=(5, 60, 60))
+        self.draw = random.choice([Draw(random), one_item])
         self.model = ReferenceModel(LIMITS)
-        self._names = ["receive"]
-        for name in random.sample([*COMMANDS], self.draw.one(2, 4, 8)):
+        self._names = ["receive", "ship", *["put_item"] * self.draw.one(0, 4)]
+        for name in random.sample([*COMMANDS], self.draw.one(3, 6, 9)):
             while name != "receive":
                 self._names.append(name)
                 name = COMMANDS[name].after

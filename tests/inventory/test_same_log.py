@@ -73,7 +73,9 @@ def after(habit: str, machine: StateMachine) -> StateMachine:
 
 
 @pytest.mark.parametrize(
-    "seeds", [range(80), pytest.param(range(80, 500), marks=pytest.mark.sweep)], ids=["few", "many"]
+    "seeds",
+    [range(120), pytest.param(range(120, 500), marks=pytest.mark.sweep)],
+    ids=["few", "many"],
 )
 def test_the_same_log_gives_the_same_answers(seeds: range) -> None:
     for seed in seeds:
