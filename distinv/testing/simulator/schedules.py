@@ -422,7 +422,7 @@ def disk_put_back(stage: Stage) -> Story:
     if stage.chance.random() < 0.5:
         (lagging,) = [each for each in stage.servers if each not in (leader, server)]
         stage.silence(leader, lagging)
-    yield stage.until("it has acknowledged more", lambda: server.applied > copied)
+    yield stage.until("it has acknowledged more", lambda: stage.verified(leader, server) > copied)
     server.crash(0)
     server.take_copy(copy)
     stage.join()

@@ -245,6 +245,12 @@ class Stage:
             and node.log.ballot_at(index) == ballot
         )
 
+    def verified(self, leader: SimServer, server: SimServer) -> int:
+        """Return the last index whose acknowledgement by `server` has reached `leader`."""
+        role = self.node(leader).role
+        progress = role.progress_of(server.node_id) if isinstance(role, Leader) else None
+        return 0 if progress is None else progress.verified
+
     def streams(self, leader: SimServer, server: SimServer) -> bool:
         """`leader` sends it everything at once, and it has kept up."""
         role = self.node(leader).role
