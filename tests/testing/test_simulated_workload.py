@@ -9,5 +9,5 @@ from distinv.testing.simulator.shop import Shop
 
 
 def test_shop_draws_every_command_of_the_reference_model() -> None:
-    shop = Shop(Random(0), History(Limits()))
+    shop = Shop(Random(0), History(Limits()), any_command=True)
     assert {name for _ in range(5_000) for name, _ in shop.next().operations} == set(COMMANDS)

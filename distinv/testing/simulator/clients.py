@@ -25,6 +25,7 @@ from distinv.inventory.protocol.outcomes import State
 from distinv.testing.reference.model import build
 from distinv.testing.reference.operations import LevelKey
 from distinv.testing.simulator.checkers import Pledge, SafetyViolation
+from distinv.testing.simulator.drawing import LATER_SEEDS
 from distinv.testing.simulator.model import Place
 from distinv.testing.simulator.shop import CLOSING, LOCATIONS, OPENING, SKUS, Order, Shop
 from distinv.testing.simulator.watcher import SimWatch
@@ -63,7 +64,7 @@ class SimClient(Process):
         self.answered = 0
         """The latest of them that has been answered."""
         self._keys = 0
-        self._shop = Shop(self._random, world.history)
+        self._shop = Shop(self._random, world.history, any_command=world.seed >= LATER_SEEDS)
         self._watch = SimWatch(self.name, world.history, self._random) if not number else None
         """One of them is told whatever happens: more would be as many datagrams again."""
         self._watching = 0

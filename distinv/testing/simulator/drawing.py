@@ -111,8 +111,9 @@ def draw_keys(random: Random, clients: int, duration_us: int) -> tuple[Fault, ..
 
 
 LATER_SEEDS = 10_000_000
-"""From here on plans have the faults of `draw_later`, too. The seeds below draw what they always
-have, so that one which failed once stays the same run. All fresh seeds are above."""
+"""From here on, plans also have the faults of `draw_later`, and clients send any command of the
+reference model. All fresh seeds are above. Tests and the manual use those below, whose runs do not
+change when a fault or an operation is added."""
 
 
 def draw_later(random: Random, servers: int, duration_us: int) -> tuple[Fault, ...]:

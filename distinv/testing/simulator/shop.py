@@ -43,14 +43,16 @@ CLOSING = Order(
 class Shop:
     """All chance is `random`'s. What others have reserved or counted is known from `history`."""
 
-    def __init__(self, random: Random, history: History) -> None:
+    def __init__(self, random: Random, history: History, *, any_command: bool) -> None:
+        """With `any_command`, its runs change whenever the reference model gets an operation."""
+        self._work = (*_WORK, *(Shop._any,) * 5) if any_command else _WORK
         self._random = random
         self._history = history
         # The spare names can be created and deleted without stopping the trade.
         self._draw = Draw(random, (*SKUS * 3, "spare"), (*LOCATIONS * 3, "van"), _LASTS_S)
 
     def next(self) -> Order:
-        return Order(self._random.choice(_WORK)(self))
+        return Order(self._random.choice(self._work)(self))
 
     def keyed(self, key: str) -> Order:
         """What is sent again when the caller has died before it knew."""
@@ -152,7 +154,6 @@ _WORK: tuple[Callable[[Shop], list[Operation]], ...] = (
     *(Shop._settle,) * 5,
     *(Shop._count,) * 3,
     *(Shop._several,) * 2,
-    *(Shop._any,) * 5,
     Shop._set_on_hand,
     Shop._reverse,
     Shop._ship_unknown,
