@@ -28,6 +28,7 @@ from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.partitions.routing import partition_number
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.reference.model import OPENING, ReferenceModel, build
+from distinv.testing.reference.operations import COMMANDS as MODELLED
 from distinv.testing.reference.operations import QUERIES, Draw
 from distinv.web import make_app
 from distinv.web.app import OPERATIONS
@@ -48,6 +49,7 @@ def anyio_backend():
 @cache
 def examples(name):
     """Lists of accepted commands that end with one of `name`."""
+    assert name in MODELLED, f"add {name} to testing/reference/operations.py"
     found = []
     for seed in range(8):
         model = ReferenceModel()
@@ -55,6 +57,11 @@ def examples(name):
             model.execute([step])
         found.append([*OPENING, *model.example(name, Draw(Random(seed), ttls=(600,)))])
     return found
+
+
+def route_of(name):
+    assert name in ROUTES, f"add a route for {name} to web/operations.py"
+    return ROUTES[name]
 
 
 def operation_of(steps):
@@ -74,7 +81,7 @@ def run_in_store(steps):
 
 def test_every_operation_has_an_example():
     drawn = {type(operation_of(steps)) for name in COMMANDS for steps in examples(name)}
-    assert drawn == set(d.OPERATION_SINCE)
+    assert set(d.OPERATION_SINCE) - drawn == set(), "no builder in api/calls.py's __all__ makes it"
 
 
 # --- credentials ----------------------------------------------------------------------------------
@@ -187,7 +194,7 @@ def test_an_incomplete_declaration_is_refused():
 
 @every_command
 def test_the_manual_says_what_is_declared(name):
-    operation, route = operation_of(examples(name)[0]), ROUTES[name]
+    operation, route = operation_of(examples(name)[0]), route_of(name)
     across = operation.across.name.lower().replace("_", " ")
     row = f"| `{name}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
     assert row in MANUAL.read_text("utf-8").splitlines(), f"docs/inventory.md lacks: {row}"
@@ -241,7 +248,7 @@ async def by_execute(http, name, arguments):
 
 
 async def by_route(http, name, arguments):
-    route, sent = ROUTES[name], as_json(name, arguments)
+    route, sent = route_of(name), as_json(name, arguments)
     first = next(iter(calls.BUILDERS[name].__code__.co_varnames))
     path = route.path.format_map({part: sent.pop(first) for part in route.parts})
     query = {each: sent.pop(each) for each in getattr(route.query, "__struct_fields__", ())}
@@ -256,7 +263,6 @@ async def by_route(http, name, arguments):
 @pytest.mark.anyio
 @every_command
 async def test_http_does_what_the_method_does(name):
-    assert name in ROUTES, f"add a route for {name} to web/operations.py"
     *steps, (_, arguments) = examples(name)[0]
     async with inventory_with(examples(name)[0]) as client:
         expected = await contents(client)
