@@ -14,7 +14,7 @@ NEVER = (
     *("distinv.core", "distinv.server", "distinv.runtime", "distinv.sharedlog", "distinv.storage"),
     *("distinv.election", "distinv.multicast", "distinv.files", "distinv.testing", "distinv.cli"),
     *("distinv.inventory.apply", "distinv.inventory.database", "distinv.inventory.state"),
-    "sqlite3",
+    *("distinv.partitions", "sqlite3"),
 )
 NOT_ON_IMPORT = ("asyncio", "pluggy", "distinv.discovery.beacon", "distinv.transport.udp")
 

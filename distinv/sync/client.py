@@ -1,21 +1,10 @@
-"""`distinv.sync.InventoryClient`: the inventory for programs without an event loop.
-
-    from distinv.sync import InventoryClient
-
-    inventory = InventoryClient("shop", key="shop.key")
-    inventory.receive({"85123A": 100}, idempotency_key="PO-7")
-
-The same methods, values and errors as `distinv.InventoryClient`, blocking. Any thread may call
-them at any time: one client for a whole web application is right. It opens the network with the
-first call, in each process anew, so it may be made at import and before a server forks its
-workers. Under gevent a call blocks only its own greenlet.
-"""
+"""The blocking client of one cluster, and the thread in which an asynchronous one runs for it."""
 
 from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Self, TypeAlias, TypeVar
@@ -25,7 +14,7 @@ import anyio.lowlevel
 from attrs import frozen
 
 from distinv.api.asks import Ask
-from distinv.api.backend import AsyncStream, Backend, backend_of
+from distinv.api.backend import Backend, backend_of
 from distinv.api.binding import AsyncMethod, Method, described_as
 from distinv.api.calls import Call
 from distinv.api.methods import BlockingInventory
@@ -40,28 +29,18 @@ from distinv.config import Config
 from distinv.discovery.api import DiscoveryFactory
 from distinv.errors import ConfigError, DistinvError
 from distinv.inventory.protocol.queries import History
-from distinv.model import (
-    Change,
-    Cursor,
-    ExportReport,
-    Line,
-    Lines,
-    Page,
-    Progress,
-    Receipt,
-)
-from distinv.partitions import client as partitioned
+from distinv.model import Receipt
 from distinv.transport.api import Address, TransportFactory
 from distinv.wire.events import Notice
 
-if TYPE_CHECKING:  # `files` is loaded on first use.
+if TYPE_CHECKING:  # Most programs need neither, and should not wait for their import.
     from anyio.from_thread import BlockingPortal
 
-    from distinv.files.exporting import ConsistentExport
+    from distinv.partitions.client import PartitionedClient
 
 _P = ParamSpec("_P")
 T = TypeVar("T")
-Client = TypeVar("Client", client.InventoryClient, partitioned.PartitionedClient)
+Client = TypeVar("Client", client.InventoryClient, "PartitionedClient")
 Key: TypeAlias = bytes | str | os.PathLike[str]
 
 
@@ -75,7 +54,7 @@ class _Line(Generic[Client]):
     """The loop belongs to somebody else, who also closes the client."""
 
 
-class _ThreadBackend(Backend, Generic[Client]):
+class ThreadBackend(Backend, Generic[Client]):
     """Runs an asynchronous client in a thread, which the first call of each process starts.
 
     Its methods block, and never suspend.
@@ -160,28 +139,6 @@ class _ThreadBackend(Backend, Generic[Client]):
         return self.call(lambda client: backend_of(client).next_history(watch))
 
 
-class _PartitionedThreadBackend(_ThreadBackend[partitioned.PartitionedClient]):
-    """Also forwards the methods that merge the answers of several partitions."""
-
-    is_partitioned = True
-
-    async def ask_page(
-        self, ask_after: Callable[[Cursor | None], Ask[Page[T]]], after: Cursor | None
-    ) -> Page[T]:
-        return self.call(lambda client: backend_of(client).ask_page(ask_after, after))
-
-    def watch(self, *arguments: Any, **keywords: Any) -> AsyncStream[Change | Progress]:
-        changes = backend_of(self.line().client).watch(*arguments, **keywords)
-
-        async def more() -> list[Change | Progress]:
-            return [self.call(lambda _: anext(changes))]
-
-        return AsyncStream(more)
-
-    async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
-        return self.call(lambda client: backend_of(client).export(open_export))
-
-
 def _leave_in_doubt(line: _Line[Client], attempts: Attempts, key: str) -> None:
     """Keep the answer to an interrupted call, which nobody will see, from settling its key."""
 
@@ -193,10 +150,10 @@ def _leave_in_doubt(line: _Line[Client], attempts: Attempts, key: str) -> None:
     line.portal.start_task_soon(once_it_has_begun)
 
 
-class _Threaded(BlockingInventory, Generic[Client]):
+class Threaded(BlockingInventory, Generic[Client]):
     """The part that the blocking clients have in common."""
 
-    _backend: _ThreadBackend[Client]
+    _backend: ThreadBackend[Client]
 
     def __enter__(self) -> Self:
         self._backend.line().portal.call(lambda: None)  # raises if the network cannot be opened
@@ -215,10 +172,10 @@ class _Threaded(BlockingInventory, Generic[Client]):
         self._backend.close()
 
 
-def _in_loop(method: AsyncMethod[_P, T]) -> Method[_P, T]:
+def in_loop(method: AsyncMethod[_P, T]) -> Method[_P, T]:
     """Derive the blocking form of a method that only the asynchronous clients have."""
 
-    def run(self: _Threaded[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> Any:
+    def run(self: Threaded[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> Any:
         return self._backend.call(lambda entered: getattr(entered, name)(*args, **kwargs))
 
     name = method.__name__
@@ -226,7 +183,7 @@ def _in_loop(method: AsyncMethod[_P, T]) -> Method[_P, T]:
     return derived
 
 
-class InventoryClient(_Threaded[client.InventoryClient]):
+class InventoryClient(Threaded[client.InventoryClient]):
     """A blocking client of the cluster `cluster_name`.
 
     Every command also takes `reason`, `reference`, `note`, `occurred_at`, `idempotency_key` and
@@ -260,40 +217,37 @@ class InventoryClient(_Threaded[client.InventoryClient]):
         Raises ConfigError and PluginError.
         """
         addresses = servers if servers is None or isinstance(servers, str) else list(servers)
-        registered = list(plugins)
+        make = partial(
+            client.InventoryClient,
+            cluster_name,
+            key=key,
+            servers=addresses,
+            plugins=list(plugins),
+            name=name,
+            timeout=timeout,
+            discovery=discovery,
+            transport=transport,
+            config=config,
+            insecure=insecure,
+            seed=seed,
+            tracer=tracer,
+        )
+        self._backend = ThreadBackend(make, backend)
 
-        def make() -> client.InventoryClient:
-            return client.InventoryClient(
-                cluster_name,
-                key=key,
-                servers=addresses,
-                plugins=registered,
-                name=name,
-                timeout=timeout,
-                discovery=discovery,
-                transport=transport,
-                config=config,
-                insecure=insecure,
-                seed=seed,
-                tracer=tracer,
-            )
-
-        self._backend = _ThreadBackend(make, backend)
-
-    cluster = _in_loop(client.InventoryClient.cluster)
-    status = _in_loop(client.InventoryClient.status)
-    promote_server = _in_loop(client.InventoryClient.promote_server)
-    remove_server = _in_loop(client.InventoryClient.remove_server)
-    dismiss_server = _in_loop(client.InventoryClient.dismiss_server)
-    check_commits = _in_loop(client.InventoryClient.check_commits)
-    whoami = _in_loop(client.InventoryClient.whoami)
-    revoke_credentials = _in_loop(client.InventoryClient.revoke_credentials)
-    allow_credentials = _in_loop(client.InventoryClient.allow_credentials)
-    revoked = _in_loop(client.InventoryClient.revoked)
-    add_key = _in_loop(client.InventoryClient.add_key)
-    use_key = _in_loop(client.InventoryClient.use_key)
-    drop_key = _in_loop(client.InventoryClient.drop_key)
-    transfer_leadership = _in_loop(client.InventoryClient.transfer_leadership)
+    cluster = in_loop(client.InventoryClient.cluster)
+    status = in_loop(client.InventoryClient.status)
+    promote_server = in_loop(client.InventoryClient.promote_server)
+    remove_server = in_loop(client.InventoryClient.remove_server)
+    dismiss_server = in_loop(client.InventoryClient.dismiss_server)
+    check_commits = in_loop(client.InventoryClient.check_commits)
+    whoami = in_loop(client.InventoryClient.whoami)
+    revoke_credentials = in_loop(client.InventoryClient.revoke_credentials)
+    allow_credentials = in_loop(client.InventoryClient.allow_credentials)
+    revoked = in_loop(client.InventoryClient.revoked)
+    add_key = in_loop(client.InventoryClient.add_key)
+    use_key = in_loop(client.InventoryClient.use_key)
+    drop_key = in_loop(client.InventoryClient.drop_key)
+    transfer_leadership = in_loop(client.InventoryClient.transfer_leadership)
 
     @property
     def servers(self) -> tuple[KnownServer, ...]:
@@ -314,47 +268,12 @@ class InventoryClient(_Threaded[client.InventoryClient]):
 
 
 def borrow(entered: client.InventoryClient, portal: LoopThread | BlockingPortal) -> InventoryClient:
-    """Return the blocking form of a client that is open in the loop of `portal`.
-
-    :meta private:
-    """
+    """Return the blocking form of a client that is open in the loop of `portal`."""
     made = InventoryClient(backend_of(entered).cluster_name)
     backend = backend_of(made)
     backend.claims = backend_of(entered).claims
     backend.lines[os.getpid()] = _Line(portal, entered, is_borrowed=True)
     return made
-
-
-class PartitionedClient(_Threaded[partitioned.PartitionedClient]):
-    """`distinv.PartitionedClient`, blocking. It is opened and closed like `InventoryClient`."""
-
-    def __init__(
-        self, partitions: Sequence[str], *, backend: str = "asyncio", **settings: Any
-    ) -> None:
-        """`partitions`: the names of the clusters. `settings` are those of `InventoryClient`.
-
-        Raises ConfigError and PluginError.
-        """
-        kept = partitioned.reusable(settings)
-        make = partial(partitioned.PartitionedClient, partitions, **kept)
-        self._backend = _PartitionedThreadBackend(make, backend)
-
-    @property
-    def partitions(self) -> tuple[InventoryClient, ...]:
-        """The client of each cluster. They are for this process, and are closed with this one."""
-        line = self._backend.line()
-        return tuple(borrow(each, line.portal) for each in line.client.partitions)
-
-    def partition(self, sku: str) -> InventoryClient:
-        """The one of `partitions` that has this sku. It accepts any sku: give it only its own."""
-        line = self._backend.line()
-        return borrow(line.client.partition(sku), line.portal)
-
-    def split(self, lines: Lines) -> list[list[Line]]:
-        """The lines in groups that are in one partition each."""
-        return self._backend.line().client.split(lines)
-
-    finish_orders = _in_loop(partitioned.PartitionedClient.finish_orders)
 
 
 class LiveStock(live.LiveReads):
