@@ -10,6 +10,7 @@ from datetime import datetime, timedelta
 from operator import index
 from typing import Any
 
+from distinv.config import SECOND
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import About, LineRow
@@ -103,7 +104,7 @@ def duration_us(what: str, seconds: float) -> int:
     """Seconds as microseconds. Raises InvalidRequest."""
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < 1e12:
         raise InvalidRequest(f"{what} must be a positive number of seconds, not {seconds!r:.60}.")
-    return max(1, round(seconds * 1_000_000))
+    return max(1, round(seconds * SECOND))
 
 
 def number_of(value: Any) -> Any:

@@ -17,7 +17,7 @@ from distinv.api.methods import BlockingInventory
 from distinv.api.store_clock import StoreClock, system_clock_us
 from distinv.api.values import Refusal
 from distinv.api.watching import Watch
-from distinv.config import Limits
+from distinv.config import SECOND, Limits
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
 from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.apply.machine import Applied, StateMachine
@@ -190,7 +190,7 @@ class StoreBackend(Backend):
         due_us = self.machine.due_us
         if due_us is None:
             return WATCH_PATIENCE_S
-        return min(WATCH_PATIENCE_S, max(0, due_us - self._now()) / 1_000_000)
+        return min(WATCH_PATIENCE_S, max(0, due_us - self._now()) / SECOND)
 
     def _now(self) -> int:
         return self._clock.now(self.machine.time_us)

@@ -10,10 +10,10 @@ import time
 from collections.abc import Callable
 
 from distinv._util.suspend import slept_us
-from distinv.config import Timing
+from distinv.config import SECOND, Timing
 from distinv.core.clocks import LogTime, WallClock
 
-_STEP_US = 24 * 3_600 * 1_000_000
+_STEP_US = 24 * 3_600 * SECOND
 """A clock of the caller's that goes on by more between two looks was set, and not a day passed."""
 
 Reading = tuple[int, int]

@@ -22,8 +22,8 @@ from distinv.api.values import Refusal, Resolution
 from distinv.api.watching import Watch
 from distinv.client.attempts import Attempt, Attempts, is_refusal, still_unknown
 from distinv.client.availability import RETRY_AFTER
-from distinv.client.driver import SECOND_US, ClientDriver, Waiter, monotonic_us
-from distinv.config import Timing
+from distinv.client.driver import ClientDriver, Waiter, monotonic_us
+from distinv.config import SECOND, Timing
 from distinv.credentials import (
     Claims,
 )
@@ -49,7 +49,7 @@ T = TypeVar("T")
 _Begun: TypeAlias = tuple[Call[T], Waiter, Attempt | None, int]
 """A command that was taken in; the last part is its deadline."""
 
-_TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND_US
+_TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND
 
 
 class Tracer(Protocol):
@@ -291,7 +291,7 @@ def span_us(timeout: float) -> int:
     """Of a time-out in seconds, at most ten years. Raises InvalidRequest."""
     if isinstance(timeout, bool) or not isinstance(timeout, int | float) or not timeout > 0:
         raise InvalidRequest(f"timeout must be a positive number of seconds, not {timeout!r}.")
-    return int(min(timeout * SECOND_US, _TIMEOUT_US_MAX))
+    return int(min(timeout * SECOND, _TIMEOUT_US_MAX))
 
 
 def called_outside() -> WrongEventLoop:

@@ -27,7 +27,7 @@ from distinv._util.eventloop import Detached, close_stack, task_check
 from distinv.api.methods import AsyncInventory
 from distinv.client.backend import ClientBackend, called_outside
 from distinv.client.backend import Tracer as Tracer
-from distinv.client.driver import SECOND_US, ClientDriver, complain, monotonic_us
+from distinv.client.driver import ClientDriver, complain, monotonic_us
 from distinv.client.key_change import Ask as AskServer
 from distinv.client.key_change import KeyChange
 from distinv.client.session import ClientSession
@@ -37,7 +37,7 @@ from distinv.client.status import (
     cluster_status,
     known_servers,
 )
-from distinv.config import Config, lan, text_name
+from distinv.config import SECOND, Config, lan, text_name
 from distinv.credentials import (
     SEEN,
     Claims,
@@ -319,7 +319,7 @@ class InventoryClient(AsyncInventory):
         while max(each.commit for each in replies) < last:
             if monotonic_us() >= deadline:
                 raise TimedOut(_NO_COMMIT)
-            await anyio.sleep(self._config.timing.retry_us / SECOND_US)
+            await anyio.sleep(self._config.timing.retry_us / SECOND)
             replies = await self.status(digest=False, timeout=timeout)
         return False
 

@@ -22,23 +22,22 @@ from distinv._util.eventloop import Alarm, Future, future_maker
 from distinv.client.availability import StandingLog
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
+from distinv.config import SECOND
 from distinv.errors import DistinvError, Overloaded, PluginError
 from distinv.transport.api import Address, Datagram, Transport
 from distinv.wire.events import Notice
 
 LOGGER = logging.getLogger("distinv.client")
 
-SECOND_US = 1_000_000
+
+NOTICED_MAX = 20
+_SENT_TOGETHER = 32
+"""Calls that share a turn, at most."""
 
 
 def monotonic_us() -> int:
     """Microseconds of the clock that never goes back."""
     return time.monotonic_ns() // 1_000
-
-
-NOTICED_MAX = 20
-_SENT_TOGETHER = 32
-"""Calls that share a turn, at most."""
 
 
 def complain(text: str, error: Exception) -> None:
@@ -219,7 +218,7 @@ class ClientDriver:
             for notice in session.take_notices():
                 self._note(notice)
         self._due = session.deadline()
-        self._alarm.set(max(0, self._due - now) / SECOND_US)
+        self._alarm.set(max(0, self._due - now) / SECOND)
 
     def _note(self, notice: Notice) -> None:
         """Say it once: it goes on for as long as it is so."""

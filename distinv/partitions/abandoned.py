@@ -11,14 +11,15 @@ from random import uniform
 
 import anyio
 
-from distinv.client.driver import LOGGER, SECOND_US
+from distinv.client.driver import LOGGER
+from distinv.config import SECOND
 from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unavailable
 from distinv.partitions.finishing import Attempt, attempt_of, finish_reachable, open_reservations
 from distinv.partitions.layout import Layout
 from distinv.partitions.ordering import TTL_US
 from distinv.partitions.requests import Requests, try_each
 
-SCAN_INTERVAL_S = (TTL_US / SECOND_US, 1.5 * TTL_US / SECOND_US)
+SCAN_INTERVAL_S = (TTL_US / SECOND, 1.5 * TTL_US / SECOND)
 """Chosen at random in this range, so that clients that start together do not scan together."""
 
 

@@ -29,7 +29,7 @@ from distinv.api.watching import Watch
 from distinv.client.attempts import Attempts
 from distinv.client.backend import ClientBackend, span_us
 from distinv.client.client import InventoryClient
-from distinv.client.driver import SECOND_US
+from distinv.config import SECOND
 from distinv.errors import (
     ConfigError,
     DistinvError,
@@ -390,7 +390,7 @@ class PartitionedBackend(Backend):
 
     def requests(self, timeout: float | None) -> Requests:
         left_us = self._clients[0].timeout_us if timeout is None else span_us(timeout)
-        return Requests(self._clients, anyio.current_time() + left_us / SECOND_US)
+        return Requests(self._clients, anyio.current_time() + left_us / SECOND)
 
 
 def reusable(settings: dict[str, Any]) -> dict[str, Any]:

@@ -38,7 +38,7 @@ import anyio
 import anyio.lowlevel
 from attrs import define, evolve, frozen
 
-from distinv.config import FaultSettings, Limits
+from distinv.config import SECOND, FaultSettings, Limits
 from distinv.errors import ConfigError
 from distinv.transport.api import (
     Address,
@@ -359,7 +359,7 @@ class FaultyTransport:
         self.stats.delayed += 1
         self._held_count += 1
         wait_us = self._random.randrange(1, self._settings.delay_max_us + 1)
-        due = anyio.current_time() + wait_us / 1_000_000
+        due = anyio.current_time() + wait_us / SECOND
         heappush(self._held, _Held(due, self._held_count, address, data))
         if self._waiting is not None:
             self._waiting.deadline = min(self._waiting.deadline, due)

@@ -20,7 +20,7 @@ import anyio.lowlevel
 from attrs import define
 
 from distinv._util.eventloop import SocketReader
-from distinv.config import Limits, Network
+from distinv.config import SECOND, Limits, Network
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram, TransportContext
 from distinv.transport.group_socket import GroupSocket, join, send_by
@@ -101,7 +101,7 @@ class UdpTransport:
         """Groups are sent to by an address of this machine, and it may have another one now."""
         now = time.monotonic()
         if now >= self._renew_at:
-            self._renew_at = now + self._network.interfaces_kept_us / 1_000_000
+            self._renew_at = now + self._network.interfaces_kept_us / SECOND
             with suppress(ConfigError):
                 send_by(self._socket, self._address[0], self._network)
 
@@ -169,7 +169,7 @@ class UdpTransport:
                 connected.connect(address)
                 for _ in range(self._network.probe_tries):
                     connected.send(_PROBE)
-                    with anyio.move_on_after(self._network.probe_wait_us / 1_000_000):
+                    with anyio.move_on_after(self._network.probe_wait_us / SECOND):
                         await anyio.wait_readable(connected)
                         connected.recv(1)
                         return False
