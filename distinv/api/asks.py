@@ -166,13 +166,8 @@ def list_items(
     """Items whose sku begins with `prefix`, in the order of their skus."""
     if after is not None and not isinstance(after, str):
         raise InvalidRequest("after must be a sku or the `next` of a page of items.")
-    return _ask(
-        queries.AskItems(text(prefix), text(after), whole(limit)),
-        options,
-        lambda answer: Page(
-            tuple(item_of(row, answer.seq) for row in answer.items), answer.next, answer.seq
-        ),
-    )
+    query = queries.AskItems(text(prefix), text(after), whole(limit))
+    return _ask_page(query, options, lambda page: [item_of(row, page.seq) for row in page.items])
 
 
 def list_locations(**options: Unpack[ReadOptions]) -> Ask[tuple[Location, ...]]:
@@ -200,13 +195,7 @@ def list_levels(
         None if after is None else level_cursor(after),
         whole(limit),
     )
-    return _ask(
-        query,
-        options,
-        lambda answer: Page(
-            tuple(level_of(row, answer.seq) for row in answer.levels), answer.next, answer.seq
-        ),
-    )
+    return _ask_page(query, options, lambda page: [level_of(row, page.seq) for row in page.levels])
 
 
 def ledger(
@@ -232,13 +221,7 @@ def ledger(
         whole(limit),
         bool(newest_first),
     )
-    return _ask(
-        query,
-        options,
-        lambda answer: Page(
-            tuple(ledger_entry_of(row) for row in answer.entries), answer.next, answer.seq
-        ),
-    )
+    return _ask_page(query, options, lambda page: map(ledger_entry_of, page.entries))
 
 
 def digest(**options: Unpack[ReadOptions]) -> Ask[Digest]:
@@ -283,14 +266,8 @@ def list_reservations(
         whole(limit),
         bool(newest_first),
     )
-    return _ask(
-        query,
-        options,
-        lambda answer: Page(
-            tuple(reservation_of(row, answer.seq) for row in answer.reservations),
-            answer.next,
-            answer.seq,
-        ),
+    return _ask_page(
+        query, options, lambda page: [reservation_of(row, page.seq) for row in page.reservations]
     )
 
 
@@ -308,13 +285,7 @@ def list_counts(
 ) -> Ask[Page[Count]]:
     """Stocktakes in the order in which they were opened, without their lines."""
     query = queries.AskCounts(None, None if after is None else number_of(after), whole(limit))
-    return _ask(
-        query,
-        options,
-        lambda answer: Page(
-            tuple(count_of(row, answer.seq) for row in answer.counts), answer.next, answer.seq
-        ),
-    )
+    return _ask_page(query, options, lambda page: [count_of(row, page.seq) for row in page.counts])
 
 
 def list_low_stock(
@@ -323,11 +294,8 @@ def list_low_stock(
     """Items at or below their reorder point, in the order of their skus."""
     if after is not None and not isinstance(after, str):
         raise InvalidRequest("after must be a sku or the `next` of a page of low stock.")
-    return _ask(
-        queries.AskLowStock(text(prefix), text(after), whole(limit)),
-        options,
-        lambda answer: Page(tuple(map(low_stock_of, answer.rows)), answer.next, answer.seq),
-    )
+    query = queries.AskLowStock(text(prefix), text(after), whole(limit))
+    return _ask_page(query, options, lambda page: map(low_stock_of, page.rows))
 
 
 def history(after: tuple[int, int] | None, limit: int) -> Ask[queries.History]:
@@ -376,6 +344,12 @@ def _same(kind: type[T]) -> Callable[[Any], T]:
 def _ask(query: queries.Query, options: ReadOptions, read: Callable[[Any], T]) -> Ask[T]:
     queries.check_query(query)
     return Ask(query, read, options and checked(options))
+
+
+def _ask_page(
+    query: queries.Query, options: ReadOptions, rows: Callable[[Any], Iterable[T]]
+) -> Ask[Page[T]]:
+    return _ask(query, options, lambda page: Page(tuple(rows(page)), page.next, page.seq))
 
 
 # --- the methods ------------------------------------------------------------------------------

@@ -37,7 +37,7 @@ class AsyncStream(Generic[T]):
 
     def __init__(self, more: Callable[[], Awaitable[Iterable[T] | None]]) -> None:
         """`more` returns the next part, or None at the end."""
-        self.more = more
+        self._more = more
         self._ready: deque[T] = deque()
 
     def __aiter__(self) -> Self:
@@ -45,7 +45,7 @@ class AsyncStream(Generic[T]):
 
     async def __anext__(self) -> T:
         while not self._ready:
-            part = await self.more()
+            part = await self._more()
             if part is None:
                 raise StopAsyncIteration
             self._ready.extend(part)

@@ -450,8 +450,11 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
             for operation in call.operations
         )
         by_default += call.sellable_by_default
-    whole_call = _together(operations, options.get("idempotency_key"), receipt_of)
-    return evolve(whole_call, sellable_by_default=tuple(by_default)) if by_default else whole_call
+    key, command = options.get("idempotency_key"), Command(tuple(operations))
+    if key is not None:
+        _check_key(key)
+    commands.check_command(command)
+    return Call(command.operations, key, receipt_of, tuple(by_default))
 
 
 def together(operations: Sequence[Operation], idempotency_key: str | None) -> Call[Accepted]:
@@ -472,16 +475,6 @@ def _call(
         _check_key(key)
     commands.check_operation(operation)
     return Call((operation,), key, read)
-
-
-def _together(
-    operations: Iterable[Operation], key: str | None, read: Callable[[Accepted, str | None], T]
-) -> Call[T]:
-    command = Command(tuple(operations))
-    if key is not None:
-        _check_key(key)
-    commands.check_command(command)
-    return Call(command.operations, key, read)
 
 
 def _check_key(key: str) -> None:

@@ -7,7 +7,6 @@ steps. They use only `self._backend`, because `self` may be a `BlockingInventory
 from __future__ import annotations
 
 import os
-from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import (
     AbstractAsyncContextManager,
@@ -16,7 +15,7 @@ from contextlib import (
     contextmanager,
 )
 from functools import partial
-from typing import Any, Generic, Literal, ParamSpec, Self, TypeVar, Unpack
+from typing import Any, Literal, ParamSpec, TypeVar, Unpack
 
 from distinv.api import asks
 from distinv.api.asks import AsyncQueries, BlockingQueries, ReadOptions, checked
@@ -216,30 +215,15 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         )
 
 
-class Stream(Generic[T]):
-    """The blocking form of `AsyncStream`."""
-
-    def __init__(self, stream: AsyncStream[T]) -> None:
-        self._more: Callable[[], Any] = stream.more
-        self._ready: deque[T] = deque()
-
-    def __iter__(self) -> Self:
-        return self
-
-    def __next__(self) -> T:
-        while not self._ready:
-            part = run_now(self._more())
-            if part is None:
-                raise StopIteration
-            self._ready.extend(part)
-        return self._ready.popleft()
-
-
 def _blocking_iterator(method: Method[P, AsyncIterator[T]]) -> Method[P, Iterator[T]]:
     def iterate(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
         stream = method(self, *args, **kwargs)
-        assert isinstance(stream, AsyncStream)
-        return Stream(stream)
+
+        async def next_or_none() -> T | None:
+            return await anext(stream, None)
+
+        # Unlike a generator, this iterator can continue after an error.
+        return iter(lambda: run_now(next_or_none()), None)
 
     returns = method.__annotations__["return"].removeprefix("Async")
     derived: Method[P, Iterator[T]] = described_as(method, iterate, returns)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Literal
+from typing import Literal, TypeVar
 
 from attrs import evolve, frozen
 
@@ -29,6 +29,8 @@ from distinv.model import (
     datetime_of,
     levels_later,
 )
+
+T = TypeVar("T")
 
 Refusal = DistinvError
 """What a refused command raises: a Rejected, a NotFound or an InvalidRequest, with its seq."""
@@ -176,16 +178,12 @@ def reservation_of(row: outcomes.ReservationRow, as_of: int) -> Reservation:
     )
 
 
-def count_line_of(row: outcomes.CountLineRow) -> CountLine:
-    return CountLine(row.sku, row.counted, row.expected)
-
-
 def count_of(row: outcomes.CountRow, as_of: int) -> Count:
     return Count(
         row.id,
         row.location,
         _COUNT_STATES.get(row.state, "open"),
-        tuple(map(count_line_of, row.lines)),
+        tuple(CountLine(line.sku, line.counted, line.expected) for line in row.lines),
         datetime_of(row.created_us),
         row.reference or None,
         row.version,
@@ -199,23 +197,17 @@ def low_stock_of(row: outcomes.ThresholdRow) -> LowStock:
 
 
 def last_item(accepted: Accepted, key: str | None) -> Item:
-    if not accepted.items:
-        raise _applied_but_lost(accepted, key)
-    item = item_of(accepted.items[-1], accepted.seq)
+    item = item_of(_last(accepted.items, accepted, key), accepted.seq)
     return evolve(item, replayed=True) if accepted.replayed else item
 
 
 def last_location(accepted: Accepted, key: str | None) -> Location:
-    if not accepted.locations:
-        raise _applied_but_lost(accepted, key)
-    location = location_of(accepted.locations[-1])
+    location = location_of(_last(accepted.locations, accepted, key))
     return evolve(location, replayed=True) if accepted.replayed else location
 
 
 def last_reservation(accepted: Accepted, key: str | None) -> Reservation:
-    if not accepted.reservations:
-        raise _applied_but_lost(accepted, key)
-    reservation = reservation_of(accepted.reservations[-1], accepted.seq)
+    reservation = reservation_of(_last(accepted.reservations, accepted, key), accepted.seq)
     return evolve(reservation, replayed=True) if accepted.replayed else reservation
 
 
@@ -246,9 +238,7 @@ def read_anew(key: str | None) -> Iterator[None]:
 
 
 def last_count(accepted: Accepted, key: str | None) -> Count:
-    if not accepted.counts:
-        raise _applied_but_lost(accepted, key)
-    count = count_of(accepted.counts[-1], accepted.seq)
+    count = count_of(_last(accepted.counts, accepted, key), accepted.seq)
     return evolve(count, replayed=True) if accepted.replayed else count
 
 
@@ -256,8 +246,10 @@ def last_count_lines(accepted: Accepted, key: str | None) -> tuple[CountLine, ..
     return last_count(accepted, key).lines
 
 
-def _applied_but_lost(accepted: Accepted, key: str | None) -> OutcomeUnknown:
-    return OutcomeUnknown(
+def _last(rows: Sequence[T], accepted: Accepted, key: str | None) -> T:
+    if rows:
+        return rows[-1]
+    raise OutcomeUnknown(
         "It was applied, but its answer is no longer kept: read it.",
         idempotency_key=key,
         seq=accepted.seq,
@@ -266,29 +258,9 @@ def _applied_but_lost(accepted: Accepted, key: str | None) -> OutcomeUnknown:
 
 _BY_CODE: dict[str, type[DistinvError]] = {
     kind.code: kind
-    for kind in (
-        errors.InvalidRequest,
-        errors.InvalidQuantity,
-        errors.InvalidSku,
-        errors.InvalidLocation,
-        errors.TooManyLines,
-        errors.NotFound,
-        errors.UnknownItem,
-        errors.UnknownLocation,
-        errors.UnknownReservation,
-        errors.UnknownCount,
-        errors.Rejected,
-        errors.InsufficientStock,
-        errors.StaleVersion,
-        errors.ReservationClosed,
-        errors.ReservationExpired,
-        errors.CountBelowCommitted,
-        errors.IdempotencyKeyReused,
-        errors.TooManyKeys,
-        errors.AlreadyExists,
-        errors.ItemNotEmpty,
-        errors.ItemDiscontinued,
-    )
+    for kind in vars(errors).values()
+    if isinstance(kind, type)
+    and issubclass(kind, errors.InvalidRequest | errors.NotFound | errors.Rejected)
 }
 
 
