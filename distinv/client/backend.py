@@ -24,9 +24,7 @@ from distinv.client.attempts import Attempt, Attempts, is_refusal, still_unknown
 from distinv.client.availability import RETRY_AFTER
 from distinv.client.driver import ClientDriver, Waiter, monotonic_us
 from distinv.config import SECOND, Timing
-from distinv.credentials import (
-    Claims,
-)
+from distinv.credentials import Claims
 from distinv.errors import (
     ConfigError,
     DistinvError,

@@ -174,7 +174,5 @@ class Surveys:
                 survey.settle_at = None
 
     def deadline(self) -> int | None:
-        if not self.open:
-            return None
         times = [item.settle_at for item in self.open.values() if item.settle_at is not None]
         return min(times, default=None)

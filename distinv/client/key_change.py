@@ -53,12 +53,10 @@ class KeyChange:
         check_releases(status, sealed=self._sealed)
         check_add(status, key_print(key), confirmed=confirmed)
         offers = await self._ask_all(lambda node: ("offer", b""))
-        check_answers([*offers.values()])
         publics = {node: answer.public for node, answer in offers.items()}
-        answers = await self._ask_all(
+        await self._ask_all(
             lambda node: ("add", make_box(publics[node], key)) if node in publics else None
         )
-        check_answers([*answers.values()])
         after = await self._whole_cluster()
         if not confirmed:
             check_alone(status, after, key_print(key))
@@ -86,14 +84,13 @@ class KeyChange:
 
     async def _change(self, step: str, key: str) -> None:
         answers = await self._ask_all(lambda node: (step, bytes.fromhex(key)))
-        check_answers([*answers.values()])
         check_done(await self._whole_cluster(), step, key, answers)
 
     async def _whole_cluster(self) -> ClusterStatus:
         """With every server that is there: where one has moved to, the first answers may tell."""
         for _ in range(_LOOKS):
             status = await self._look()
-            if all(server.role != UNREACHABLE for server in status.servers):
+            if not _away(status):
                 break
         return status
 
@@ -102,7 +99,8 @@ class KeyChange:
     ) -> dict[int, KeyAnswer]:
         """Ask for one step, until every server that is there has answered.
 
-        Raises Unavailable when one does not: then the others have done it.
+        Raises Unavailable when one does not: then the others have done it. Raises InvalidRequest
+        when one refuses.
         """
         answers: dict[int, KeyAnswer] = {}
         while True:
@@ -113,6 +111,7 @@ class KeyChange:
                 if server.role != UNREACHABLE and server.node not in answers and what(server.node)
             }
             if not missing:
+                check_answers([*answers.values()])
                 return answers
 
             def ask(node: int, number: int, among: dict[int, str] = missing) -> KeyRequest | None:
@@ -135,7 +134,6 @@ def check_done(status: ClusterStatus, step: str, key: str, taken_by: Container[i
     Raises InvalidRequest when it was `taken_by` a server, and somebody else has undone it since.
     """
     found = _find(status, key)
-    away = [server.name for server in status.servers if server.role == UNREACHABLE]
     having = frozenset[int]() if found is None else found.having
     sealing = frozenset[int]() if found is None else found.sealing
     if step == "drop":
@@ -147,7 +145,7 @@ def check_done(status: ClusterStatus, step: str, key: str, taken_by: Container[i
             "somebody else changes the key at the same time, and has undone this step: agree on "
             "one key, and go on with that. `distinv key` lists them"
         )
-    names = ", ".join(dict.fromkeys([*away, *[server.name for server in left]]))
+    names = ", ".join(dict.fromkeys([*_away(status), *[server.name for server in left]]))
     if names:
         raise Unavailable(
             f"{names} may not have done it, and all others have: give the command again when all "
@@ -189,8 +187,7 @@ def check_alone(before: ClusterStatus, after: ClusterStatus, key: str) -> None:
 
 def check_use(status: ClusterStatus, key: str) -> None:
     """Whether every server has it. Raises InvalidRequest."""
-    away = [server.name for server in status.servers if server.role == UNREACHABLE]
-    if away:
+    if away := _away(status):
         raise InvalidRequest(
             f"{', '.join(away)} cannot be reached, and may not have the key {key}: {_WAY_ON}"
         )
@@ -218,8 +215,7 @@ def check_drop(status: ClusterStatus, key: str, own: str, *, confirmed: bool) ->
         raise InvalidRequest(f"{key} is the only key: `distinv key add` and `use` another first")
     if own == key:
         raise InvalidRequest(f"you use the key {key} yourself: give the new one (--key)")
-    away = [server.name for server in status.servers if server.role == UNREACHABLE]
-    if away:
+    if away := _away(status):
         raise InvalidRequest(
             f"{', '.join(away)} cannot be reached, and may know only the key {key}: {_WAY_ON}"
         )
@@ -246,6 +242,10 @@ def check_answers(answers: Sequence[KeyAnswer]) -> None:
     refusals = [f"{each.server_name}: {each.refusal}" for each in answers if each.refusal]
     if refusals:
         raise InvalidRequest("; ".join(refusals))
+
+
+def _away(status: ClusterStatus) -> list[str]:
+    return [server.name for server in status.servers if server.role == UNREACHABLE]
 
 
 def _find(status: ClusterStatus, key: str) -> KeyStatus | None:

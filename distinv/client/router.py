@@ -60,7 +60,7 @@ class Requests(Protocol):
         """There is a leader, or another server: no need to hold back."""
         ...
 
-    def deny(self, now: int) -> None:
+    def end_all(self, now: int) -> None:
         """No server lets this client in: end what waits."""
         ...
 
@@ -131,9 +131,12 @@ class Router:
             return NoQuorum("Servers answer, but cannot use their shared log: see distinv status.")
         leader = self._missed_leader
         if leader is not None and reason == "not_leader":
-            home = self.table.get(self.home) if self.home else None
-            return self._refusals.by(leader.address) or unreachable(leader, home)
+            return self._refusals.by(leader.address) or unreachable(leader, self._home_server)
         return self._refusals.unavailable(reason, connected=self.home is not None)
+
+    @property
+    def _home_server(self) -> Server | None:
+        return None if self.home is None else self.table.get(self.home)
 
     @property
     def _missed_leader(self) -> Server | None:
@@ -143,8 +146,7 @@ class Router:
 
     @property
     def standing(self) -> Standing:
-        table = self.table
-        home = None if self.home is None else table.get(self.home)
+        table, home = self.table, self._home_server
         named = None if self.leaderless or table.leader is None else table.get(table.leader)
         return Standing(home, named, home is not None and home is named, self._nearest is not None)
 
@@ -255,7 +257,7 @@ class Router:
             del self._forked[next(iter(self._forked))]
         self._forked[server.node] = now
         if server.node == self.home:
-            self._leave(now, silent=False)
+            self.leave(now, silent=False)
         self.table.remove(server.node)
 
     def on_own_history(self) -> None:
@@ -368,9 +370,9 @@ class Router:
 
     def on_refused(self, address: Address, now: int) -> None:
         """The kernel says that nobody listens there."""
-        home = self.table.get(self.home) if self.home is not None else None
+        home = self._home_server
         if home is not None and address == self._home_address(home):
-            self._leave(now, silent=False)
+            self.leave(now, silent=False)
 
     # --- choosing -----------------------------------------------------------------------------
 
@@ -406,7 +408,8 @@ class Router:
         if resume:
             self._requests.resume()
 
-    def _leave(self, now: int, *, silent: bool) -> None:
+    def leave(self, now: int, *, silent: bool) -> None:
+        """Give up the home, and look for another. `silent`: that was an attempt."""
         if self.home is None:
             return
         self._endpoint.reset(self.home, now)
@@ -426,10 +429,6 @@ class Router:
             self._requests.silent(now)
         else:
             self._requests.rewind(now)
-
-    def leave_impatient(self, now: int, *, silent: bool) -> None:
-        """The home lives and does not do its work: try another. `silent`: that was an attempt."""
-        self._leave(now, silent=silent)
 
     def _learn_leader(
         self, leader: int, address: Address | None, ballot: Ballot | None, now: int
@@ -593,7 +592,7 @@ class Router:
             if home is not None and (address := self._home_address(home)) is not None:
                 self._probes.append(address)
         if self._silence.is_too_long(quiet_since, now):
-            self._leave(now, silent=True)
+            self.leave(now, silent=True)
         elif self._silence.pings(quiet_since, now):
             self.touch(self.home, now)
 
@@ -625,7 +624,7 @@ class Router:
             self._search(now)
         denied_at = self._denied_at()
         if denied_at is not None and now >= denied_at:
-            self._requests.deny(now)
+            self._requests.end_all(now)
 
     def _denied_at(self) -> int | None:
         since = self._refusals.denied_since

@@ -423,17 +423,14 @@ class ClientSession:
         self._stream.resume()
         self._questions.resume()
 
-    def deny(self, now: int) -> None:
-        self.end_all(now)
-
     # --- inside a turn ------------------------------------------------------------------------
 
     def _retry_unanswered(self, now: int) -> None:
         impatient_at = self._stream.impatient_at()
         if impatient_at is not None and now >= impatient_at:
-            self._router.leave_impatient(now, silent=True)
+            self._router.leave(now, silent=True)
         if self._questions.lose_patience(now) or self._history.lose_patience(now):
-            self._router.leave_impatient(now, silent=False)
+            self._router.leave(now, silent=False)
 
     def _pump(self, now: int) -> None:
         """Hand to the link what may be sent to the home now."""
@@ -508,8 +505,7 @@ class ClientSession:
             self._endpoint.send(node, encode(question), now)
 
     def _reachable(self) -> list[NodeId]:
-        servers = self._router.table.everything()
-        return [server.node for server in servers if server.address is not None]
+        return [server.node for server in self.servers if server.address is not None]
 
     def _take_events(self, now: int) -> None:
         for event in self._endpoint.take_events():

@@ -10,7 +10,6 @@ from msgspec.structs import replace
 from distinv.api.values import Refusal, receipt_of
 from distinv.errors import InvalidRequest, OutcomeUnknown
 from distinv.inventory.protocol.commands import parse_session_key
-from distinv.inventory.protocol.rules import LIMITS, check_text
 from distinv.model import Receipt
 from distinv.partitions.finishing import attempt_of, attempt_sold_by, finish
 from distinv.partitions.layout import Layout
@@ -29,7 +28,6 @@ def session_key_in(number: int, key: str | None) -> str:
 
 async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | Refusal | None:
     """See `AsyncInventory.resolve`. An order that is found is finished."""
-    check_text("A key", key, LIMITS.key_chars)
     try:
         if (found := _SESSION_KEY.fullmatch(key)) and int(found[1]) in requests.numbers:
             await layout.check(requests, [int(found[1])])
