@@ -34,8 +34,6 @@ _BESIDE = ("-wal", "-shm", "-journal")
 class FileLock:
     """Held from construction to `close`; ends with the process, whatever happens to it."""
 
-    __slots__ = ("_descriptor",)
-
     def __init__(self, path: str) -> None:
         """Raises StorageError when another store holds the file, or the disk has no locks."""
         require_posix()
@@ -67,18 +65,6 @@ class StoreFile:
     Threads use connections of their own, inside `in_use`. The lock is given back when the store
     is closed and the last thread is done: until then nobody can exchange the file.
     """
-
-    __slots__ = (
-        "_closed",
-        "_descriptor",
-        "_durable",
-        "_failed",
-        "_lock",
-        "_mutex",
-        "_syncing",
-        "_users",
-        "path",
-    )
 
     def __init__(self, path: str) -> None:
         """Raises StorageError when another store holds the file."""

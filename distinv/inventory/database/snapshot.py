@@ -60,8 +60,6 @@ class Snapshot(Protocol):
 class SnapshotFile:
     """A snapshot in a file, which may be removed while it is open."""
 
-    __slots__ = ("_descriptor", "head", "path")
-
     def __init__(self, path: Path, head: SnapshotHead) -> None:
         """Raises StorageError."""
         self.path = path
@@ -91,8 +89,6 @@ class SnapshotFile:
 
 class SnapshotBytes:
     """A snapshot in memory."""
-
-    __slots__ = ("_data", "head")
 
     def __init__(self, data: bytes, head: SnapshotHead) -> None:
         self._data: bytes | None = data

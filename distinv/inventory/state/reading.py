@@ -77,8 +77,6 @@ Listed = TypeVar("Listed", ItemRow, LevelRow)
 class Reader:
     """Answers from what was applied so far: `seq` and `time_us` are the state's."""
 
-    __slots__ = ("_keys", "_limits", "_sessions", "_tables", "cluster", "seq", "skips", "time_us")
-
     def __init__(
         self, tables: Tables, keys: KeyTable, sessions: SessionTable, limits: Limits
     ) -> None:

@@ -10,8 +10,6 @@ from distinv.inventory.state.cells import contribution
 
 
 class SessionRows:
-    __slots__ = ("_contributions", "_database")
-
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
         self._contributions: dict[int, int] = {}
