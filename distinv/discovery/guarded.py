@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
-from typing import Any, Protocol
+from typing import Any
 
 import anyio
 
@@ -17,16 +17,13 @@ from distinv.discovery.api import Discovery, Refreshing
 from distinv.transport.api import Address, Datagram
 
 
-class Complain(Protocol):
-    """Takes a line for people, and the exception that it is about."""
-
-    def __call__(self, text: str, error: Exception) -> None: ...
-
-
 class GuardedDiscovery:
     """A `Discovery` that raises nothing, and refreshes itself while it is listened to."""
 
-    def __init__(self, discovery: Discovery, config: Config, complain: Complain) -> None:
+    def __init__(
+        self, discovery: Discovery, config: Config, complain: Callable[[str, Exception], None]
+    ) -> None:
+        """`complain` takes a line for people, and the exception that it is about."""
         self._discovery = discovery
         self._refresh_s = config.network.discovery_refresh_us / SECOND
         self._complaint_gap_s = config.timing.alarm_us / SECOND

@@ -79,7 +79,7 @@ class GroupMulticast:
         if frame.kind == PROBE:
             if receiver is None:
                 return (Unicast(source, encode_frame(HEARD, 0, 0)),)
-            return (receiver.answer_probe(),)
+            return (receiver.acknowledge(HEARD),)
         assert frame.kind == ANNOUNCE, "all others were looked at"
         if receiver is not None and receiver.stream == frame.stream:
             asked = names(frame.content, self._context.self_id)

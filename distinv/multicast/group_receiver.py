@@ -13,7 +13,7 @@ from distinv._util.reordering import Reordering
 from distinv.config import Limits, Timing
 from distinv.entry import NodeId
 from distinv.multicast.api import Deliver, MulticastAction, Unicast
-from distinv.multicast.frames import ACK, HEARD, LAST, Frame, encode_frame, encode_ranges, ranges_of
+from distinv.multicast.frames import ACK, LAST, Frame, encode_frame, encode_ranges, ranges_of
 
 ACKS_PER_WINDOW = 8
 """For what is larger than the window. Else the server's own acknowledgements tell enough, and
@@ -146,9 +146,6 @@ class GroupReceiver:
         self._ack_at = None
         self._unacknowledged = self._unacknowledged_bytes = 0
         return Unicast(self._source, encode_frame(kind, self.stream, self._order.next, missing))
-
-    def answer_probe(self) -> Unicast:
-        return self.acknowledge(HEARD)
 
     # --- time ---------------------------------------------------------------------------------
 

@@ -109,7 +109,6 @@ class SteeringFile:
         self._path = Path(path)
         self._usual = usual
         self._look_at = 0.0
-        self._version: tuple[int, ...] = ()
         self.settings = usual
         self.cuts = Cuts()
         self._version = self._seen()
@@ -245,7 +244,6 @@ class FaultyTransport:
         seed = settings.seed
         self._random = Random() if seed is None else Random(f"{seed} {inner.address}")
         self._held: list[_Held] = []
-        self._held_count = 0
         self._waiting: anyio.CancelScope | None = None
         self._groups: dict[Address, None] = {}
         """Whose datagrams are judged where they arrive."""
@@ -357,10 +355,9 @@ class FaultyTransport:
 
     def _hold(self, address: Address, data: bytes) -> None:
         self.stats.delayed += 1
-        self._held_count += 1
         wait_us = self._random.randrange(1, self._settings.delay_max_us + 1)
         due = anyio.current_time() + wait_us / SECOND
-        heappush(self._held, _Held(due, self._held_count, address, data))
+        heappush(self._held, _Held(due, self.stats.delayed, address, data))
         if self._waiting is not None:
             self._waiting.deadline = min(self._waiting.deadline, due)
 

@@ -33,8 +33,7 @@ class MemoryNetwork:
 
     def __init__(self) -> None:
         self._transports: dict[Address, MemoryTransport] = {}
-        self._listeners: dict[int, Callable[[Datagram], None]] = {}
-        self._listener_count = 0
+        self._listeners: list[Callable[[Datagram], None]] = []
         self._groups: dict[Address, list[MemoryQueue]] = {}
         self.lost = 0
         """Datagrams that had no receiver, or met a full queue."""
@@ -75,7 +74,7 @@ class MemoryNetwork:
 
     def _carry(self, source: Address, target: Address, data: bytes) -> None:
         if target[0] == BROADCAST:
-            for deliver in tuple(self._listeners.values()):
+            for deliver in tuple(self._listeners):
                 deliver((data, source))
             return
         transport = self._transports.get(target)
@@ -191,14 +190,11 @@ class MemoryDiscovery:
     async def listen(self, deliver: Callable[[Datagram], None]) -> None:
         if not self._context.server:
             return
-        network = self._network
-        network._listener_count += 1
-        number = network._listener_count
-        network._listeners[number] = deliver
+        self._network._listeners.append(deliver)
         try:
             await anyio.sleep_forever()
         finally:
-            del network._listeners[number]
+            self._network._listeners.remove(deliver)
 
     async def aclose(self) -> None:
         await anyio.lowlevel.checkpoint()

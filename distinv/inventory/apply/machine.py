@@ -169,7 +169,7 @@ class StateMachine:
             with self._guard():
                 self._load()
         except BaseException:
-            self._release()
+            self.abandon()
             raise
 
     def _load(self) -> None:
@@ -690,17 +690,20 @@ class StateMachine:
 
     def close(self) -> None:
         """Flush and close. Closing twice is allowed."""
-        if self._refusal is not None:
-            self._release()
-            return
         try:
-            self.flush()
+            if self._refusal is None:
+                self.flush()
         finally:
-            self._release()
+            self.abandon()
 
     def abandon(self) -> None:
         """Close without flushing: as a crash does."""
-        self._release()
+        self._refusal = self._refusal or StorageError(f"The store {self.path} is closed.")
+        database = getattr(self, "_database", None)
+        if database is not None:
+            database.close()
+        if self._file is not None:
+            self._file.close()
 
     def _write(self) -> None:
         tables, keys = self._tables, self._keys
@@ -758,14 +761,6 @@ class StateMachine:
         else:
             failure = StorageError(f"The store {self.path} failed before: {error!r}.")
         self._refusal = self._refusal or failure
-
-    def _release(self) -> None:
-        self._refusal = self._refusal or StorageError(f"The store {self.path} is closed.")
-        database = getattr(self, "_database", None)
-        if database is not None:
-            database.close()
-        if self._file is not None:
-            self._file.close()
 
 
 @lru_cache(maxsize=1_024)

@@ -94,10 +94,7 @@ def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
         raise Refusal(Reason.RELEASES_TOO_MUCH, lines)
     for reservation in holds:
         release(transaction, reservation, operation.about)
-    _change(transaction, row, state=CountState.APPLIED)
-    ended = msgspec.structs.replace(
-        row, version=transaction.seq, state=CountState.APPLIED, lines=()
-    )
+    ended = _end(transaction, row, CountState.APPLIED)
     shifts = [(cell, delta, 0, 0) for cell, delta in changes]
     transaction.record(operation.kind, operation.about, shifts, ended)
 
@@ -132,11 +129,7 @@ def _newest_holds(
 
 @applies(DiscardCount)
 def _discard_count(transaction: Transaction, operation: DiscardCount) -> None:
-    row = _find(transaction, operation.count)
-    _change(transaction, row, state=CountState.DISCARDED)
-    ended = msgspec.structs.replace(
-        row, version=transaction.seq, state=CountState.DISCARDED, lines=()
-    )
+    ended = _end(transaction, _find(transaction, operation.count), CountState.DISCARDED)
     transaction.record(operation.kind, operation.about, subject=ended)
 
 
@@ -150,6 +143,12 @@ def _find(transaction: Transaction, number: int) -> CountRow:
         reason = Reason.COUNT_APPLIED if applied else Reason.COUNT_DISCARDED
         raise Refusal(reason, number, row.version)
     return row
+
+
+def _end(transaction: Transaction, row: CountRow, state: CountState) -> CountRow:
+    """Close a stocktake, and return its row for the ledger: without the lines."""
+    _change(transaction, row, state=state)
+    return msgspec.structs.replace(row, version=transaction.seq, state=state, lines=())
 
 
 def _change(transaction: Transaction, row: CountRow, **fields: Any) -> None:

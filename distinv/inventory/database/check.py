@@ -190,11 +190,11 @@ def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterat
     yield from _differences("reorder point", replay.thresholds, dict(points))
     reversals = database.execute("SELECT seq, by_seq FROM reversals")
     yield from _differences("reversal", replay.reversals, dict(reversals))
-    for name, kind, rows in (
-        ("reservation", ReservationRow, replay.reservations),
-        ("stocktake", CountRow, replay.counts),
+    for name, table, kind, rows in (
+        ("reservation", "reservations", ReservationRow, replay.reservations),
+        ("stocktake", "counts", CountRow, replay.counts),
     ):
-        found = database.execute(f"SELECT id, body FROM {_TABLE_OF[kind]}")
+        found = database.execute(f"SELECT id, body FROM {table}")
         decode = msgspec.msgpack.Decoder(kind).decode
         stored = {number: decode(body) for number, body in found}
         timeless = {number for number, row in rows.items() if not row.created_us}
@@ -211,9 +211,6 @@ def _without_time(row: Any) -> Any:
     if isinstance(row, ReservationRow) and row.deadline_us:
         row = msgspec.structs.replace(row, deadline_us=row.deadline_us - row.created_us)
     return msgspec.structs.replace(row, created_us=0)
-
-
-_TABLE_OF: dict[type, str] = {ReservationRow: "reservations", CountRow: "counts"}
 
 
 def _differences(what: str, told: Mapping[Any, Any], found: Mapping[Any, Any]) -> Iterator[str]:

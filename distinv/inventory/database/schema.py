@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import sqlite3
+from contextlib import closing
 from functools import cache
 from urllib.parse import quote
 
@@ -229,12 +230,9 @@ def check_copy(database: sqlite3.Connection, name: str) -> None:
     (found,) = database.execute("PRAGMA quick_check(1)").fetchone()
     if found != "ok":
         raise StorageError(f"{name} is damaged: {found}.")
-    own = _empty()  # in a thread: the template belongs to the loop
-    try:
+    with closing(_empty()) as own:  # in a thread: the template belongs to the loop
         if _definitions(own) != _definitions(database):
             raise StorageError(f"{name} has not the tables of an inventory store.")
-    finally:
-        own.close()
 
 
 def _definitions(database: sqlite3.Connection) -> list[tuple[str, str, str]]:

@@ -96,12 +96,12 @@ class Reader:
         except (NotFound, InvalidRequest) as error:
             return Failure(self.seq, error.code, str(error))
 
-    def fate(self, key: str) -> Resolved:
+    def resolve(self, query: AskResolve) -> Resolved:
         """What became of a key, see `Fate`."""
-        place = parse_session_key(key)
+        place = parse_session_key(query.key)
         if place is not None:
             return self._fate_of_number(*place)
-        row = self._keys.get(key, self.time_us)
+        row = self._keys.get(query.key, self.time_us)
         if row is None:
             return Resolved(self.seq, Fate.ABSENT, 0, b"")
         record = self._tables.ledger.record(row.seq)
@@ -165,9 +165,7 @@ class Reader:
 
     def items(self, query: AskItems) -> Items:
         self._tables.write()
-        where, values = _range("sku", query.prefix)
-        if query.after is not None:
-            where, values = [*where, "sku > ?"], [*values, query.after]
+        where, values = _sku_range(query.prefix, query.after)
         rows = self._tables.database.execute(
             "SELECT sku, name, unit, scale, attributes, discontinued, version FROM items"
             f" WHERE {' AND '.join(where)} ORDER BY sku LIMIT ?",
@@ -181,7 +179,7 @@ class Reader:
     def level_list(self, query: AskLevelList) -> Levels:
         """At most `Limits.page_scan_rows` levels are looked at: a page may be short."""
         self._tables.write()
-        where, values = _range("sku", query.prefix)
+        where, values = _sku_range(query.prefix)
         if query.after is not None:
             where, values = [*where, "(sku, location) > (?, ?)"], [*values, *query.after]
         keep = ["i.sku IS NOT NULL", "p.name IS NOT NULL"]
@@ -235,7 +233,7 @@ class Reader:
         else:
             found = self._numbered(numbers, query)
         listed: list[ReservationRow] = []
-        room_bytes = self._limits.page_bytes
+        room_bytes, scanned_max = self._limits.page_bytes, self._limits.page_scan_rows
         for scanned, row in enumerate(found, 1):
             skus = [line[0] for line in row.lines]
             if (
@@ -245,13 +243,9 @@ class Reader:
             ):
                 listed.append(row)
                 room_bytes -= 100 + sum(4 * len(sku) + 20 for sku in skus)
-            if len(listed) == query.limit or room_bytes <= 0 or scanned == self._scanned:
+            if len(listed) == query.limit or room_bytes <= 0 or scanned == scanned_max:
                 return Reservations(self.seq, tuple(listed), row.id)
         return Reservations(self.seq, tuple(listed))
-
-    @property
-    def _scanned(self) -> int:
-        return self._limits.page_scan_rows
 
     def _scan_reservations(self, query: AskReservations) -> Iterator[ReservationRow]:
         order, beyond = ("DESC", "<") if query.newest_first else ("ASC", ">")
@@ -268,9 +262,9 @@ class Reader:
         """
         seqs = self._tables.database.execute(
             "SELECT seq FROM ledger_references WHERE reference = ? LIMIT ?",
-            (reference, self._scanned + 1),
+            (reference, self._limits.page_scan_rows + 1),
         ).fetchall()
-        if len(seqs) > self._scanned:
+        if len(seqs) > self._limits.page_scan_rows:
             return None
         return {
             effect.subject.id
@@ -304,9 +298,7 @@ class Reader:
 
     def low_stock(self, query: AskLowStock) -> LowStocks:
         self._tables.write()
-        where, values = _range("sku", query.prefix)
-        if query.after is not None:
-            where, values = [*where, "sku > ?"], [*values, query.after]
+        where, values = _sku_range(query.prefix, query.after)
         rows = self._tables.database.execute(
             "SELECT sku, reorder_point FROM thresholds"
             f" WHERE signals > 0 AND {' AND '.join(where)} ORDER BY sku LIMIT ?",
@@ -358,9 +350,6 @@ class Reader:
             tuple(sku for sku, item in items if item is not None and item.discontinued),
             tuple(name for name in query.locations if tables.find_place(name) is None),
         )
-
-    def resolve(self, query: AskResolve) -> Resolved:
-        return self.fate(query.key)
 
     def digest(self, query: AskDigest) -> DigestValue:
         self._tables.write()
@@ -417,12 +406,11 @@ def _level_bytes(row: LevelRow) -> int:
     return 4 * (len(row.sku) + len(row.location)) + 50
 
 
-def _range(column: str, prefix: str) -> tuple[list[str], list[object]]:
-    """SQL conditions, at least one, for the texts that begin with `prefix`."""
-    end = prefix_end(prefix)
-    if end is None:
-        return [f"{column} >= ?"], [prefix]
-    return [f"{column} >= ?", f"{column} < ?"], [prefix, end]
+def _sku_range(prefix: str, after: str | None = None) -> tuple[list[str], list[object]]:
+    """SQL conditions, at least one, for the skus that begin with `prefix` and follow `after`."""
+    bounds = {"sku >= ?": prefix, "sku < ?": prefix_end(prefix), "sku > ?": after}
+    where = [condition for condition, value in bounds.items() if value is not None]
+    return where, [bounds[condition] for condition in where]
 
 
 def prefix_end(prefix: str) -> str | None:
