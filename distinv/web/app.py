@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
 from functools import partial
 from time import perf_counter
@@ -28,11 +28,11 @@ from distinv.web.bodies import Upload, announces_body, read_body
 from distinv.web.cluster import cluster
 from distinv.web.conditions import answer_query, etag_of, for_command, for_query
 from distinv.web.files import IMPORTS_MAX, cut_short, export, import_file
-from distinv.web.guards import Headers, OwnRights, Room, check_same_origin, headers_of
+from distinv.web.guards import Headers, OwnRights, Room, check_same_origin, headers_of, open_route
 from distinv.web.idempotency import KeysInUse, key_as_sent, key_to_use, unquoted
 from distinv.web.metrics import WebMetrics
 from distinv.web.openapi import document
-from distinv.web.operations import OPERATIONS, WARNING_HEADER, Call, Operation, as_json
+from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Call, Operation, as_json
 from distinv.web.page.site import Site
 from distinv.web.problems import Refused, busy, problem, refusal
 from distinv.web.requests import Empty
@@ -46,7 +46,6 @@ _ADDED = cluster, export, import_file, watch
 
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 
-_NUMBERS = ("id", "seq")
 _DIGITS_MAX = 18
 _JSON = "application/json"
 
@@ -96,10 +95,10 @@ def make_app(
     # Routes are tried one after the other: commands without a name in their path come first.
     routes.sort(key=lambda route: "{" in route.path or route.methods != {"POST"})
     routes += [
-        _open_route("/openapi.json", _openapi),
-        _open_route("/healthz", _healthz),
-        _open_route("/readyz", partial(_readyz, client)),
-        _open_route("/metrics", partial(_metrics, metrics, own_rights)),
+        open_route("/openapi.json", _openapi),
+        open_route("/healthz", _healthz),
+        open_route("/readyz", partial(_readyz, client)),
+        open_route("/metrics", partial(_metrics, metrics, own_rights)),
     ]
     if stock is not None:
         routes += Site(stock, access, own_rights, keys, requests).routes()
@@ -115,9 +114,7 @@ def make_app(
 def _pattern(path: str) -> str:
     """A sku at the end may hold slashes."""
     last = path.rpartition("{")[2].removesuffix("}")
-    return (
-        path.removesuffix("}") + ":path}" if path.endswith("}") and last not in _NUMBERS else path
-    )
+    return path.removesuffix("}") + ":path}" if path.endswith("}") and last not in NUMBERS else path
 
 
 @frozen
@@ -228,10 +225,10 @@ async def _read(
     operation: Operation, request: Request, headers: Headers, client: InventoryClient
 ) -> tuple[Call, dict[str, Any]]:
     parts_of_path = {name: request.path_params[name] for name in operation.parts}
-    number = next((text for name, text in parts_of_path.items() if name in _NUMBERS), "0")
+    number = next((text for name, text in parts_of_path.items() if name in NUMBERS), "0")
     if not number.isdecimal() or len(number) > _DIGITS_MAX:
         raise Refused(404, "not_found", f"There is no number {number!r:.40}.")
-    names = [text for name, text in parts_of_path.items() if name not in _NUMBERS]
+    names = [text for name, text in parts_of_path.items() if name not in NUMBERS]
     if operation.method == "GET":
         conditions = for_query(headers)
     else:
@@ -301,18 +298,6 @@ _check_names = json.JSONDecoder(object_pairs_hook=_refuse_repeated).decode
 # --- what is no operation -------------------------------------------------------------------------
 
 
-def _open_route(path: str, answer: Callable[[Request], Awaitable[Response]]) -> Route:
-    """Return a route that needs no credential."""
-
-    async def endpoint(request: Request) -> Response:
-        try:
-            return answer_query(for_query(headers_of(request.scope)), await answer(request))
-        except Refused as refused:
-            return refusal(refused)
-
-    return Route(path, endpoint)
-
-
 async def _openapi(request: Request) -> JSONResponse:
     servers = [{"url": request.scope.get("root_path", "") or "/"}]
     return JSONResponse({**document(), "servers": servers})
@@ -320,7 +305,7 @@ async def _openapi(request: Request) -> JSONResponse:
 
 async def _metrics(metrics: WebMetrics, own_rights: OwnRights, request: Request) -> Response:
     own_rights.check_host(request.headers, or_address=True)  # Prometheus often uses addresses
-    return await metrics.answer(request)
+    return metrics.answer(request)
 
 
 async def _healthz(request: Request) -> Response:

@@ -6,9 +6,11 @@ from collections.abc import AsyncGenerator
 from pathlib import Path
 from shutil import rmtree
 from tempfile import mkdtemp
+from typing import Any
 
 import anyio
 import anyio.to_thread
+from msgspec.structs import asdict
 from starlette.responses import StreamingResponse
 
 from distinv.errors import DistinvError, InvalidRequest
@@ -16,7 +18,7 @@ from distinv.model import ImportReport
 from distinv.web.bodies import Upload
 from distinv.web.operations import Call, operation
 from distinv.web.problems import Refused
-from distinv.web.requests import ExportOptions, ImportOptions, export_kind, file_kind
+from distinv.web.requests import ExportOptions, ImportOptions
 
 IMPORTS_MAX = 8
 """At once. Each keeps its file on disk, and a worker thread busy with parsing."""
@@ -31,25 +33,14 @@ EXPORT_MEDIA = {
 @operation("POST", "/imports/{kind}")
 async def import_file(call: Call, query: ImportOptions, file: Upload) -> ImportReport:
     """Apply a file of items, receipts, orders …, or with `dry_run` say what it would change."""
-    kind = file_kind(call.name)
+    kind = _one_of(call.name, "items", "receive", "adjust", "set", "orders", "count")
     folder = Path(await anyio.to_thread.run_sync(mkdtemp))
     try:
         path = folder / f"file.{query.format or 'csv'}"
         await call.client.list_locations()  # store nothing until a server accepts the credential
         await _store(file, path)
         return await call.client.import_file(
-            path,
-            kind=kind,
-            format=query.format,
-            import_id=call.idempotency_key,
-            on_error=query.on_error,
-            dry_run=query.dry_run,
-            create=query.create,
-            in_units=query.in_units,
-            decimal=query.decimal,
-            encoding=query.encoding,
-            separator=query.separator,
-            count=query.count,
+            path, kind=kind, import_id=call.idempotency_key, **asdict(query)
         )
     except InvalidRequest as error:
         error.args = (str(error).replace(f"{folder}/", ""),)  # the caller knows no such folder
@@ -70,17 +61,11 @@ def cut_short(error: DistinvError) -> Refused:
 @operation("GET", "/exports/{what}", media="text/csv")
 async def export(call: Call, query: ExportOptions) -> str:
     """All stock (`levels`) or all `items`, as they are at one moment."""
-    what = export_kind(call.name)
+    what = _one_of(call.name, "levels", "items")
     folder = Path(await anyio.to_thread.run_sync(mkdtemp))
     path = folder / f"{what}.{query.format}"
     try:
-        await call.client.export(
-            path,
-            what=what,
-            format=query.format,
-            for_excel=query.for_excel,
-            separator=query.separator,
-        )
+        await call.client.export(path, what=what, **asdict(query))
     except BaseException:
         rmtree(folder)
         raise
@@ -92,6 +77,12 @@ async def export(call: Call, query: ExportOptions) -> str:
             "Content-Disposition": f'attachment; filename="{path.name}"',
         },
     )
+
+
+def _one_of(name: str, *known: str) -> Any:
+    if name not in known:
+        raise InvalidRequest(f"There is no {name!r:.40}: choose of {', '.join(known)}.")
+    return name
 
 
 async def _read(path: Path) -> AsyncGenerator[bytes, None]:

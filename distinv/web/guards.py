@@ -7,17 +7,21 @@ application, or from no page at all; and its Host has to be one that was named.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
 from attrs import frozen
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route
 from starlette.types import Scope
 
 from distinv.web.access import WHO
-from distinv.web.problems import Refused, busy
+from distinv.web.conditions import answer_query, for_query
+from distinv.web.problems import Refused, busy, refusal
 
 Headers = Mapping[str, str]
 
@@ -41,6 +45,18 @@ def headers_of(scope: Scope) -> Headers:
             values = [text for name, text in fields if name == listed.encode()]
             headers[listed] = b",".join(values).decode("latin-1")
     return headers
+
+
+def open_route(path: str, answer: Callable[[Request], Awaitable[Response]]) -> Route:
+    """Return a route that needs no credential."""
+
+    async def endpoint(request: Request) -> Response:
+        try:
+            return answer_query(for_query(headers_of(request.scope)), await answer(request))
+        except Refused as refused:
+            return refusal(refused)
+
+    return Route(path, endpoint)
 
 
 class Room:

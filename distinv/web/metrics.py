@@ -52,6 +52,6 @@ class WebMetrics(Collector):
             "distinv_client_retries", "Commands that were sent again.", self._access.retries()
         )
 
-    async def answer(self, request: Request) -> Response:
+    def answer(self, request: Request) -> Response:
         encode, media = choose_encoder(request.headers.get("accept", ""))
         return Response(encode(self._registry), media_type=media)

@@ -10,7 +10,7 @@ import msgspec
 from distinv import __version__
 from distinv.model import Change, Item, Level, Progress
 from distinv.web.files import EXPORT_MEDIA
-from distinv.web.operations import OPERATIONS, WARNING_HEADER, Operation
+from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Operation
 from distinv.web.schemas import Schemas
 from distinv.web.watching import EVENT_STREAM
 
@@ -50,7 +50,6 @@ _WARNING = {
     "description": "The default of `sellable` has put a closed location on sale.",
     "schema": {"type": "string"},
 }
-_NUMBERS = ("id", "seq")
 
 
 @cache
@@ -130,7 +129,7 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
 
 
 def _part(name: str) -> dict[str, Any]:
-    kind = {"type": "integer", "minimum": 1} if name in _NUMBERS else {"type": "string"}
+    kind = {"type": "integer", "minimum": 1} if name in NUMBERS else {"type": "string"}
     return {"name": name, "in": "path", "required": True, "schema": kind}
 
 

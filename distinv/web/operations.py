@@ -1,8 +1,8 @@
 """Every operation that HTTP offers: its place, what it takes and gives, and the method behind it.
 
 A function says by its annotations what it takes: `query`, `body`, or the bytes of a `file`.
-For a plain `command` they come from the signature in `calls`. Requests are decoded by these
-annotations, and the OpenAPI document is made from them.
+A plain `command` or `query` needs no function. Requests are decoded by these types, and the OpenAPI
+document is made from them.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from typing import Any, Literal, TypeVar, get_args, get_type_hints
 import msgspec
 from attrs import Factory, define, frozen
 
-from distinv.api import calls
+from distinv.api import asks, calls
 from distinv.api.asks import ReadOptions
 from distinv.api.backend import backend_of
 from distinv.api.calls import CommandOptions
@@ -27,18 +27,7 @@ from distinv.api.json_values import plain_error
 from distinv.api.locations import with_outcome
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError, InvalidRequest, StaleVersion
-from distinv.model import (
-    Count,
-    Digest,
-    Item,
-    LedgerEntry,
-    Level,
-    Location,
-    LowStock,
-    Page,
-    Receipt,
-    Reservation,
-)
+from distinv.model import Item, Level, Location, Page, Receipt
 from distinv.web.conditions import ANY, Conditions, Resource, send_if_met
 from distinv.web.idempotency import is_stored, quoted, unquoted
 from distinv.web.problems import Refused
@@ -71,6 +60,8 @@ T = TypeVar("T", bound=Run)
 V = TypeVar("V")
 
 WARNING_HEADER = "Distinv-Warning"
+NUMBERS = ("id", "seq")
+"""The parts of a path that are numbers."""
 
 
 @frozen
@@ -185,20 +176,45 @@ def command(
 
     `title` names the body's schema; by default it follows from the builder's name.
     """
-    name, has_part = builder.__name__, "{" in path
+    name = builder.__name__
 
     async def run(call: Call, body: Body) -> Any:
-        first = [call.name if "{sku}" in path else call.number] if has_part else []
-        arguments = arguments_of(name, body)
-        return await getattr(call.client, name)(
-            *first, **arguments, idempotency_key=call.idempotency_key
-        )
+        arguments = arguments_of(name, body) | {"idempotency_key": call.idempotency_key}
+        return await getattr(call.client, name)(*_in_path(call, path), **arguments)
 
+    body = body_of(builder, title or title_of(name), "{" in path)
+    operation(method, path, status=status)(_named_after(builder, run, "", body=body))
+
+
+def query(
+    path: str, builder: Callable[..., asks.Ask[Any]], kind: type[Question], summary: str = ""
+) -> None:
+    """Offer a query whose arguments are the fields of `kind`, but for a first one in the path.
+
+    `summary` is for the OpenAPI document; by default it comes from the builder's docstring.
+    """
+
+    async def run(call: Call, query: Question) -> Any:
+        arguments = msgspec.structs.asdict(query)
+        for name, read in (("since", _seq_or_time), ("after", cursor)):
+            if name in arguments:
+                arguments[name] = read(arguments[name])
+        return await getattr(call.client, builder.__name__)(*_in_path(call, path), **arguments)
+
+    operation("GET", path)(_named_after(builder, run, summary, query=kind))
+
+
+def _in_path(call: Call, path: str) -> list[str | int]:
+    return [call.name if "{sku}" in path else call.number] if "{" in path else []
+
+
+def _named_after(builder: Callable[..., Any], run: T, summary: str, **takes: type) -> T:
+    """Give `run` the name, docstring and annotations that `operation` reads."""
     (result,) = get_args(get_type_hints(builder)["return"])
-    body = body_of(builder, title or title_of(name), has_part)
-    run.__name__, run.__doc__ = name, (builder.__doc__ or "").partition(" Raises ")[0]
-    run.__annotations__ = {"body": body, "return": result}
-    operation(method, path, status=status)(run)
+    run.__name__ = builder.__name__
+    run.__doc__ = summary or (builder.__doc__ or "").partition(" Raises ")[0]
+    run.__annotations__ = {**takes, "return": result}
+    return run
 
 
 def reads(query: Question) -> ReadOptions:
@@ -218,6 +234,16 @@ def cursor(text: str | None) -> Any:
     return tuple(found) if isinstance(found, list) else found
 
 
+def _seq_or_time(text: str | None) -> int | datetime | None:
+    """Raises InvalidRequest."""
+    if text is None or (text.isdecimal() and len(text) < 19):
+        return None if text is None else int(text)
+    try:
+        return datetime.fromisoformat(text)
+    except ValueError:
+        raise InvalidRequest("`since` is a seq, or a time such as 2027-01-31T18:00Z.") from None
+
+
 def shown_cursor(after: Any) -> str | None:
     if after is None:
         return None
@@ -227,17 +253,8 @@ def shown_cursor(after: Any) -> str | None:
 # --- catalogue ------------------------------------------------------------------------------------
 
 
-@operation("GET", "/items")
-async def list_items(call: Call, query: Listing) -> Page[Item]:
-    """Items by sku."""
-    after = cursor(query.after)
-    return await call.client.list_items(query.prefix, after, query.limit, **reads(query))
-
-
-@operation("GET", "/items/{sku}")
-async def get_item(call: Call, query: Question) -> Item:
-    """The catalogue entry of a sku."""
-    return await call.client.get_item(call.name, **reads(query))
+query("/items", asks.list_items, Listing, "Items by sku.")
+query("/items/{sku}", asks.get_item, Question, "The catalogue entry of a sku.")
 
 
 @operation("PUT", "/items/{sku}", compares=True)
@@ -247,13 +264,9 @@ async def put_item(call: Call, body: ItemChange) -> Item:
         partial(call.client.get_item, call.name),
         lambda version: call.client.put_item(
             call.name,
-            name=body.name,
-            unit=body.unit,
-            scale=body.scale,
-            attributes=body.attributes,
-            discontinued=body.discontinued,
             if_version=version,
-            **call.about(body),
+            idempotency_key=call.idempotency_key,
+            **msgspec.structs.asdict(body),
         ),
     )
 
@@ -270,19 +283,8 @@ async def delete_item(call: Call) -> Receipt:
 
 
 command("PUT", "/reorder-points/{sku}", calls.set_thresholds, title="Thresholds")
-
-
-@operation("GET", "/low-stock")
-async def list_low_stock(call: Call, query: Listing) -> Page[LowStock]:
-    """Items at or below their reorder point."""
-    after = cursor(query.after)
-    return await call.client.list_low_stock(query.prefix, after, query.limit, **reads(query))
-
-
-@operation("GET", "/locations")
-async def list_locations(call: Call, query: Question) -> tuple[Location, ...]:
-    """All locations."""
-    return await call.client.list_locations(**reads(query))
+query("/low-stock", asks.list_low_stock, Listing, "Items at or below their reorder point.")
+query("/locations", asks.list_locations, Question, "All locations.")
 
 
 @operation("PUT", "/locations/{name}", compares=True)
@@ -319,23 +321,8 @@ async def _find_location(call: Call) -> Location | None:
 # --- stock ----------------------------------------------------------------------------------------
 
 
-@operation("GET", "/levels")
-async def list_levels(call: Call, query: LevelListing) -> Page[Level]:
-    """Stock by sku and location."""
-    return await call.client.list_levels(
-        query.prefix,
-        query.location,
-        query.below,
-        cursor(query.after),
-        query.limit,
-        **reads(query),
-    )
-
-
-@operation("GET", "/levels/{sku}")
-async def level(call: Call, query: Place) -> Level:
-    """The stock of one sku at one location."""
-    return await call.client.level(call.name, query.location, **reads(query))
+query("/levels", asks.list_levels, LevelListing, "Stock by sku and location.")
+query("/levels/{sku}", asks.level, Place)
 
 
 @operation("PUT", "/levels/{sku}", compares=True)
@@ -407,26 +394,13 @@ command("POST", "/reservations/{id}/extend", calls.extend)
 command("POST", "/reservations/{id}/commit", calls.commit)
 command("POST", "/reservations/{id}/release", calls.release)
 command("POST", "/reservations/{id}/fulfill", calls.fulfill)
-
-
-@operation("GET", "/reservations")
-async def list_reservations(call: Call, query: ReservationListing) -> Page[Reservation]:
-    """Reservations in the order in which they were made."""
-    return await call.client.list_reservations(
-        query.state,
-        sku=query.sku,
-        reference=query.reference,
-        after=cursor(query.after),
-        limit=query.limit,
-        newest_first=query.newest_first,
-        **reads(query),
-    )
-
-
-@operation("GET", "/reservations/{id}")
-async def get_reservation(call: Call, query: Question) -> Reservation:
-    """A reservation as it is now, or as it ended."""
-    return await call.client.get_reservation(call.number, **reads(query))
+query(
+    "/reservations",
+    asks.list_reservations,
+    ReservationListing,
+    "Reservations in the order in which they were made.",
+)
+query("/reservations/{id}", asks.get_reservation, Question)
 
 
 # --- stocktakes -----------------------------------------------------------------------------------
@@ -436,52 +410,15 @@ command("POST", "/counts", calls.open_count, status=201, title="CountPlace")
 command("POST", "/counts/{id}/record", calls.record_count, title="Counted")
 command("POST", "/counts/{id}/apply", calls.apply_count)
 command("POST", "/counts/{id}/discard", calls.discard_count)
-
-
-@operation("GET", "/counts")
-async def list_counts(call: Call, query: Numbered) -> Page[Count]:
-    """Stocktakes in the order in which they were opened, without their lines."""
-    return await call.client.list_counts(cursor(query.after), query.limit, **reads(query))
-
-
-@operation("GET", "/counts/{id}")
-async def get_count(call: Call, query: Question) -> Count:
-    """A stocktake with all its lines."""
-    return await call.client.get_count(call.number, **reads(query))
+query("/counts", asks.list_counts, Numbered)
+query("/counts/{id}", asks.get_count, Question)
 
 
 # --- looking back ---------------------------------------------------------------------------------
 
 
-@operation("GET", "/ledger")
-async def ledger(call: Call, query: LedgerListing) -> Page[LedgerEntry]:
-    """What happened, by seq."""
-    return await call.client.ledger(
-        sku=query.sku,
-        location=query.location,
-        reference=query.reference,
-        since=_seq_or_time(query.since),
-        after=cursor(query.after),
-        limit=query.limit,
-        newest_first=query.newest_first,
-        **reads(query),
-    )
-
-
-@operation("GET", "/digest")
-async def digest(call: Call, query: Question) -> Digest:
-    """The fingerprint of all stock."""
-    return await call.client.digest(**reads(query))
-
-
-def _seq_or_time(text: str | None) -> int | datetime | None:
-    """Raises InvalidRequest."""
-    if text is None or (text.isdecimal() and len(text) < 19):
-        return None if text is None else int(text)
-    try:
-        return datetime.fromisoformat(text)
-    except ValueError:
-        raise InvalidRequest("`since` is a seq, or a time such as 2027-01-31T18:00Z.") from None
+query("/ledger", asks.ledger, LedgerListing, "What happened, by seq.")
+query("/digest", asks.digest, Question, "The fingerprint of all stock.")
 
 
 @frozen

@@ -7,11 +7,7 @@ from urllib.parse import quote
 
 from starlette.responses import JSONResponse
 
-from distinv.errors import (
-    DistinvError,
-    OutcomeUnknown,
-    StaleVersion,
-)
+from distinv.errors import DistinvError, OutcomeUnknown, StaleVersion
 from distinv.http_errors import RETRY_AFTER_S, make_problem, problem_of
 
 _WORDS = {

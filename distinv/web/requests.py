@@ -27,7 +27,6 @@ from typing import (
 import msgspec
 
 from distinv.api import calls
-from distinv.errors import InvalidRequest
 from distinv.model import MAIN, AttributeValue, Count, Line, Read, Reservation, ReservationState
 
 
@@ -249,28 +248,6 @@ class Watching(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
 
 
 # --- files ----------------------------------------------------------------------------------------
-
-FileKind: TypeAlias = Literal["items", "receive", "adjust", "set", "orders", "count"]
-ExportKind: TypeAlias = Literal["levels", "items"]
-
-
-def file_kind(name: str) -> FileKind:
-    """Raises InvalidRequest."""
-    kind: FileKind = _one_of(FileKind, name)
-    return kind
-
-
-def export_kind(name: str) -> ExportKind:
-    """Raises InvalidRequest."""
-    kind: ExportKind = _one_of(ExportKind, name)
-    return kind
-
-
-def _one_of(kinds: object, name: str) -> Any:
-    known = get_args(kinds)
-    if name not in known:
-        raise InvalidRequest(f"There is no {name!r:.40}: choose of {', '.join(known)}.")
-    return name
 
 
 class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):

@@ -59,7 +59,7 @@ class Schemas:
             raise TypeError(f"Two schemas are named {kind.__name__}: give one another title.")
         if kind.__name__ not in self.components:
             self.components[kind.__name__] = {}  # it may refer to itself
-            made = self._struct(kind) if issubclass(kind, msgspec.Struct) else self._answer(kind)
+            made = self.inline(kind) if issubclass(kind, msgspec.Struct) else self._answer(kind)
             self.components[kind.__name__] = made
         return {"$ref": f"#/components/schemas/{kind.__name__}"}
 
@@ -74,11 +74,7 @@ class Schemas:
         return {"type": "object", "properties": properties, "required": list(properties)}
 
     def inline(self, kind: type[msgspec.Struct]) -> dict[str, Any]:
-        """What stands behind the question mark is no object of its own."""
-        return self._struct(kind)
-
-    def _struct(self, kind: type[msgspec.Struct]) -> dict[str, Any]:
-        """What a request holds: anything else is refused."""
+        """The schema of a body or a query string itself, not a reference to it."""
         fields = msgspec.structs.fields(kind)
         config = kind.__struct_config__
         tags = [] if config.tag_field is None else [config.tag_field]

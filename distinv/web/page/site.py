@@ -26,12 +26,12 @@ from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unava
 from distinv.web.access import Access
 from distinv.web.bodies import read_body
 from distinv.web.conditions import answer_query, for_command, for_query
-from distinv.web.guards import OwnRights, Room, check_same_origin, headers_of
+from distinv.web.guards import OwnRights, Room, check_same_origin, open_route
 from distinv.web.idempotency import KeysInUse
 from distinv.web.page import articles, stocktakes
 from distinv.web.page.language import LANGUAGES
 from distinv.web.page.visit import CREDENTIAL_COOKIE, LANGUAGE_COOKIE, Visit
-from distinv.web.problems import Refused, refusal
+from distinv.web.problems import Refused
 
 View = Callable[[Visit], Awaitable[Response]]
 
@@ -71,7 +71,7 @@ class Site:
         views += [("POST", "/ui/sign-in", self._sign_in), ("POST", "/ui/sign-out", _sign_out)]
         return [
             *[Route(path, partial(self._serve, view), methods=[how]) for how, path, view in views],
-            *[Route(f"/ui/{name}", partial(_static, name)) for name in _STATIC],
+            *[open_route(f"/ui/{name}", partial(_static, name)) for name in _STATIC],
         ]
 
     async def _serve(self, view: View, request: Request) -> Response:
@@ -180,8 +180,4 @@ async def _read_form(request: Request) -> dict[str, str]:
 
 async def _static(name: str, request: Request) -> Response:
     content = (files(__package__) / "static" / name).read_bytes()
-    response = Response(content, headers={"Cache-Control": "max-age=300"}, media_type=_STATIC[name])
-    try:
-        return answer_query(for_query(headers_of(request.scope)), response)
-    except Refused as refused:
-        return refusal(refused)
+    return Response(content, headers={"Cache-Control": "max-age=300"}, media_type=_STATIC[name])
