@@ -7,7 +7,7 @@ import unicodedata
 from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 
-from attrs import evolve, frozen
+from attrs import Factory, evolve, frozen
 
 from distinv.errors import InvalidRequest
 from distinv.files.systems import SYSTEMS, System
@@ -170,11 +170,11 @@ class Wanted:
 class Columns:
     """Where in a row stands what. The numbers count cells from 0."""
 
-    cells: Mapping[str, tuple[int, ...]]
+    cells: Mapping[str, tuple[int, ...]] = Factory(dict)
     """By column; the first cell with a value counts."""
-    by_location: Mapping[str, tuple[int, ...]]
+    by_location: Mapping[str, tuple[int, ...]] = Factory(dict)
     """By location, when each has its own."""
-    unused: tuple[int, ...]
+    unused: tuple[int, ...] = ()
     system: System | None = None
     other_codes: str = ""
     """The heading of another column that may be the code."""
@@ -182,10 +182,6 @@ class Columns:
     """Lines about one level are parts of it."""
     guesses_locations: bool = False
     """The heading of its locations may be that of shelves."""
-
-    @staticmethod
-    def none() -> Columns:
-        return Columns({}, {}, ())
 
     def serves(self, wanted: Wanted) -> bool:
         found = set(self.cells) | ({"on_hand"} if self.by_location else set())

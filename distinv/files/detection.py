@@ -9,18 +9,10 @@ from itertools import islice
 from pathlib import Path
 
 from distinv.errors import InvalidRequest
-from distinv.files.cells import (
-    COLUMNS_MAX,
-    SEPARATORS,
-    Rows,
-    check_separator,
-    csv_rows,
-    json_rows,
-)
+from distinv.files.cells import COLUMNS_MAX, SEPARATORS, Rows, check_separator, csv_rows, json_rows
 from distinv.files.columns import BESIDE_SCANS, Columns, Wanted, heading_of, other_use
 from distinv.files.encodings import Content, look_at
 from distinv.files.exporting import COLUMNS, FOR_PEOPLE
-from distinv.files.notation import Marks
 from distinv.files.table import ReadingOptions, Table
 from distinv.files.workbook import sheets
 
@@ -49,24 +41,22 @@ def open_table(
     """
     content = look_at(path, purpose, options.encoding)
     format = _format_of(path, content, options.format)
-    notes = [content.note] if content.note else []
-    marks = Marks(options.decimal)
     if format == "json":
-        table = Table(
-            wanted, options, locations, marks, json_rows(path, content.encoding), [], Columns.none()
-        )
+        table = Table(wanted, options, locations, json_rows(path, content.encoding))
         table.is_json = table.is_exact = True
     else:
         ways = _ways(path, content, options)
-        table = _with_headings(
-            ways, wanted, options, locations, marks, encoding=content.encoding
-        ) or _without_headings(ways, wanted, options, locations, marks)
-    table.digest = hashlib.sha256(f"{content.digest} {table.sheet}".encode()).hexdigest()[:16]
-    if not table.sheet:
-        table.digest = content.digest[:16]
+        headed = _with_headings(ways, wanted, options, locations, content.encoding)
+        table = headed or _without_headings(ways, wanted, options, locations)
+    table.digest = content.digest[:16]
+    if table.sheet:
+        table.digest = hashlib.sha256(f"{content.digest} {table.sheet}".encode()).hexdigest()[:16]
+    if content.note:
+        table.notes.append(content.note)
     if table.columns.system is not None:
-        notes.append(f"read as {table.columns.system.name}")
-    table.notes = [*notes, *table.notes]
+        table.notes.append(f"read as {table.columns.system.name}")
+    if table.has_scans:
+        table.notes.append("each line is a scanned code, and counts as one")
     return table
 
 
@@ -111,8 +101,6 @@ def _with_headings(
     wanted: Wanted,
     options: ReadingOptions,
     locations: Sequence[str],
-    marks: Marks,
-    *,
     encoding: str,
 ) -> Table | None:
     """The table below the row of headings that says the most; None when no row is one."""
@@ -134,7 +122,7 @@ def _with_headings(
                     f"Line {row.line} has {len(headings)} cells: at most {COLUMNS_MAX} columns "
                     "are read."
                 )
-            table = Table(wanted, options, locations, marks, rows, headings, Columns.none())
+            table = Table(wanted, options, locations, rows, headings)
             try:
                 table.columns = columns = table.find_columns(headings)
             except InvalidRequest as error:
@@ -144,7 +132,6 @@ def _with_headings(
             if not columns.serves(wanted):
                 if scans is None and wanted.amount and _are_scans(headings, columns):
                     scans, table.heading_line, table.has_scans = table, row.line, True
-                    table.notes = [_SCANS]
                 continue
             serving[name] = None
             if found > most:
@@ -174,11 +161,7 @@ def _with_headings(
 
 
 def _without_headings(
-    ways: Mapping[str, Rows],
-    wanted: Wanted,
-    options: ReadingOptions,
-    locations: Sequence[str],
-    marks: Marks,
+    ways: Mapping[str, Rows], wanted: Wanted, options: ReadingOptions, locations: Sequence[str]
 ) -> Table:
     """A table of which the user says the columns, or of scanned codes. Raises InvalidRequest."""
     first = {name: next(rows(0, 0), None) for name, rows in ways.items()}
@@ -201,19 +184,11 @@ def _without_headings(
         )
     named = {name: (at,) for at, name in enumerate(listed) if name}
     unused = tuple([at for at, name in enumerate(listed) if not name])
-    table = Table(
-        *(wanted, options, locations, marks, ways[widest]),
-        [name or f"column {number}" for number, name in enumerate(listed, 1)],
-        Columns(named, {}, unused),
-    )
+    headings = [name or f"column {number}" for number, name in enumerate(listed, 1)]
+    table = Table(wanted, options, locations, ways[widest], headings, Columns(named, {}, unused))
     table.has_scans = wanted.amount != "" and wanted.amount not in listed
     table.is_listed = not table.has_scans
-    if table.has_scans:
-        table.notes = [_SCANS]
     return table
-
-
-_SCANS = "each line is a scanned code, and counts as one"
 
 
 def _are_scans(headings: Sequence[str], columns: Columns) -> bool:

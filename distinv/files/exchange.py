@@ -18,18 +18,21 @@ from distinv.errors import (
     ItemDiscontinued,
     NotFound,
     OutcomeUnknown,
+    PermissionDenied,
     Rejected,
     TooManyLines,
     Unavailable,
 )
+from distinv.files.detection import check_options, open_table
 from distinv.files.exporting import ConsistentExport
 from distinv.files.import_rows import kind_of
-from distinv.files.importing import Batch, Import, open_import
+from distinv.files.importing import Batch, Import
 from distinv.files.table import ReadingOptions
+from distinv.inventory.protocol.commands import check_key
 from distinv.inventory.protocol.compatibility import effects_of
 from distinv.inventory.protocol.outcomes import ItemRow
-from distinv.inventory.protocol.rules import LIMITS
-from distinv.model import Count, ImportReport, Location
+from distinv.inventory.protocol.rules import LIMITS, is_text
+from distinv.model import Count, ImportReport, Location, Page
 
 T = TypeVar("T")
 
@@ -40,6 +43,8 @@ UNDER_WAY = 4
 """Batches that are sent before the first is answered: one is on its way, one is applied."""
 TRIES = 6
 """Of one batch, each as long as a call may take: an election is over long before."""
+IMPORT_ID_CHARS = 100
+"""With the number of a batch it is an idempotency key."""
 
 ShowProgress = Callable[[int, int], object]
 
@@ -69,24 +74,34 @@ async def import_file(
             "correct the file."
         )
     stocktake = None if count is None else await backend.ask(asks.get_count(count))
-    job = open_import(
-        path,
-        kind_of(kind, stocktake),
-        options,
+    file_kind = kind_of(kind, stocktake)
+    check_options(options)
+    if backend.claims is not None and not backend.claims.may(file_kind.right):
+        raise PermissionDenied(backend.claims.lacks(file_kind.right))
+    if import_id is not None and not is_text(import_id, IMPORT_ID_CHARS, 1):
+        raise InvalidRequest(f"An import_id is text of 1 to {IMPORT_ID_CHARS} characters.")
+    check_key(f"{import_id}:1")  # each of its keys is as good as this one
+    path, show = Path(path), progress or (lambda done, of: None)
+    if refused_to is not None:
+        _check_target(Path(refused_to), path)
+    locations = await backend.ask(asks.list_locations())
+    purpose = kind if stocktake is None else f"count {stocktake.id}"
+    table = await backend.run_blocking(
+        partial(open_table, path, file_kind.wanted, purpose, options, [at.name for at in locations])
+    )
+    job = Import(
+        table,
+        file_kind,
         import_id=import_id,
         in_units=in_units,
         keeps_problems=refused_to is not None,
         claims=backend.claims,
     )
-    show = progress or (lambda done, of: None)
-    if refused_to is not None:
-        _check_target(Path(refused_to), Path(path))
     with closing(job):
-        locations = await backend.ask(asks.list_locations())
-        steps = job.read(locations)
+        steps = job.first_pass.run()
         while await backend.run_blocking(partial(_goes_on, steps)):
-            show(0, job.lines)
-        show(0, job.lines)
+            show(0, job.first_pass.lines)
+        show(0, job.first_pass.lines)
         strict = dry_run or on_error == "stop"
         await _look_ahead(backend, job, locations, stocktake, strict=strict, dry_run=dry_run)
         largest = await backend.run_blocking(job.preview.largest)
@@ -175,7 +190,7 @@ async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool
         batch = ready.popleft()
         if len(under_way) == most:
             await _settle(backend, job, *under_way.popleft(), skip=skip)
-            show(job.tally.settled, job.lines)
+            show(job.tally.settled, job.first_pass.lines)
         if job.is_other or (job.tally.refused and not skip):
             break
         if not has_begun and batch.number > 1:
@@ -189,7 +204,7 @@ async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool
         under_way.append((batch, await backend.begin(job.command(batch), None)))
     while under_way:
         await _settle(backend, job, *under_way.popleft(), skip=skip)
-        show(job.tally.settled, job.lines)
+        show(job.tally.settled, job.first_pass.lines)
 
 
 async def _use_up(backend: Backend, job: Import, number: int) -> None:
@@ -251,25 +266,25 @@ def _parts(names: Sequence[T], most: int = LIMITS.lines_per_command) -> Iterator
 async def read_into(export: ConsistentExport, backend: Backend) -> int:
     """Add one consistent cut of an inventory; returns its seq."""
     export.first_seq = None
-    after = None
-    while export.needs_items:  # first, so that the history brings them to the same moment
-        items = await backend.ask(asks.list_items(after=after, limit=PAGE_ROWS))
-        export.describe(items, items.as_of)
-        after = items.next
-        if after is None:
-            break
-    while True:
-        if export.what == "levels":
-            page: Any = await backend.ask(asks.list_levels(after=after, limit=PAGE_ROWS))
-        else:
-            page = await backend.ask(asks.list_items(after=after, limit=PAGE_ROWS))
-        export.add(page, page.as_of)
-        after = page.next
-        if after is None:
-            break
-    place, last = (export.first_seq or 0, 0), page.as_of
+    if export.needs_items:  # first, so that the history brings them to the same moment
+        await _read_pages(backend, asks.list_items, export.describe)
+    listing = asks.list_levels if export.what == "levels" else asks.list_items
+    last = await _read_pages(backend, listing, export.add)
+    place = export.first_seq or 0, 0
     while place[0] < last:
         history = await backend.ask(asks.history(place, PAGE_ROWS))
         export.correct(row for row in history.rows if row.seq <= last)
         place = history.end
-    return int(last)
+    return last
+
+
+async def _read_pages(
+    backend: Backend, listing: Callable[..., asks.Ask[Any]], add: Callable[[Any, int], None]
+) -> int:
+    """Call `add` with each page and its seq; returns the last seq."""
+    after = None
+    while True:
+        page: Page[Any] = await backend.ask(listing(after=after, limit=PAGE_ROWS))
+        add(page, page.as_of)
+        if (after := page.next) is None:
+            return page.as_of

@@ -312,6 +312,8 @@ class FileKind:
     """What a kind of file needs, may have, and means."""
 
     name: ImportKind
+    right: str
+    """What a credential needs to import it."""
     wanted: Wanted
     read: Callable[[Row], ImportRow]
     """Raises NothingToDo, InvalidRequest and its subclasses."""
@@ -329,6 +331,7 @@ _CHANGE = ("location", "unit", *_ABOUT)
 FILE_KINDS = (
     FileKind(
         "items",
+        "catalogue",
         Wanted(("sku",), ("name", "unit", "scale", "attributes", "discontinued"), "stock"),
         _read_item,
         check_level,
@@ -337,6 +340,7 @@ FILE_KINDS = (
     ),
     FileKind(
         "receive",
+        "receive",
         Wanted(("sku", "quantity"), _CHANGE, "changes"),
         _reader_of("quantity"),
         _not_zero(_check_received),
@@ -344,6 +348,7 @@ FILE_KINDS = (
     ),
     FileKind(
         "adjust",
+        "count",
         Wanted(("sku", "quantity"), _CHANGE, "changes"),
         _reader_of("quantity"),
         _not_zero(check_delta),
@@ -351,6 +356,7 @@ FILE_KINDS = (
     ),
     FileKind(
         "set",
+        "count",
         Wanted(("sku", "on_hand"), _CHANGE, "stock"),
         _reader_of("on_hand"),
         _check_on_hand,
@@ -359,6 +365,7 @@ FILE_KINDS = (
     ),
     FileKind(
         "orders",
+        "sell",
         Wanted(
             ("reference", "sku", "quantity"),
             ("location", "unit", "reason", "note", "status", "cancelled"),
@@ -377,6 +384,7 @@ def kind_of(name: str, count: Count | None) -> FileKind:
         raise InvalidRequest("kind='count' and count=, the stocktake, go together.")
     if count is not None:
         return FileKind(
+            "count",
             "count",
             Wanted(("sku", "on_hand"), ("location", "unit"), "stock"),
             _reader_of("on_hand", location=count.location, only=True),

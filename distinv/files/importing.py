@@ -9,7 +9,6 @@ stays left out.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from itertools import groupby
 from pathlib import Path
@@ -32,28 +31,22 @@ from distinv.errors import (
     UnknownItem,
     UnknownLocation,
 )
-from distinv.files.allowed import check_kind, forbidden
-from distinv.files.detection import check_options, open_table
 from distinv.files.first_pass import FirstPass
-from distinv.files.import_rows import (
-    FileKind,
-    ImportRow,
-    NothingToDo,
-)
+from distinv.files.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.names import Names, Problem
 from distinv.files.notation import is_total
 from distinv.files.preview import Key, Preview, key_of
 from distinv.files.refused_file import write_refused
 from distinv.files.spool import Spool
-from distinv.files.table import ReadingOptions
+from distinv.files.table import Table
 from distinv.files.tally import ERRORS_KEPT, Tally
 from distinv.files.units import Units
-from distinv.inventory.protocol.commands import NOTHING, About, Command, PutItem, check_key
+from distinv.inventory.protocol.commands import NOTHING, About, Command, PutItem
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.history import Effect, KeyUse
 from distinv.inventory.protocol.outcomes import Accepted, CountRow
 from distinv.inventory.protocol.queries import Unknown
-from distinv.inventory.protocol.rules import LIMITS, is_text
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import ImportReport, LevelChange, Location, Shortage
 
 BATCH_ROWS = 500
@@ -62,8 +55,6 @@ BATCH_BYTES = 256 << 10
 """Far below what a command may have."""
 PART_ROWS = 5_000
 """Rows that are looked at before others may have their turn."""
-IMPORT_ID_CHARS = 100
-"""With the number of a batch it is an idempotency key."""
 
 
 @frozen
@@ -90,31 +81,32 @@ class Import:
 
     def __init__(
         self,
-        path: Path,
+        table: Table,
         kind: FileKind,
-        options: ReadingOptions,
         *,
-        import_id: str = "",
-        in_units: bool | None = None,
-        keeps_problems: bool = False,
-        claims: Claims | None = None,
+        import_id: str | None,
+        in_units: bool | None,
+        keeps_problems: bool,
+        claims: Claims | None,
     ) -> None:
         """`keeps_problems`: see `Tally`. `claims`: of the credential by which it is sent."""
         self._claims = claims
         self.kind = kind
-        self.import_id = import_id
+        # A count is true whenever it is taken; a delivery must not come twice.
+        self.has_keys = import_id is not None or kind.name != "set"
+        """Each batch takes effect once; else it may be sent again, and says the same."""
+        self.import_id = import_id or (table.digest if self.has_keys else token_hex(8))
         self.tally = Tally(keeps_problems=keeps_problems)
-        self._path = path
-        self._options = options
+        self._table = table
         self._in_units = in_units
         self._spool = Spool()
-        self._first: FirstPass | None = None
-        self._names = Names((), (), ())
-        self._units: Units | None = None
+        self.first_pass = FirstPass(table, kind, self.tally, self._spool)
+        self._names: Names
+        """Set by `names`."""
+        self._units: Units
+        """Set by `judge`."""
         self.preview = Preview(kind.name, rehearses=False)
         self.has_preview = False
-        self.has_keys = True
-        """Each batch takes effect once; else it may be sent again, and says the same."""
         self.again = False
         """An earlier run has applied a part, maybe of what is gone since."""
         self.is_other = False
@@ -124,41 +116,24 @@ class Import:
     def close(self) -> None:
         self._spool.close()
 
-    def read(self, locations: Sequence[Location]) -> Iterator[None]:
-        """Read all of it; pauses now and then. Raises InvalidRequest: see `FirstPass`."""
-        purpose = self.kind.name if self.kind.count is None else f"count {self.kind.count}"
-        table = open_table(
-            self._path, self.kind.wanted, purpose, self._options, [each.name for each in locations]
-        )
-        # A count is true whenever it is taken; a delivery must not come twice.
-        self.has_keys = bool(self.import_id) or self.kind.name != "set"
-        self.import_id = self.import_id or (table.digest if self.has_keys else token_hex(8))
-        self._first = FirstPass(table, self.kind, self.tally, self._spool)
-        yield from self._first.run()
-
-    @property
-    def lines(self) -> int:
-        """How many it has, as far as it was read."""
-        return 0 if self._first is None else self._first.lines
-
     # --- judging --------------------------------------------------------------------------------
 
     def names(self, existing: Sequence[Location]) -> Names:
         """The items and locations that it names, to be compared with what there is."""
-        assert self._first is not None
-        skus = dict.fromkeys(sku for lines in self._first.named.values() for sku in lines)
-        places = [name for name in self._first.named if name]
-        self._first.named.clear()  # it may be large
+        skus = dict.fromkeys(sku for lines in self.first_pass.named.values() for sku in lines)
+        places = [name for name in self.first_pass.named if name]
+        self.first_pass.named.clear()  # it may be large
         creates = self.kind.name in ("items", "set")
-        self._names = Names(skus, places, existing, creates=creates, create=self._options.create)
+        self._names = Names(
+            skus, places, existing, creates=creates, create=self._table.options.create
+        )
         return self._names
 
     def judge(self, counted: Container[str], *, rehearses: bool) -> None:
         """Note which lines have names or numbers that are wrong; only the numbers when it runs
         `again`. `counted`: the items that their stocktake has already.
         """
-        assert self._first is not None
-        table, names = self._first.table, self._names
+        table, names = self._table, self._names
         self._units = Units(table.marks, names.items, self._in_units, is_plain=table.is_plain)
         self._units.look(self._spool)
         self.has_preview = self.kind.name not in ("items", "count") and not self.again
@@ -171,7 +146,7 @@ class Import:
         if self.again:
             items, places = {sku: text for sku, text in items.items() if is_total(sku)}, {}
         if self._claims is not None:
-            more_items, more_places = forbidden(names, self.kind.name, self._claims)
+            more_items, more_places = names.forbidden(self._claims)
             items, places = {**items, **more_items}, {**places, **more_places}
         if items or places:
             self._judge_names(items, places)
@@ -316,7 +291,6 @@ class Import:
         behind them have to be the same.
         """
         units, same = self._units, self._names.same
-        assert units is not None
         for row in self._spool:
             if row.sku in same:
                 row = _renamed(row, same[row.sku])
@@ -336,10 +310,11 @@ class Import:
     def done(self, batch: Batch, outcome: Accepted) -> None:
         """It is applied, now or in an earlier run."""
         self._seq = max(self._seq, outcome.seq)
+        lines = self.tally.count({row.line for row in batch.rows})
         if outcome.replayed:
-            self.tally.replayed += self.tally.count({row.line for row in batch.rows})
+            self.tally.replayed += lines
         else:
-            self.tally.applied += self.tally.count({row.line for row in batch.rows})
+            self.tally.applied += lines
 
     def refuse_unknown(self, unknown: Unknown, rows: Iterable[ImportRow]) -> None:
         """Somebody has removed or ended what these rows name."""
@@ -395,11 +370,10 @@ class Import:
             self.tally.replayed += self.tally.count({row.line for row in sent})
 
     def report(self, changes: Sequence[LevelChange], *, dry_run: bool) -> ImportReport:
-        assert self._first is not None
         new = self._new()
         return ImportReport(
             self.import_id,
-            self.lines,
+            self.first_pass.lines,
             self.tally.applied,
             self.tally.replayed,
             self.tally.count(self.tally.refused),
@@ -408,7 +382,7 @@ class Import:
             dry_run,
             without_effect=self.tally.count(self.tally.idle),
             notes=tuple(self._told()),
-            unused_columns=self._first.table.unused,
+            unused_columns=self._table.unused,
             new_item_count=len(new),
             new_items=tuple(new[:ERRORS_KEPT]),
             new_locations=tuple(self.locations_to_create()),
@@ -424,18 +398,15 @@ class Import:
         return [sku for sku in self._names.new if sku in used]
 
     def _told(self) -> Iterator[str]:
-        assert self._first is not None
-        yield from self._first.table.notes
-        yield from self._first.notes
-        if self._units is not None and self._units.note:
+        yield from self._table.notes
+        yield from self.first_pass.notes
+        if self._units.note:
             yield self._units.note
         yield from self.tally.notes()
 
     def write_refused(self, path: Path) -> None:
         """The lines that were left out, as a file to correct and to import. Raises StorageError."""
-        assert self._first is not None
-        in_units = self._units is not None and self._units.in_units is True
-        write_refused(path, self._first.table, self.tally.refused, in_units=in_units)
+        write_refused(path, self._table, self.tally.refused, in_units=self._units.in_units is True)
 
     def _refuse_short(self, rows: Sequence[ImportRow], shortages: Iterable[Shortage]) -> None:
         short = {(each.sku, each.location): each for each in shortages}
@@ -489,30 +460,3 @@ def _had(effects: Iterable[Effect]) -> set[Key]:
         if isinstance(each.subject, CountRow):
             had |= {(line.sku, each.subject.location) for line in each.subject.lines}
     return had
-
-
-def open_import(
-    path: str | os.PathLike[str],
-    kind: FileKind,
-    options: ReadingOptions,
-    *,
-    import_id: str | None,
-    in_units: bool | None,
-    keeps_problems: bool,
-    claims: Claims | None,
-) -> Import:
-    """An import that has not begun. Raises InvalidRequest, PermissionDenied."""
-    check_options(options)
-    check_kind(kind.name, claims)
-    if import_id is not None and not is_text(import_id, IMPORT_ID_CHARS, 1):
-        raise InvalidRequest(f"An import_id is text of 1 to {IMPORT_ID_CHARS} characters.")
-    check_key(f"{import_id}:1")  # each of its keys is as good as this one
-    return Import(
-        Path(path),
-        kind,
-        options,
-        import_id=import_id or "",
-        in_units=in_units,
-        keeps_problems=keeps_problems,
-        claims=claims,
-    )

@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable
 from unicodedata import normalize
 
-from distinv.errors import InvalidRequest, ItemDiscontinued, UnknownItem, UnknownLocation
+from distinv.credentials import Claims
+from distinv.errors import (
+    InvalidRequest,
+    ItemDiscontinued,
+    PermissionDenied,
+    UnknownItem,
+    UnknownLocation,
+)
 from distinv.files.notation import clean, damage_of, folded, is_nothing, is_total
 from distinv.files.table import Table
 from distinv.files.words import NO, YES
@@ -25,8 +32,8 @@ class Names:
         locations: Iterable[str],
         existing: Iterable[Location],
         *,
-        creates: bool = False,
-        create: bool | None = None,
+        creates: bool,
+        create: bool | None,
     ) -> None:
         """`creates`: whether the import makes items and locations that there are not. `create`:
         whether it may; None: when they look new, and not like a slip.
@@ -117,6 +124,22 @@ class Names:
         guesses = table.columns.guesses_locations and self._found > 0
         places = {name: self._judge_location(name, guesses) for name in self.new_locations}
         return wrong, {name: problem for name, problem in places.items() if problem is not None}
+
+    def forbidden(self, claims: Claims) -> tuple[dict[str, Problem], dict[str, Problem]]:
+        """Like `judge`, for what a credential may not do.
+
+        The servers check it as well, but then a part of the file would already be applied.
+        """
+        items: dict[str, Problem] = {}
+        places: dict[str, Problem] = {}
+        if self._creates and not claims.may("catalogue"):
+            lacks = PermissionDenied.code, f"it is new. {claims.lacks('catalogue')}"
+            items, places = dict.fromkeys(self.new, lacks), dict.fromkeys(self.new_locations, lacks)
+        for place in self.locations if claims.locations else ():
+            if place not in claims.locations:
+                may = f"{claims.name} may change stock at {', '.join(claims.locations)} only"
+                places[place] = PermissionDenied.code, f"{may}, and not at {place}."
+        return items, places
 
     def _sentences(self) -> frozenset[str]:
         """What has several words, or a colon behind it, where other codes have not."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
 import msgspec
 
@@ -30,7 +30,7 @@ class Spool:
     def close(self) -> None:
         self._database.close()
 
-    def add(self, row: ImportRow, part: int = 0) -> None:
+    def add(self, row: ImportRow, part: int) -> None:
         """Rows are read again in the order of their parts; those of one part stay as they came."""
         if part != self._part or len(self._waiting) == _ROWS:
             self.flush()
@@ -45,11 +45,7 @@ class Spool:
             self._waiting = []
 
     def __iter__(self) -> Iterator[ImportRow]:
-        for rows in self.parts():
-            yield from rows
-
-    def parts(self) -> Iterator[Sequence[ImportRow]]:
         self.flush()
         order = "rowid" if self._sorted else "part, rowid"
         for (rows,) in self._database.execute(f"SELECT rows FROM rows ORDER BY {order}"):
-            yield _decode(rows)
+            yield from _decode(rows)

@@ -154,11 +154,11 @@ class Table:
     wanted: Wanted
     options: ReadingOptions
     locations: Sequence[str]
-    marks: Marks
     source: Rows
-    headings: list[str]
+    headings: list[str] = field(factory=list)
     """Of all its columns, as they are written. Of JSON all names that were there so far."""
-    columns: Columns
+    columns: Columns = field(factory=Columns)
+    marks: Marks = field(init=False)
     heading_line: int = 0
     sheet: str = ""
     """Of a spreadsheet: which one."""
@@ -179,15 +179,18 @@ class Table:
     _unused_keys: dict[str, None] = field(factory=dict)
     _has_plain_keys: bool = True
 
+    def __attrs_post_init__(self) -> None:
+        self.marks = Marks(self.options.decimal)
+
     @property
     def is_plain(self) -> bool:
         """What it says is headed by distinv's own words."""
-        return self._has_plain_keys if self.is_json else self._reader(self.headings).is_plain
+        return self._has_plain_keys if self.is_json else self._reader.is_plain
 
     @property
     def unused(self) -> tuple[str, ...]:
         """Headings of what is not needed."""
-        names = self._unused_keys if self.is_json else self._reader(self.headings).unused
+        names = self._unused_keys if self.is_json else self._reader.unused
         return tuple(dict.fromkeys(name for name in names if name.strip()))
 
     def cell_rows(self) -> Iterator[CellRow]:
@@ -200,10 +203,11 @@ class Table:
 
     def rows(self) -> Iterator[Row]:
         """Raises InvalidRequest for what is no file of rows."""
-        reader = self._reader(self.headings)
+        reader = self._reader
         width, amount = len(self.headings), self.wanted.amount
         name = stray = place = ""
-        elsewhere = self._elsewhere
+        # The locations that a file has to name.
+        elsewhere = frozenset(self.locations if "location" in self.wanted.all else ()) - {MAIN}
         for number, row in enumerate(self.source(self.heading_line, width)):
             cells, problem = row.cells, row.problem
             if not row.quoted:
@@ -274,20 +278,15 @@ class Table:
                     f"or {{{heading!r}: ''}} (--map {heading + '='!r}) to pass it over."
                 )
 
-    @property
-    def _elsewhere(self) -> frozenset[str]:
-        """Locations that a file has to name."""
-        names = self.locations if "location" in self.wanted.all else ()
-        return frozenset(names) - {MAIN}
-
     def find_columns(self, headings: Sequence[str]) -> Columns:
         """Raises InvalidRequest."""
         given = self.options.columns if isinstance(self.options.columns, Mapping) else {}
         create = self.options.create is True
         return find_columns(headings, self.wanted, given, self.locations, create=create)
 
-    def _reader(self, headings: Sequence[str]) -> RowReader:
-        return RowReader(headings, self.columns)
+    @property
+    def _reader(self) -> RowReader:
+        return RowReader(self.headings, self.columns)
 
     def _reader_of(self, names: tuple[str, ...]) -> RowReader:
         reader = self._readers.get(names)
