@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING, Literal
 
-from distinv.api.json_values import plain
 from distinv.cli.files import add_reading, run_import
 from distinv.cli.inventory import (
     about_of,
@@ -20,7 +19,7 @@ from distinv.cli.inventory import (
     show_receipt,
 )
 from distinv.cli.options import Commands, add_client, count, with_client
-from distinv.cli.output import show_line
+from distinv.cli.output import show_lines
 from distinv.errors import InsufficientStock
 
 if TYPE_CHECKING:
@@ -80,8 +79,8 @@ def _open(options: argparse.Namespace) -> int:
     opened = with_client(
         options, lambda client: client.open_count(location=options.location, **about_of(options))
     )
-    return show_line(
-        options, plain(opened), f"{_title(opened)}: distinv count record {opened.id} SKU=COUNTED …"
+    return show_lines(
+        options, opened, f"{_title(opened)}: distinv count record {opened.id} SKU=COUNTED …"
     )
 
 
@@ -101,7 +100,7 @@ def _show(options: argparse.Namespace) -> int:
     found = with_client(
         options, lambda client: client.get_count(options.count, **reading_of(options))
     )
-    return show(options, plain(found), _LINE_COLUMNS, found.lines, title=_title(found))
+    return show(options, found, _LINE_COLUMNS, found.lines, title=_title(found))
 
 
 def _title(found: Count) -> str:

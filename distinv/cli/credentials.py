@@ -8,10 +8,9 @@ import sys
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from distinv.api.json_values import plain
 from distinv.cli.keys import keep_to_oneself, write_secret
 from distinv.cli.options import Commands, add_client, add_json, with_client
-from distinv.cli.output import print_json, print_table, say, show_line
+from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE
 from distinv.credentials.rights import RIGHTS, SETS
 from distinv.errors import ConfigError
@@ -100,21 +99,12 @@ def _run_credential(options: argparse.Namespace) -> int:
     if key is None:
         raise ConfigError("a credential is made with the cluster key: give it with --key")
     text = write_credential(make_credential(key, claims))
-    if options.out is not None:
-        write_secret(options.out, text)
-        said = {"file": options.out}
-    else:
+    if options.out is None:
         keep_to_oneself()
-        said = {"credential": text}
-    if options.json:
-        print_json({**said, **_described(claims)})
-        return DONE
-    if options.out is not None:
-        say(f"wrote {options.out}: {claims}", to=sys.stderr)
-        return DONE
-    for line in text.splitlines():
-        say(line)
-    return DONE
+        return show_lines(options, {"credential": text, **_described(claims)}, *text.splitlines())
+    write_secret(options.out, text)
+    value = {"file": options.out, **_described(claims)}
+    return show_lines(options, value, f"wrote {options.out}: {claims}", to=sys.stderr)
 
 
 def _show(secret: bytes | Credential | None, options: argparse.Namespace) -> int:
@@ -152,7 +142,7 @@ def _described(claims: Claims | None) -> dict[str, Any]:
 
 def _run_whoami(options: argparse.Namespace) -> int:
     claims = with_client(options, lambda client: client.whoami())
-    return show_line(
+    return show_lines(
         options, _described(claims), "you may do everything" if claims is None else claims
     )
 
@@ -191,7 +181,7 @@ async def _revoke(client: InventoryClient, options: argparse.Namespace) -> bool:
 
 def _list(revoked: tuple[RevokedName, ...], options: argparse.Namespace) -> None:
     if options.json:
-        print_json({"revoked": [plain(each._asdict()) for each in revoked]})
+        print_json({"revoked": [each._asdict() for each in revoked]})
     elif revoked:
         print_table(("name", "since", "by"), revoked)
     else:

@@ -22,8 +22,8 @@ class Finding:
 
     good: bool
     text: str
-    mark: str = ""
-    """What stands before it; else `ok` or `!!`."""
+    mark: str
+    """What stands before it."""
 
 
 def good(text: str) -> Finding:

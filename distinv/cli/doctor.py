@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from distinv.cli.options import Commands, add_client, config_of, secret_of, servers_of, with_client
-from distinv.cli.output import print_json, say
+from distinv.cli.output import show_lines
 from distinv.cli.problems import DONE, REFUSED
 from distinv.cli.status import GLANCE_S, NOT_CHECKED
 from distinv.errors import DistinvError, Unavailable
@@ -48,11 +48,8 @@ def _run(options: argparse.Namespace) -> int:
     finally:
         for log, level in zip(logs, levels):
             log.setLevel(level)
-    if options.json:
-        print_json({"findings": [{"good": each.good, "text": each.text} for each in findings]})
-    else:
-        for each in findings:
-            say(f"{each.mark}  {each.text}")
+    value = {"findings": [{"good": each.good, "text": each.text} for each in findings]}
+    show_lines(options, value, *[f"{each.mark}  {each.text}" for each in findings])
     return DONE if all(each.good for each in findings) else REFUSED
 
 

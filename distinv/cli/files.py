@@ -8,11 +8,9 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Literal
 
-from distinv.api.json_values import plain
 from distinv.cli.mapping import add_mapping, columns_of, keep_columns
-from distinv.cli.options import Commands, add_client, with_client
-from distinv.cli.output import print_json, print_table, say, shown
-from distinv.cli.partitions import add_partitions
+from distinv.cli.options import Commands, add_client, add_partitions, with_client
+from distinv.cli.output import print_json, print_table, say, show_lines, shown
 from distinv.cli.problems import DONE, REFUSED
 from distinv.errors import InvalidRequest
 
@@ -146,7 +144,7 @@ def run_import(options: argparse.Namespace, **arguments: Any) -> int:
     if options.remember:
         keep_columns(options)
     if options.json:
-        print_json(plain(report))
+        print_json(report)
     else:
         _show(report, begins_anew=begins_anew)
     return REFUSED if report.errors else DONE
@@ -257,9 +255,6 @@ def _export(options: argparse.Namespace) -> int:
             separator=_separator_of(options),
         ),
     )
-    if options.json:
-        print_json(plain(report))
-    else:
-        digest = f", digest {report.digest}" if report.digest else ""
-        say(f"{report.path}: {report.rows} rows at seq {report.seq}{digest}")
-    return DONE
+    digest = f", digest {report.digest}" if report.digest else ""
+    line = f"{report.path}: {report.rows} rows at seq {report.seq}{digest}"
+    return show_lines(options, report, line)

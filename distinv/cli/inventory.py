@@ -7,10 +7,8 @@ import re
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from distinv.api.json_values import plain
-from distinv.cli.options import Commands, add_client, row_count, with_client
+from distinv.cli.options import Commands, add_client, add_partitions, row_count, with_client
 from distinv.cli.output import print_json, print_table, say
-from distinv.cli.partitions import add_partitions
 from distinv.cli.problems import DONE
 from distinv.errors import InvalidQuantity, InvalidRequest
 
@@ -113,7 +111,7 @@ def read_pages(
 
 def show(
     options: argparse.Namespace,
-    value: dict[str, Any],
+    value: object,
     columns: Sequence[str],
     rows: Iterable[object],
     *,
@@ -130,7 +128,7 @@ def show(
 
 def show_receipt(options: argparse.Namespace, receipt: Receipt) -> int:
     if options.json:
-        print_json(plain(receipt))
+        print_json(receipt)
         return DONE
     again = ", as it was before: the key had been used" if receipt.replayed else ""
     place = f"seq {receipt.seq}" if receipt.seq else "in several partitions"

@@ -8,9 +8,8 @@ import stat
 import sys
 from typing import TYPE_CHECKING, Any
 
-from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_client, add_json, with_client
-from distinv.cli.output import print_json, say, show_line
+from distinv.cli.output import print_json, say, show_lines
 from distinv.cli.problems import DONE, UNAVAILABLE
 from distinv.cli.status import describe_key
 from distinv.errors import ConfigError, PermissionDenied
@@ -59,13 +58,11 @@ def run(options: argparse.Namespace) -> int:
     fingerprint = KeySeal(key).fingerprint.hex()
     if options.file is None:
         keep_to_oneself()
-        return show_line(options, {"key": key.hex(), "fingerprint": fingerprint}, key.hex())
+        return show_lines(options, {"key": key.hex(), "fingerprint": fingerprint}, key.hex())
     write_secret(options.file, key.hex() + "\n")
-    if options.json:
-        print_json({"file": options.file, "fingerprint": fingerprint})
-    else:
-        say(f"wrote the key {fingerprint} to {options.file}", to=sys.stderr)
-    return DONE
+    line = f"wrote the key {fingerprint} to {options.file}"
+    value = {"file": options.file, "fingerprint": fingerprint}
+    return show_lines(options, value, line, to=sys.stderr)
 
 
 def keep_to_oneself() -> None:
@@ -111,7 +108,7 @@ async def _change(client: InventoryClient, options: argparse.Namespace) -> dict[
         keys = (await client.cluster()).keys
         if not options.json:
             say(*[describe_key(key) for key in keys] or ["this cluster has no key"])
-        return {"keys": plain(keys)}
+        return {"keys": keys}
     lacking: tuple[str, ...] = ()
     if step == "add":
         lacking = await client.add_key(file, confirmed=options.yes)

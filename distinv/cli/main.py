@@ -140,7 +140,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             error.add_note(options.cut_short)
         elif ended and not isinstance(error, OutcomeUnknown):
             _warn_of_earlier_runs(error, options)
-        return _report(error, as_json=getattr(options, "json", False))
+        return _report(error, options)
     except KeyboardInterrupt:
         _report_interrupted(options)
         return 128 + signal.SIGINT
@@ -187,7 +187,7 @@ def _report_interrupted(options: argparse.Namespace) -> None:
         error = Unavailable("Interrupted. The command was not applied.")
         _warn_of_earlier_runs(error, options)
     if error is not None:
-        _report(error, as_json=getattr(options, "json", False))
+        _report(error, options)
 
 
 def _warn_of_earlier_runs(error: DistinvError, options: argparse.Namespace) -> None:
@@ -196,9 +196,9 @@ def _warn_of_earlier_runs(error: DistinvError, options: argparse.Namespace) -> N
         error.add_note("If an earlier run with this key had an unknown outcome, it still has.")
 
 
-def _report(error: DistinvError, *, as_json: bool) -> int:
+def _report(error: DistinvError, options: argparse.Namespace) -> int:
     problem = describe(error)
     say(f"distinv: {problem['message']}", to=sys.stderr)
-    if as_json:
+    if getattr(options, "json", False):
         print_json({"error": problem})
     return exit_status(error)

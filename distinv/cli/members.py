@@ -6,7 +6,7 @@ import argparse
 from typing import TYPE_CHECKING
 
 from distinv.cli.options import Commands, add_client, with_client
-from distinv.cli.output import show_line
+from distinv.cli.output import show_lines
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
@@ -45,7 +45,7 @@ def add_to(commands: Commands) -> None:
 
 def _run(options: argparse.Namespace) -> int:
     done = with_client(options, lambda client: _carry_out(options, client))
-    return show_line(options, {"done": done}, done)
+    return show_lines(options, {"done": done}, done)
 
 
 async def _carry_out(options: argparse.Namespace, client: InventoryClient) -> str:

@@ -5,16 +5,22 @@ from __future__ import annotations
 import argparse
 import getpass
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
 from functools import partial
 from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
 
+from distinv.errors import ConfigError, OutcomeUnknown
+
 if TYPE_CHECKING:
+    from anyio.abc import TaskGroup
+
     from distinv.client.client import InventoryClient
     from distinv.config import Config
     from distinv.credentials import Credential
+    from distinv.partitions.client import PartitionedClient
 
     Commands: TypeAlias = argparse._SubParsersAction[argparse.ArgumentParser]
 else:
@@ -98,6 +104,15 @@ def add_client(parser: argparse.ArgumentParser) -> None:
     add_network(parser)
 
 
+def add_partitions(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--partitions",
+        metavar="N",
+        type=in_words("a whole number from 1 to 64", int, lambda number: 1 <= number <= 64),
+        help="the inventory is split over the clusters NAME-1 to NAME-N",
+    )
+
+
 def _user() -> str | None:
     try:
         return getpass.getuser()
@@ -169,8 +184,6 @@ def servers_of(options: argparse.Namespace) -> list[str] | None:
 
 def require_extra(extra: str, *modules: str) -> None:
     """Raises ConfigError when one of the modules of this extra is not installed."""
-    from distinv.errors import ConfigError
-
     try:
         for module in modules:
             import_module(module)
@@ -180,8 +193,6 @@ def require_extra(extra: str, *modules: str) -> None:
 
 def listen_address(text: str) -> tuple[str, int]:
     """HOST:PORT of an HTTP server; without a host on loopback. Raises ConfigError."""
-    from distinv.errors import ConfigError
-
     host, _, number = text.rpartition(":")
     if not number.isdecimal() or len(number) > 5 or int(number) > 65_535:
         raise ConfigError(f"{text!r} is no place to listen: give HOST:PORT")
@@ -191,8 +202,6 @@ def listen_address(text: str) -> tuple[str, int]:
 def run_on(backend: str, main: Callable[[], Awaitable[T]]) -> T:
     """Run an event loop. Raises ConfigError when it is an extra and not installed."""
     import anyio
-
-    from distinv.errors import ConfigError
 
     loop, backend_options = _LOOPS[backend]
     if backend != "asyncio" and find_spec(backend) is None:
@@ -205,11 +214,28 @@ def run_on(backend: str, main: Callable[[], Awaitable[T]]) -> T:
         raise KeyboardInterrupt from None
 
 
+@asynccontextmanager
+async def background_tasks() -> AsyncIterator[TaskGroup]:
+    """A task group that is cancelled when its block ends.
+
+    An error of the block is raised as it is: an exception group would not make one clear line.
+    """
+    import anyio
+
+    failure = None
+    async with anyio.create_task_group() as group:
+        try:
+            yield group
+        except Exception as error:
+            failure = error
+        group.cancel_scope.cancel()
+    if failure is not None:
+        raise failure
+
+
 def with_client(options: argparse.Namespace, work: Callable[[InventoryClient], Awaitable[T]]) -> T:
     """Find the cluster, do `work`, and close the client."""
     if getattr(options, "partitions", None) is not None:
-        from distinv.cli.partitions import with_partitions  # it uses this module
-
         # Commands that take the option use only the methods that both clients have.
         return with_partitions(options, lambda client: work(cast("InventoryClient", client)))
     return run_on(options.backend, partial(_with_client, options, work))
@@ -228,6 +254,28 @@ async def _with_client(
     finally:
         if (driver := backend_of(client).driver) is not None:
             options.left = driver.left
+
+
+def with_partitions(
+    options: argparse.Namespace, work: Callable[[PartitionedClient], Awaitable[T]]
+) -> T:
+    """As `with_client`, for an inventory that is split over several clusters."""
+    from distinv.partitions.client import PartitionedClient
+
+    key = secret_of(options)
+    names = [f"{options.cluster}-{number}" for number in range(1, options.partitions + 1)]
+    if hasattr(options, "reason"):  # it may change something: see `add_about`
+        options.left = OutcomeUnknown(
+            "The command may have been applied, or a part of it. Send it again if it has an "
+            "idempotency key; else run `distinv resolve --all` and look at the ledger.",
+            idempotency_key=options.idempotency_key,
+        )
+
+    async def main() -> T:
+        async with PartitionedClient([make_client(options, key, name) for name in names]) as client:
+            return await work(client)
+
+    return run_on(options.backend, main)
 
 
 def secret_of(options: argparse.Namespace) -> bytes | Credential | None:

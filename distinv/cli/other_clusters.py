@@ -6,6 +6,7 @@ import argparse
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, TypeVar
 
+from distinv.cli.options import background_tasks, config_of, secret_of
 from distinv.errors import NoServer
 
 if TYPE_CHECKING:
@@ -29,26 +30,18 @@ async def naming_others(options: argparse.Namespace, work: Callable[[], Awaitabl
         return await work()
     listeners: list[BeaconListener] = []
     last = anyio.current_time() + SOON_S + LISTEN_S
-    done: list[T] = []
-    failure: Exception | None = None
-    async with anyio.create_task_group() as group:
+    async with background_tasks() as group:
         group.start_soon(_listen_soon, options, listeners)
         try:
-            done.append(await work())
+            return await work()
         except NoServer as error:
-            failure = error
             while not _others(options.cluster, listeners) and anyio.current_time() < last:
                 if options.timeout is not None:
                     break  # that was all the time there is
                 await anyio.sleep(GLANCE_S)
             if listeners:
                 error.add_note(_advice(_others(options.cluster, listeners)))
-        except Exception as error:  # it is told as it is, and in no group
-            failure = error
-        group.cancel_scope.cancel()
-    if failure is not None:
-        raise failure
-    return done[0]
+            raise
 
 
 async def _listen_soon(options: argparse.Namespace, listeners: list[BeaconListener]) -> None:
@@ -56,7 +49,6 @@ async def _listen_soon(options: argparse.Namespace, listeners: list[BeaconListen
 
     await anyio.sleep(SOON_S)
     from distinv.cli.beacon_listener import BeaconListener
-    from distinv.cli.options import config_of, secret_of
 
     listeners.append(BeaconListener(config_of(options), secret_of(options), options.discovery))
     with anyio.move_on_after(LISTEN_S):  # a watch goes on for days

@@ -21,7 +21,7 @@ _WORD_MAX = 16
 """Longer ones are broken where they stand among others."""
 
 
-def print_json(value: Mapping[str, Any]) -> None:
+def print_json(value: object) -> None:
     """One object on one line; what the output cannot have or a terminal would obey is escaped."""
     text = json.dumps(plain(value), ensure_ascii=False)
     if not text.isprintable():
@@ -53,12 +53,14 @@ def say(*lines: object, to: TextIO | None = None) -> None:
     print(*[shown(line, out) for line in lines], sep="\n", file=out, flush=True)
 
 
-def show_line(options: argparse.Namespace, value: Mapping[str, Any], line: object) -> int:
-    """End a command that succeeded: print `value` with `--json`, and `line` otherwise."""
+def show_lines(
+    options: argparse.Namespace, value: object, *lines: object, to: TextIO | None = None
+) -> int:
+    """End a command that succeeded: print `value` with `--json`, and `say` the lines otherwise."""
     if options.json:
         print_json(value)
     else:
-        say(line)
+        say(*lines, to=to)
     return DONE
 
 

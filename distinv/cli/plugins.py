@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_json
 from distinv.cli.output import print_json, print_table
 from distinv.cli.problems import DONE
@@ -24,15 +25,7 @@ def run(options: argparse.Namespace) -> int:
 
     found = Plugins().listing()
     if options.json:
-        rows = [
-            {
-                "kind": each.kind,
-                "name": each.name,
-                "distribution": each.origin.distribution,
-                "version": each.origin.version,
-            }
-            for each in found
-        ]
+        rows = [{"kind": each.kind, "name": each.name, **plain(each.origin)} for each in found]
         print_json({"plugins": rows})
     else:
         print_table(

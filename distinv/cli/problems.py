@@ -5,6 +5,7 @@ from __future__ import annotations
 from shlex import quote
 from typing import Any
 
+from distinv.api.json_values import plain_error
 from distinv.errors import (
     CountBelowCommitted,
     DistinvError,
@@ -59,8 +60,6 @@ def exit_status(error: DistinvError) -> int:
 
 def describe(error: DistinvError) -> dict[str, Any]:
     """The error as one JSON object; `message` is one line that says what to do."""
-    from distinv.api.json_values import plain_error
-
     fields = plain_error(error)
     return {"code": fields.pop("code"), "message": _message(error), **fields}
 

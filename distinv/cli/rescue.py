@@ -9,8 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from distinv.cli.options import Commands, add_json, run_on
-from distinv.cli.output import print_json, say
-from distinv.cli.problems import DONE
+from distinv.cli.output import say, show_lines
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
@@ -117,13 +116,10 @@ def _restore(options: argparse.Namespace) -> int:
 
     if (options.data is None) == (options.log is None):
         raise ConfigError("say where to restore to: either --data DIR or --log URL")
-    file, how = (
-        options.file,
-        {"cluster_name": options.cluster, "keep_numbers": options.keep_numbers},
-    )
+    how = {"cluster_name": options.cluster, "keep_numbers": options.keep_numbers}
     if options.log is None:
-        return _tell(options, restore(file, options.data, **how), "restored")
-    found = run_on("asyncio", lambda: restore_to_log(file, options.log, **how))
+        return _tell(options, restore(options.file, options.data, **how), "restored")
+    found = run_on("asyncio", lambda: restore_to_log(options.file, options.log, **how))
     return _tell(options, found, "began a shared log with")
 
 
@@ -159,20 +155,16 @@ def _tell(options: argparse.Namespace, found: Rescued, done: str) -> int:
     found_at = datetime_of(found.time_us)
     if found.warning:
         say(f"distinv: warning: {found.warning}", to=sys.stderr)
-    if options.json:
-        print_json(
-            {
-                "cluster": found.cluster_name,
-                "seq": found.seq,
-                "time": found_at.isoformat(),
-                "digest": found.digest,
-                "path": str(found.path),
-            }
-            | ({"warning": found.warning} if found.warning else {})
-        )
-    else:
-        say(
-            f"{done} the cluster {found.cluster_name!r} up to seq {found.seq} of "
-            f"{found_at.astimezone():%Y-%m-%d %H:%M:%S}, digest {found.digest}: {found.path}"
-        )
-    return DONE
+    value = {
+        "cluster": found.cluster_name,
+        "seq": found.seq,
+        "time": found_at,
+        "digest": found.digest,
+        "path": str(found.path),
+    }
+    return show_lines(
+        options,
+        value | ({"warning": found.warning} if found.warning else {}),
+        f"{done} the cluster {found.cluster_name!r} up to seq {found.seq} of "
+        f"{found_at.astimezone():%Y-%m-%d %H:%M:%S}, digest {found.digest}: {found.path}",
+    )

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
-from distinv.api.json_values import plain
 from distinv.cli.inventory import (
     about_of,
     add_about,
@@ -46,10 +45,6 @@ def add_to(commands: Commands) -> None:
             _add_ttl(parser)
         parser.set_defaults(decision=name)
         add_about(parser)
-    _add_list(commands)
-
-
-def _add_list(commands: Commands) -> None:
     found = add_command(
         commands, "reservations", _reservations, "list reservations, also those that are over"
     )
@@ -123,7 +118,7 @@ def _reservations(options: argparse.Namespace) -> int:
 
 def _show(options: argparse.Namespace, reservation: Reservation) -> int:
     if options.json:
-        print_json(plain(reservation))
+        print_json(reservation)
     else:
         if reservation.replayed:
             say("the key had been used: this is the reservation of then as it is now")

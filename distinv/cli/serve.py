@@ -20,6 +20,7 @@ from distinv.cli.options import (
     Commands,
     add_json,
     add_network,
+    background_tasks,
     config_of,
     count,
     listen_address,
@@ -139,15 +140,15 @@ async def _serve(options: argparse.Namespace, plugins: list[object]) -> None:
     with anyio.open_signal_receiver(*_stopping_signals()) as signals:
         async with cluster:
             _announce(options, "listening", cluster)
-            async with anyio.create_task_group() as group:
+            async with background_tasks() as group:
                 group.start_soon(_stop_on_signal, signals, cluster, group)
                 if options.until_stdin_closes:
                     group.start_soon(_stop_on_end_of_input, cluster)
                 group.start_soon(_announce_ready, options, cluster)
-                failure = await _failure_of(cluster)
-                group.cancel_scope.cancel()
-            if failure is not None:
-                raise failure
+                try:
+                    await cluster.serve()
+                except Exception as error:  # the log has the traceback already
+                    raise ServerStopped(str(error) or repr(error)) from None
             _announce(options, "stopped", cluster)
 
 
@@ -155,15 +156,6 @@ def _stopping_signals() -> list[signal.Signals]:
     """SIGHUP says that the terminal was closed; `nohup` has it ignored, and so it stays."""
     ignored = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN
     return [signal.SIGTERM, signal.SIGINT, *([] if ignored else [signal.SIGHUP])]
-
-
-async def _failure_of(cluster: Cluster) -> ServerStopped | None:
-    """Serve; an exception group around what went wrong would be no clear line."""
-    try:
-        await cluster.serve()
-    except Exception as error:  # the log has the traceback already
-        return ServerStopped(str(error) or repr(error))
-    return None
 
 
 async def _stop_on_signal(

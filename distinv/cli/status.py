@@ -5,9 +5,8 @@ from __future__ import annotations
 import argparse
 from typing import TYPE_CHECKING
 
-from distinv.api.json_values import plain
 from distinv.cli.options import Commands, add_client, with_client
-from distinv.cli.output import print_json, print_table, say
+from distinv.cli.output import print_json, print_table, say, show_lines
 from distinv.cli.problems import DONE, UNAVAILABLE
 
 if TYPE_CHECKING:
@@ -54,17 +53,14 @@ def run(options: argparse.Namespace) -> int:
         timeout = GLANCE_S
     if options.check:
         seq, committed = with_client(options, lambda client: _check(client, timeout))
-        if options.json:
-            print_json({"status": "ok", "seq": seq})
-        else:
-            caveat = "" if committed else f"; {NOT_CHECKED}"
-            say(f"ok: the cluster {options.cluster} serves, at seq {seq}{caveat}")
-        return DONE
+        caveat = "" if committed else f"; {NOT_CHECKED}"
+        line = f"ok: the cluster {options.cluster} serves, at seq {seq}{caveat}"
+        return show_lines(options, {"status": "ok", "seq": seq}, line)
     found = with_client(
         options, lambda client: client.cluster(digest=options.digest, timeout=timeout)
     )
     if options.json:
-        print_json(plain(found))
+        print_json(found)
     else:
         show(found, digest=options.digest)
     return DONE if found.leader else UNAVAILABLE

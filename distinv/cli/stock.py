@@ -5,11 +5,9 @@ from __future__ import annotations
 import argparse
 import sys
 import warnings
-from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from distinv.api.json_values import plain
 from distinv.cli.inventory import (
     LEVEL_COLUMNS,
     about_of,
@@ -23,14 +21,13 @@ from distinv.cli.inventory import (
     show,
     show_receipt,
 )
-from distinv.cli.options import Commands, count, whole, with_client
-from distinv.cli.output import say, show_line
-from distinv.cli.partitions import finish_orders
+from distinv.cli.options import Commands, count, whole, with_client, with_partitions
+from distinv.cli.output import say, show_lines
 from distinv.errors import InvalidRequest
 
 if TYPE_CHECKING:
     from distinv.client.client import InventoryClient
-    from distinv.model import Item, LedgerEntry, Level, Location, Receipt
+    from distinv.model import Item, Location, Receipt
 
 _ITEM_COLUMNS = ("sku", "name", "unit", "scale", "discontinued", "version")
 _LEDGER_COLUMNS = (
@@ -171,8 +168,8 @@ def _items(options: argparse.Namespace) -> int:
             ),
         )
         return show_receipt(options, receipt)
-    item: Item = with_client(options, lambda client: _item(client, options, sku))
-    return show(options, plain(item), _ITEM_COLUMNS, [item])
+    item = with_client(options, lambda client: _item(client, options, sku))
+    return show(options, item, _ITEM_COLUMNS, [item])
 
 
 async def _item(client: InventoryClient, options: argparse.Namespace, sku: str) -> Item:
@@ -192,7 +189,7 @@ async def _item(client: InventoryClient, options: argparse.Namespace, sku: str) 
 def _locations(options: argparse.Namespace) -> int:
     columns = ("name", "sellable", "version")
     if options.action == "list":
-        rows: Sequence[Location] = with_client(options, lambda client: client.list_locations())
+        rows = with_client(options, lambda client: client.list_locations())
         return show(options, {"locations": rows}, columns, rows)
     name = _needed(options.name, "a name", options)
     if options.action == "delete":
@@ -201,7 +198,7 @@ def _locations(options: argparse.Namespace) -> int:
             with_client(options, lambda client: client.delete_location(name, **about_of(options))),
         )
     location = with_client(options, lambda client: _put_location(client, options, name))
-    return show(options, plain(location), columns, [location])
+    return show(options, location, columns, [location])
 
 
 async def _put_location(
@@ -226,11 +223,10 @@ async def _put_location(
 
 
 def _level(options: argparse.Namespace) -> int:
-    level: Level = with_client(
-        options,
-        lambda client: client.level(options.sku, options.location, **reading_of(options)),
+    level = with_client(
+        options, lambda client: client.level(options.sku, options.location, **reading_of(options))
     )
-    return show(options, plain(level), LEVEL_COLUMNS, [level])
+    return show(options, level, LEVEL_COLUMNS, [level])
 
 
 def _levels(options: argparse.Namespace) -> int:
@@ -250,7 +246,6 @@ def _levels(options: argparse.Namespace) -> int:
 
 
 def _ledger(options: argparse.Namespace) -> int:
-    rows: list[LedgerEntry]
     rows, seq = read_pages(
         options,
         lambda client, after, limit: client.ledger(
@@ -269,23 +264,28 @@ def _ledger(options: argparse.Namespace) -> int:
 
 def _digest(options: argparse.Namespace) -> int:
     digest = with_client(options, lambda client: client.digest(**reading_of(options)))
-    return show_line(
+    return show_lines(
         options, {"digest": digest.value, "seq": digest.seq}, f"{digest.value} at seq {digest.seq}"
     )
 
 
 def _resolve(options: argparse.Namespace) -> int:
     if options.all:
-        return finish_orders(options)
-    found = with_client(
-        options,
-        lambda client: client.resolve(options.idempotency_key),
-    )
+        return _finish_orders(options)
+    found = with_client(options, lambda client: client.resolve(options.idempotency_key))
     if isinstance(found, Exception):
         raise found
     if found is not None:
         return show_receipt(options, found)
-    return show_line(options, {"receipt": None}, "it has not been applied")
+    return show_lines(options, {"receipt": None}, "it has not been applied")
+
+
+def _finish_orders(options: argparse.Namespace) -> int:
+    if options.partitions is None:
+        raise InvalidRequest("--all finishes orders over several partitions: give --partitions")
+    report = with_partitions(options, lambda client: client.finish_orders())
+    line = f"unfinished orders: {report.sold} sold, {report.released} released"
+    return show_lines(options, {"sold": report.sold, "released": report.released}, line)
 
 
 def _move(options: argparse.Namespace) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -114,9 +114,9 @@ def run(options: argparse.Namespace) -> int:
     from distinv.testing.torture.report import campaign_report, describe_campaign
 
     settings = _settings(options)
-    narrate, done = _narrator()
-    outcome = run_campaign(settings, partial(run_on, options.backend), narrate)
-    done()
+    outcome = run_campaign(settings, partial(run_on, options.backend), _narrate)
+    if sys.stderr.isatty():
+        say("", to=sys.stderr)  # ends the line of `_narrate`
     if options.json:
         print_json(campaign_report(outcome))
     else:
@@ -186,13 +186,8 @@ def _faults(text: str | None, known: Sequence[str]) -> Sequence[str]:
     return names
 
 
-def _narrator() -> tuple[Callable[[str], None], Callable[[], None]]:
-    """What says on a terminal what happens, in one line; and what ends that line."""
-    if not sys.stderr.isatty():
-        return (lambda line: None), (lambda: None)
-
-    def narrate(line: str) -> None:
+def _narrate(line: str) -> None:
+    """Say on a terminal what happens, always in the same line."""
+    if sys.stderr.isatty():
         sys.stderr.write(f"\r{line:{_LINE_CHARS}.{_LINE_CHARS}}")
         sys.stderr.flush()
-
-    return narrate, lambda: say("", to=sys.stderr)

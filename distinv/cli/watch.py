@@ -12,11 +12,13 @@ from typing import TYPE_CHECKING
 
 from distinv.api.json_values import plain
 from distinv.cli.inventory import add_command
-from distinv.cli.options import Commands, row_count, with_client
+from distinv.cli.options import Commands, background_tasks, row_count, with_client
 from distinv.cli.output import RunningTable, print_json
 from distinv.cli.problems import DONE
 
 if TYPE_CHECKING:
+    from anyio import CancelScope
+
     from distinv.client.client import InventoryClient
     from distinv.model import Change, Progress
 
@@ -70,29 +72,15 @@ def _watch(options: argparse.Namespace) -> int:
 
 async def _follow(options: argparse.Namespace, client: InventoryClient) -> None:
     """As long as somebody reads it: the next change, and so the next line, may be hours away."""
-    import anyio
-
-    problem: Exception | None = None
-
-    async def print_changes() -> None:
-        nonlocal problem
-        try:
-            await _print_changes(options, client)
-        except Exception as error:  # an exception group around it would be no clear line
-            problem = error
-        group.cancel_scope.cancel()
-
-    async with anyio.create_task_group() as group:
-        group.start_soon(print_changes)
-        await _reader_gone()
-        problem = BrokenPipeError()
-        group.cancel_scope.cancel()
-    if problem is not None:
-        raise problem
+    async with background_tasks() as group:
+        group.start_soon(_cancel_when_reader_is_gone, group.cancel_scope)
+        await _print_changes(options, client)
+        return
+    raise BrokenPipeError
 
 
-async def _reader_gone() -> None:
-    """Returns when who read from this pipe has ended, such as `head` and `grep -m 1`."""
+async def _cancel_when_reader_is_gone(scope: CancelScope) -> None:
+    """Cancels when who read from this pipe has ended, such as `head` and `grep -m 1`."""
     import anyio
 
     try:
@@ -102,8 +90,7 @@ async def _reader_gone() -> None:
         is_pipe = False
     if is_pipe and sys.platform != "win32":  # which can wait for sockets only
         await anyio.wait_readable(output)  # which its writing end is only when it is broken
-    else:
-        await anyio.sleep_forever()
+        scope.cancel()
 
 
 async def _print_changes(options: argparse.Namespace, client: InventoryClient) -> None:
