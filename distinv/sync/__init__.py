@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from distinv.sync.client import Key as Key
     from distinv.sync.client import LiveStock as LiveStock
     from distinv.sync.client import T as T
-    from distinv.sync.client import borrow as borrow
     from distinv.sync.partitions import PartitionedClient as PartitionedClient
 else:
     export_lazily()

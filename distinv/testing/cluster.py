@@ -32,6 +32,7 @@ from distinv.runtime.cluster import Cluster
 from distinv.runtime.resources import KeepsStore
 from distinv.storage.api import StorageContext
 from distinv.storage.memory import MemoryStorage
+from distinv.sync.client import borrow
 from distinv.testing.clock import loop_time
 from distinv.transport.api import Address, TransportFactory
 from distinv.transport.faulty import faulty
@@ -274,7 +275,7 @@ class MemoryCluster:
             portal.wrap_async_context_manager(self),
             portal.wrap_async_context_manager(self.client(name, **settings)) as client,
         ):
-            yield sync.borrow(client, portal)
+            yield borrow(client, portal)
 
     # --- what happens to servers --------------------------------------------------------------
 
