@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 
-from distinv._util.suspend import slept_us
+from distinv._util.clock import slept_us
 from distinv.config import SECOND, Timing
 from distinv.core.clocks import LogTime, WallClock
 

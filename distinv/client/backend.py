@@ -13,6 +13,7 @@ from typing import Protocol, TypeAlias, TypeVar
 import anyio
 import anyio.to_thread
 
+from distinv._util.clock import monotonic_us
 from distinv.api import asks
 from distinv.api.asks import Ask
 from distinv.api.backend import Backend
@@ -22,7 +23,7 @@ from distinv.api.values import Refusal, Resolution
 from distinv.api.watching import Watch
 from distinv.client.attempts import Attempt, Attempts, is_refusal, still_unknown
 from distinv.client.availability import RETRY_AFTER
-from distinv.client.driver import ClientDriver, Waiter, monotonic_us
+from distinv.client.driver import ClientDriver, Waiter
 from distinv.config import SECOND, Timing
 from distinv.credentials import Claims
 from distinv.errors import (

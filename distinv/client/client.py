@@ -22,12 +22,13 @@ import anyio
 import anyio.to_thread
 from attrs import evolve
 
+from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id, randomness
 from distinv._util.eventloop import Detached, close_stack, task_check
 from distinv.api.methods import AsyncInventory
 from distinv.client.backend import ClientBackend, called_outside
 from distinv.client.backend import Tracer as Tracer
-from distinv.client.driver import ClientDriver, complain, monotonic_us
+from distinv.client.driver import ClientDriver, complain
 from distinv.client.key_change import Ask as AskServer
 from distinv.client.key_change import KeyChange
 from distinv.client.session import ClientSession

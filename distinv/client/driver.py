@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import logging
 import os
-import time
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from typing import NamedTuple, TypeAlias
@@ -18,6 +17,7 @@ from typing import NamedTuple, TypeAlias
 import anyio.lowlevel
 from anyio.abc import TaskGroup
 
+from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import Alarm, Future, future_maker
 from distinv.client.availability import StandingLog
 from distinv.client.open_calls import Completion
@@ -33,11 +33,6 @@ LOGGER = logging.getLogger("distinv.client")
 NOTICED_MAX = 20
 _SENT_TOGETHER = 32
 """Calls that share a turn, at most."""
-
-
-def monotonic_us() -> int:
-    """Microseconds of the clock that never goes back."""
-    return time.monotonic_ns() // 1_000
 
 
 def complain(text: str, error: Exception) -> None:

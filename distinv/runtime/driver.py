@@ -20,8 +20,8 @@ import anyio
 import anyio.to_thread
 from anyio.abc import TaskGroup
 
+from distinv._util.clock import monotonic_us, slept_us
 from distinv._util.eventloop import Alarm
-from distinv._util.suspend import slept_us
 from distinv.config import Config
 from distinv.core.events import InvariantBroken, LeaderChanged, LogEvent
 from distinv.core.leader import Leader
@@ -59,11 +59,6 @@ _TICK_S = 1.0
 """How often observers get a `Tick`, and the free disk space is measured."""
 _FOREVER_US = 3_600 * _SECOND_US
 """Nothing is due: whoever has set this wakes the loop."""
-
-
-def monotonic_us() -> int:
-    """Microseconds of the clock that never goes back."""
-    return time.monotonic_ns() // 1_000
 
 
 def calendar_us() -> int:

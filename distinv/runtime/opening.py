@@ -12,6 +12,7 @@ from contextlib import AsyncExitStack
 import anyio
 from attrs import define, frozen
 
+from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id
 from distinv.discovery.api import Discovery, DiscoveryContext
 from distinv.discovery.guarded import GuardedDiscovery
@@ -20,7 +21,7 @@ from distinv.entry import NodeId
 from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.api import Multicast, MulticastContext
-from distinv.runtime.driver import Driver, monotonic_us
+from distinv.runtime.driver import Driver
 from distinv.runtime.measuring import Measurements
 from distinv.runtime.ownership import inherit_owner
 from distinv.runtime.resources import Plan, Resources, begin_anew, blaming, open_resources

@@ -12,8 +12,8 @@ from contextlib import suppress
 
 import anyio
 
+from distinv._util.clock import monotonic_us
 from distinv.discovery.api import Discovery
-from distinv.runtime.driver import monotonic_us
 from distinv.server.roll_call import RollCall
 from distinv.transport.api import Datagram, Transport
 

@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Literal
 
 import anyio
 
+from distinv._util import clock as machine
 from distinv.client import backend, client
 from distinv.client import driver as client_driver
 from distinv.runtime import driver, opening, roll_call
@@ -21,7 +22,10 @@ from distinv.testing.virtual_loop import jumping_loop
 
 _SECOND_US = 1_000_000
 
-_READERS: tuple[ModuleType, ...] = (driver, opening, roll_call, client_driver, client, backend)
+_READERS: tuple[ModuleType, ...] = (
+    *(machine, driver, opening, roll_call),
+    *(client_driver, client, backend),
+)
 """The modules that know the time, all by the name `monotonic_us`. One of them, `driver`, knows the
 date as well: it is what the log is stamped with, and by which reservations expire."""
 

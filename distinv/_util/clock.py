@@ -1,4 +1,4 @@
-"""For how long has this machine been suspended?
+"""The monotonic clock, and for how long this machine has been suspended.
 
 The monotonic clock stands still meanwhile and the wall clock goes on: that is no jump.
 """
@@ -8,6 +8,11 @@ from __future__ import annotations
 import time
 
 _AWAKE_AND_ASLEEP: int | None = getattr(time, "CLOCK_BOOTTIME", None)  # Linux has it
+
+
+def monotonic_us() -> int:
+    """Microseconds of the clock that never goes back. Its importers are in `testing.clock`."""
+    return time.monotonic_ns() // 1_000
 
 
 def slept_us() -> int:
