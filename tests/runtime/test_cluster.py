@@ -33,6 +33,7 @@ from distinv import (
 )
 from distinv.core.events import InvariantBroken, LeaderChanged, Tell
 from distinv.plugins.observer import ObserverContext
+from distinv.runtime.measuring import disk_space
 from distinv.runtime.observers import Progress
 from distinv.storage.api import Record, Storage, StorageContext
 from distinv.storage.memory import MemoryStorage
@@ -104,13 +105,16 @@ async def test_leaving_hands_leadership_over_and_service_goes_on(
 async def test_a_server_returns_with_its_identity_and_catches_up(
     tmp_path: Path, multicast: str
 ) -> None:
-    shop = MemoryCluster(tmp_path, multicast=multicast)
+    """The leader caches no entries, so it reads the missing ones from its journal."""
+    config = evolve(quick(), limits=evolve(quick().limits, log_cache_bytes=1))
+    shop = MemoryCluster(tmp_path, multicast=multicast, config=config)
     first, second, client = shop.server(0), shop.server(1), shop.client()
     async with first, second, client as inventory:
         async with running(shop.server(2)) as (third,):
             node = third.node_id
             await inventory.put_item("a")
-        await inventory.receive({"a": 5})
+        for _ in range(3):
+            await inventory.receive({"a": 5})
         async with running(shop.server(2)) as (third,):
             assert third.node_id == node
             replies = await converged(inventory, 3)
@@ -217,6 +221,11 @@ async def test_a_failing_disk_stops_the_server_and_nobody_else(
             await inventory.receive({"a": 1})
         assert not servers[2].is_leader
     assert any(record.getMessage() == "node-2: the disk is full" for record in caplog.records)
+
+
+def test_disk_space_of_a_removed_directory_is_unknown(tmp_path: Path) -> None:
+    assert disk_space(str(tmp_path)) is not None
+    assert disk_space(str(tmp_path / "gone")) is None
 
 
 class StallingStorage(FailingStorage):
