@@ -15,7 +15,6 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypeVar
 
-from distinv.api import calls
 from distinv.api.asks import Ask
 from distinv.api.calls import Call
 from distinv.api.values import Refusal
@@ -23,7 +22,7 @@ from distinv.api.watching import Watch
 from distinv.credentials import Claims
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.queries import History
-from distinv.model import Change, Cursor, ExportReport, Page, Progress, Receipt, Reservation
+from distinv.model import Change, Cursor, ExportReport, Page, Progress, Receipt
 
 if TYPE_CHECKING:  # `files` is built on this module, and is loaded by the first file method.
     from distinv.files.exporting import ConsistentExport
@@ -76,10 +75,10 @@ class Backend(ABC):
     async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
         """Look up the outcome of a command: see `AsyncInventory.resolve`."""
 
-    async def give_back(self, reservation: Reservation) -> None:
+    async def give_back(self, release: Callable[[], Awaitable[object]]) -> None:
         """Try to release a reservation while an exception propagates. Raises no DistinvError."""
         with suppress(DistinvError):
-            await self.send(calls.release(reservation), None)
+            await release()
 
     @abstractmethod
     async def ask(self, ask: Ask[T]) -> T:

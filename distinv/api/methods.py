@@ -1,7 +1,7 @@
 """The methods of an inventory: `AsyncInventory`, and `BlockingInventory`, which is derived from it.
 
 Single commands and queries are inherited from `calls` and `asks`. The methods here take several
-steps. They use only `self._backend`, because `self` may be a `BlockingInventory`.
+steps. All but `hold` use only `self._backend`, because `self` may be a `BlockingInventory`.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from contextlib import (
     AbstractContextManager,
     asynccontextmanager,
     contextmanager,
+    suppress,
 )
 from functools import partial
 from typing import Any, Literal, ParamSpec, TypeVar, Unpack
@@ -23,6 +24,7 @@ from distinv.api.backend import AsyncStream, Backend
 from distinv.api.binding import Method, blocking, described_as, run_now
 from distinv.api.calls import AsyncCommands, BlockingCommands, CommandOptions
 from distinv.api.values import Refusal, over
+from distinv.errors import DistinvError
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import (
     MAIN,
@@ -84,15 +86,11 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         Raises what `reserve` does, and ReservationClosed for an idempotency key whose reservation
         is over: the block would have nothing.
         """
-        reservation = await AsyncCommands.reserve(
-            self, lines, ttl=ttl, location=location, **options
-        )
-        if reservation.state not in ("held", "committed"):
-            raise over(reservation)
+        reservation = _still_open(await self.reserve(lines, ttl=ttl, location=location, **options))
         try:
             yield reservation
         except BaseException:
-            await self._backend.give_back(reservation)
+            await self._backend.give_back(partial(self.release, reservation))
             raise
 
     async def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
@@ -230,22 +228,30 @@ def _blocking_iterator(method: Method[P, AsyncIterator[T]]) -> Method[P, Iterato
     return derived
 
 
-def _blocking_context(
-    method: Method[P, AbstractAsyncContextManager[T]],
-) -> Method[P, AbstractContextManager[T]]:
-    @contextmanager
-    def enter(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-        manager = method(self, *args, **kwargs)
-        value = run_now(manager.__aenter__())
-        try:
-            yield value
-        except BaseException as error:
-            run_now(manager.__aexit__(type(error), error, error.__traceback__))
-            raise
-        run_now(manager.__aexit__(None, None, None))
+def _still_open(reservation: Reservation) -> Reservation:
+    if reservation.state not in ("held", "committed"):
+        raise over(reservation)
+    return reservation
 
-    returns = method.__annotations__["return"].removeprefix("Async")
-    derived: Method[P, AbstractContextManager[T]] = described_as(method, enter, returns)
+
+def _blocking_hold(
+    method: Method[P, AbstractAsyncContextManager[Reservation]],
+) -> Method[P, AbstractContextManager[Reservation]]:
+    """Does not run `method`: an event loop that ends closes the async generators begun in it."""
+
+    @contextmanager
+    def hold(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[Reservation]:
+        reservation = _still_open(self.reserve(*args, **kwargs))
+        try:
+            yield reservation
+        except BaseException:
+            with suppress(DistinvError):
+                self.release(reservation)
+            raise
+
+    derived: Method[P, AbstractContextManager[Reservation]] = described_as(
+        method, hold, "Iterator[Reservation]"
+    )
     return derived
 
 
@@ -255,7 +261,7 @@ class BlockingInventory(BlockingCommands, BlockingQueries):
     _backend: Backend
 
     iter_levels = _blocking_iterator(AsyncInventory.iter_levels)
-    hold = _blocking_context(AsyncInventory.hold)
+    hold = _blocking_hold(AsyncInventory.hold)
     resolve = blocking(AsyncInventory.resolve)
     watch = _blocking_iterator(AsyncInventory.watch)
     import_file = blocking(AsyncInventory.import_file)

@@ -5,7 +5,7 @@ It also keeps the promise about idempotency keys that `attempts` describes.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
 from functools import partial
 from typing import Protocol, TypeAlias, TypeVar
@@ -41,7 +41,7 @@ from distinv.errors import (
 from distinv.inventory.protocol.commands import kind_of, parse_session_key, session_key
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.inventory.protocol.queries import Fate, History
-from distinv.model import Receipt, Reservation
+from distinv.model import Receipt
 from distinv.wire.endpoint import Endpoint
 
 T = TypeVar("T")
@@ -235,9 +235,9 @@ class ClientBackend(Backend):
     async def run_blocking(self, work: Callable[[], T]) -> T:
         return await anyio.to_thread.run_sync(work)
 
-    async def give_back(self, reservation: Reservation) -> None:
+    async def give_back(self, release: Callable[[], Awaitable[object]]) -> None:
         with anyio.CancelScope(shield=True):
-            await super().give_back(reservation)
+            await super().give_back(release)
 
     async def _ask_until(
         self,

@@ -8,7 +8,15 @@ The servers know nothing of each other: each partition is an ordinary cluster.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Sequence
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Iterator,
+    Sequence,
+)
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Self, TypeVar
@@ -58,7 +66,6 @@ from distinv.model import (
     Page,
     Progress,
     Receipt,
-    Reservation,
 )
 from distinv.partitions import reading, resolving, routing, updates
 from distinv.partitions.abandoned import AbandonedOrders
@@ -329,9 +336,9 @@ class PartitionedBackend(Backend):
             raise begun
         return begun
 
-    async def give_back(self, reservation: Reservation) -> None:
+    async def give_back(self, release: Callable[[], Awaitable[object]]) -> None:
         with anyio.CancelScope(shield=True):
-            await super().give_back(reservation)
+            await super().give_back(release)
 
     # --- questions ----------------------------------------------------------------------------
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import ExitStack
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from inventory_kit import START_US, CheckedStore, Log, outcome
@@ -199,6 +202,27 @@ def test_a_block_that_raises_gives_back_what_it_held(shop: CheckedStore) -> None
     with shop.hold({"A": 3}) as reservation:
         shop.fulfill(reservation)
     assert counts(shop) == (7, 0, 0, 7)
+
+
+def test_a_hold_outlasts_the_event_loop_in_which_it_began(shop: CheckedStore) -> None:
+    with ExitStack() as stack:
+
+        async def begin() -> Reservation:
+            return stack.enter_context(shop.hold({"A": 3}))
+
+        reservation = asyncio.run(begin())
+        assert shop.get_reservation(reservation).state == "held"
+
+
+def test_a_hold_uses_the_overrides_of_reserve_and_release(shop: CheckedStore) -> None:
+    with (
+        patch.object(shop, "reserve", wraps=shop.reserve) as reserve,
+        patch.object(shop, "release", wraps=shop.release) as release,
+        pytest.raises(KeyError),
+        shop.hold({"A": 3}),
+    ):
+        raise KeyError
+    assert (reserve.call_count, release.call_count) == (1, 1)
 
 
 def test_a_refused_command_of_several_takes_back_its_reservation(shop: CheckedStore) -> None:
