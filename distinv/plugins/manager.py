@@ -6,6 +6,7 @@ at start-up only: what a cluster or a client keeps are the factories.
 
 from __future__ import annotations
 
+import os
 import re
 import sys
 from collections.abc import Iterable, Mapping
@@ -82,7 +83,7 @@ class Plugins:
         self._origins: dict[str, Origin] = {}
         self._register(builtin, Origin("distinv", __version__))
         if installed:
-            for entry, origin in _entry_points(tuple(sys.path)):
+            for entry, origin in _entry_points(tuple(map(_with_mtime, sys.path))):
                 self._register(_load(entry), origin)
         for plugin in plugins:
             self._register(plugin, Origin(_describe(plugin), ""))
@@ -205,11 +206,19 @@ def _installed(path: tuple[str, ...]) -> Plugins:
 
 
 @lru_cache(maxsize=1)
-def _entry_points(path: tuple[str, ...]) -> list[tuple[EntryPoint, Origin]]:
-    """Find the installed plugins, once per `sys.path`: this reads every package's metadata."""
+def _entry_points(path: tuple[tuple[str, int], ...]) -> list[tuple[EntryPoint, Origin]]:
+    """Find the installed plugins. This is slow: it reads every package's metadata."""
     from importlib.metadata import entry_points
 
     return [(entry, _origin_of(entry)) for entry in entry_points(group=hookspecs.PROJECT)]
+
+
+def _with_mtime(directory: str) -> tuple[str, int]:
+    """Installing or removing a package changes the time of its directory."""
+    try:
+        return directory, os.stat(directory or ".").st_mtime_ns
+    except OSError:
+        return directory, 0
 
 
 def _ask(implementation: pluggy.HookImpl, kind: str, origin: Origin) -> list[tuple[str, object]]:

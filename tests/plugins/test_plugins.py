@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import sys
 import textwrap
 from collections.abc import Iterator, Mapping, Sequence
@@ -327,6 +328,20 @@ def test_an_installed_plugin_is_found_with_its_version(site: Path) -> None:
     (row,) = [row for row in plugins.listing() if row.name == "theirs"]
     assert str(row.origin) == "some-election 1.2"
     assert "theirs" not in Plugins(installed=False).names("election")
+
+
+def test_a_plugin_is_found_that_was_installed_while_the_program_runs(site: Path) -> None:
+    os.utime(site, (0, 0))
+    assert "late" not in Plugins().names("election")
+    source = """
+        from distinv import hookimpl
+
+        @hookimpl
+        def distinv_elections():
+            return {"late": print}
+    """
+    install(site, "late-plugin", source)
+    assert "late" in Plugins().names("election")
 
 
 def test_an_installed_plugin_given_as_well_is_one(site: Path) -> None:
