@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from functools import update_wrapper
-from inspect import Parameter, Signature, signature
-from types import CoroutineType
+from inspect import Parameter, Signature, iscoroutinefunction, signature, unwrap
+from types import CoroutineType, FunctionType
 from typing import Any, Concatenate, ParamSpec, TypeAlias, TypeVar
 
 P = ParamSpec("P")
@@ -29,9 +29,18 @@ def described_as(source: Callable[..., Any], method: Callable[..., Any], returns
     update_wrapper(method, source)
     shown = signature(source)
     parameters = {"self": Parameter("self", Parameter.POSITIONAL_OR_KEYWORD), **shown.parameters}
-    vars(method)["__signature__"] = Signature([*parameters.values()], return_annotation=returns)
     method.__annotations__ = source.__annotations__ | {"return": returns}
+    # `mock` and FastAPI follow `__wrapped__` to decide whether to await a method, so it must not
+    # lead to the source. `get_type_hints` follows it for the globals of the annotations.
+    code = (_async_stub if iscoroutinefunction(method) else _stub).__code__
+    stub = FunctionType(code, unwrap(source).__globals__, source.__name__)
+    vars(stub)["__signature__"] = Signature([*parameters.values()], return_annotation=returns)
+    vars(method)["__wrapped__"] = stub
     return method
+
+
+def _stub() -> None: ...
+async def _async_stub() -> None: ...
 
 
 def value_type(builder: Callable[..., Any]) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
+from functools import wraps
 from pathlib import Path
 from typing import Any, TypeAlias, get_type_hints
 from unittest.mock import create_autospec
@@ -103,6 +104,20 @@ def test_the_client_waits_by_await_and_the_others_block(face: type) -> None:
         assert waits == (face is ASYNC), name
 
 
+@pytest.mark.parametrize("face", [*FACES.values(), distinv.sync.PartitionedClient])
+def test_unwrapping_a_method_does_not_change_whether_it_is_awaited(face: type) -> None:
+    """FastAPI, and `Mock(spec=...)` in Python 3.13, unwrap a method before they look at it."""
+    for name, method in inspect.getmembers(face, inspect.isfunction):
+        is_async = inspect.iscoroutinefunction(method)
+        assert inspect.iscoroutinefunction(inspect.unwrap(method)) == is_async, name
+
+
+def test_a_decorator_keeps_the_signature_of_a_bound_method() -> None:
+    with distinv.InventoryStore() as store:
+        decorated = wraps(store.level)(lambda *args, **kwargs: None)
+        assert inspect.signature(decorated) == inspect.signature(store.level)
+
+
 def test_every_method_is_shown() -> None:
     assert sorted(told.name for told in TOLD) == sorted({*PUBLIC, "cluster"})
 
@@ -130,7 +145,7 @@ def test_every_command_builder_is_exported() -> None:
 def test_every_builder_is_the_method_of_its_name(face: type) -> None:
     """A builder is named in both classes at the end of its file."""
     for name, builder in (calls.BUILDERS | asks.BUILDERS).items():
-        assert inspect.unwrap(getattr(face, name)) is builder
+        assert getattr(face, name).__qualname__ == builder.__qualname__
         assert getattr(face, name).__doc__ == builder.__doc__
 
 
