@@ -163,7 +163,7 @@ def _on_shared_log(cluster: str, replies: Sequence[StatusReply], heard: Heard) -
     if (apart_us := fast.clock_us - slow.clock_us) > CLOCKS_DIFFER_US:
         text = f"the clock of {fast.name} is {_lasting(apart_us)} ahead of that of {slow.name}"
         found.append(bad(f"{text}: set the wrong one right (NTP)"))
-    return found + _namesakes(cluster, status.cluster_id, heard)
+    return found
 
 
 def _unborn(cluster: str, replies: Sequence[StatusReply], heard: Heard) -> Finding:

@@ -17,7 +17,7 @@ from distinv.testing.ports import free_port
 from distinv.testing.processes import ServerProcesses
 from distinv.wire.events import Notice
 from distinv.wire.frame import SPEAKS, mismatch
-from distinv.wire.messages import DiskSpace, KeyInUse, KeyUser, ServerInfo, StatusReply
+from distinv.wire.messages import DiskSpace, KeyInUse, KeyUser, LogStatus, ServerInfo, StatusReply
 
 NAMES = {1: "north", 2: "south", 3: "east", 4: "west"}
 VOTERS = (1, 2, 3)
@@ -76,6 +76,12 @@ def test_a_disk_that_is_nearly_full(free_mb: int, total_mb: int, shown: str | No
     found = texts(diagnose("shop", [*THREE[:2], replace(THREE[2], disk=disk)]), good=False)
     expected = [f"the disk of east is nearly full: {shown}"] if shown else []
     assert [text.partition(" are free")[0] for text in found] == expected
+
+
+def test_a_namesake_of_a_cluster_on_a_shared_log_is_reported_once() -> None:
+    relay = replace(reply(1, "relay"), log=LogStatus("memory", "", ()))
+    found = diagnose("shop", [relay], Heard(servers=(heard(4, cluster_id=78),)))
+    assert sum("another cluster is also named 'shop'" in each.text for each in found) == 1
 
 
 def test_who_still_uses_the_old_key() -> None:
