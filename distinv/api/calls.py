@@ -258,9 +258,10 @@ def adjust(
     location: str = MAIN,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
-    """`adjust(sku, delta)`, or lines with signed quantities: on_hand += delta.
+    """Correct the stock by signed quantities.
 
-    Raises InsufficientStock when less than what is set aside would be left.
+    Takes lines, or `adjust(sku, delta)`. Raises InsufficientStock when less than what is set aside
+    would be left.
     """
     if isinstance(lines, str):
         if delta is None:
