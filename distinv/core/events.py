@@ -38,6 +38,15 @@ class BeaconSeen(_Value, frozen=True):
     """Where it was heard."""
 
 
+class ProtocolHeard(_Value, frozen=True):
+    """A process has stated the newest protocol that it speaks, in a beacon or a handshake."""
+
+    source: NodeId
+    protocol: int
+    server_name: str = ""
+    """Empty for a handshake, which may also be a client's."""
+
+
 class OtherClusterMet(_Value, frozen=True):
     """Another cluster of this name lives and has a leader: it has just answered a question."""
 
@@ -150,6 +159,7 @@ class LogEvent(_Value, frozen=True):
 Event: TypeAlias = (
     Received
     | BeaconSeen
+    | ProtocolHeard
     | OtherClusterMet
     | ClusterGone
     | Persisted

@@ -255,8 +255,7 @@ class Leader:
 
     def _look_after(self, source: NodeId, progress: FollowerProgress, ack: HeartbeatAck) -> None:
         """What it says of itself, and whether it lacks something."""
-        if ack.protocol != progress.protocol:
-            progress.protocol = ack.protocol
+        if self._node.note_protocol(source, ack.protocol):
             self.gate.look()
         # That it takes no vote any more ends with one that it is given, or with its process: else
         # it is an earlier answer, which a later one has overtaken.
@@ -512,6 +511,7 @@ class Leader:
         if looks:
             self._count()  # a change that is committed since ends the say of the set before it
             self._drop_silent_learners()
+            self.gate.look()
             self._look_who_is_reached()
             self.hand_over.maybe_give_way()
         self.changes.on_time()
@@ -532,7 +532,6 @@ class Leader:
                 del self._peers[peer]
                 node.clocks.forget(peer)
                 self.changes.on_silent(peer)
-                self.gate.look()
                 node.emit(MembersChanged())
 
     def reaches(self, peer: NodeId) -> bool:

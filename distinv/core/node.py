@@ -33,6 +33,7 @@ from distinv.core.events import (
     OtherClusterMet,
     PeerRefused,
     Persisted,
+    ProtocolHeard,
     Read,
     ReadFailed,
     Received,
@@ -49,6 +50,7 @@ from distinv.core.events import (
 )
 from distinv.core.follower import Follower
 from distinv.core.leader import Leader
+from distinv.core.protocols import Holdout
 from distinv.core.replica import Replica, Role
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.wire.frame import SPEAKS
@@ -228,6 +230,9 @@ class Node(Replica):
     def cluster_protocol(self) -> int:
         return self.role.gate.protocol if isinstance(self.role, Leader) else SPEAKS[0]
 
+    def holdouts(self) -> tuple[Holdout, ...]:
+        return self.role.gate.holdouts() if isinstance(self.role, Leader) else ()
+
     @property
     def time_us(self) -> int:
         return self.role.time_us if isinstance(self.role, Leader) else super().time_us
@@ -309,6 +314,15 @@ def _on_append_noop(node: Node, event: AppendNoop) -> None:
 
 def _on_read(node: Node, event: Read) -> None:
     node.role.read(event.ticket)
+
+
+def _on_protocol_heard(node: Node, event: ProtocolHeard) -> None:
+    source = event.source
+    if not (event.server_name or source in node.voters or source in node.protocols.heard):
+        return
+    changed = node.note_protocol(source, event.protocol, event.server_name)
+    if changed and isinstance(node.role, Leader):
+        node.role.gate.look()
 
 
 def _on_link_lost(node: Node, event: LinkLost) -> None:
@@ -471,6 +485,7 @@ _ROUTINE = frozenset(
 _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     Received: _on_received,
     BeaconSeen: joining.on_beacon,
+    ProtocolHeard: _on_protocol_heard,
     OtherClusterMet: dissolution.on_met,
     ClusterGone: dissolution.on_gone,
     Persisted: _on_persisted,

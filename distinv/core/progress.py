@@ -10,7 +10,6 @@ from attrs import define, field
 from distinv.core.quorum import quorum_value
 from distinv.core.replica import Replica
 from distinv.entry import NodeId
-from distinv.wire.frame import SPEAKS
 
 
 class Mode(Enum):
@@ -54,8 +53,6 @@ class FollowerProgress:
     """What a server without a vote calls itself, or did while it had one."""
     served_since: int = field(init=False)
     """When it came, or this leadership began."""
-    protocol: int = SPEAKS[0]
-    """The newest that it speaks; until it has said so, the oldest there is."""
     abstains: bool | None = None
     """Without a vote, it takes none but on request, as it said itself; None: it has not said."""
 

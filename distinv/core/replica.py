@@ -18,6 +18,7 @@ from distinv.core.birth import Birth
 from distinv.core.elector import Elector
 from distinv.core.events import Committed, Effect, InvariantBroken, MembersChanged, Send
 from distinv.core.failure import FailureDetector, LocalHealth
+from distinv.core.protocols import Protocols, Spoken
 from distinv.core.quorum import VoterSets, is_quorum
 from distinv.core.reads import ReadQuestions, ReadRounds
 from distinv.core.sequencer import Sequencer, Startup
@@ -158,6 +159,7 @@ class Replica(Sequencer):
         self.last_promise: Promise | None = None
         self.read_voters()
 
+        self.protocols = Protocols(self.limits.servers_max)
         self.health = LocalHealth(timing)
         self.detector = FailureDetector(timing, self.health)
         self.elector = Elector(election_label, election, self_id, timing)
@@ -205,6 +207,12 @@ class Replica(Sequencer):
             self.hold(effect)
         else:
             self._out.append(effect)
+
+    def note_protocol(self, server: NodeId, protocol: int, name: str = "") -> bool:
+        """Remember the newest protocol that another server speaks. Return whether it changed."""
+        before = self.protocols.of(server).protocol
+        self.protocols.note(server, Spoken(protocol, name, self.now), self.voters)
+        return protocol != before
 
     def read_voters(self) -> None:
         """The log's voter sets, or what is committed of them, may be others."""

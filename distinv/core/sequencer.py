@@ -19,6 +19,7 @@ from distinv.core.clocks import SETTLED_US, Clocks, LogTime
 from distinv.core.durability import Durability
 from distinv.core.events import Effect, Event, InvariantBroken, ServerState, Tell
 from distinv.core.log import Log
+from distinv.core.protocols import Holdout
 from distinv.core.quorum import Membership
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.storage.api import IdentityRecord, Recovered
@@ -147,6 +148,10 @@ class Sequencer(ABC):
     def may_change_agreement(self) -> bool:
         """While serving: whether it knows enough of the other servers to replace an `Agreement`."""
         return True
+
+    def holdouts(self) -> tuple[Holdout, ...]:
+        """While serving: the members that keep `cluster_protocol` low, if they can be named."""
+        return ()
 
     def other_voters(self) -> tuple[NodeId, ...]:
         return tuple(node for node in self.voters if node != self.self_id)

@@ -131,7 +131,8 @@ class AdminRequests:
         elif len(fingerprint) != FINGERPRINT_BYTES or self._key_print() in (b"", fingerprint):
             self._deny(client, request, "name a key that the server does not seal with", situation)
         elif max(situation.protocol, machine.agreement.protocol) < KEY_DROPS_SINCE:
-            self._deny(client, request, "not every server has been upgraded", situation)
+            refusal = situation.explain_protocol("dropping a key", KEY_DROPS_SINCE)
+            self._deny(client, request, refusal or "not_yet", situation)
         else:
             self._deny(client, request, "not_yet", situation)
             return KeyDrop(fingerprint)
@@ -152,7 +153,7 @@ class AdminRequests:
         elif len(request.name) > self._name_chars:
             refusal = f"nobody has so long a name: at most {self._name_chars} characters"
         elif protocol < REVOCATIONS_SINCE:
-            refusal = "not every server of the cluster knows credentials: upgrade them all first"
+            refusal = situation.explain_protocol(request.what, REVOCATIONS_SINCE) or "not_yet"
         elif revoke and len(revoked) >= self._revoked_max and request.name not in revoked:
             refusal = (
                 f"{len(revoked)} names are revoked already: change the cluster key, which ends all "

@@ -9,8 +9,10 @@ from typing import Any
 import msgspec
 from attrs import define, frozen
 
+from distinv._util.field_types import TEXT_CHARS_MAX
 from distinv.config import Limits, Timing
 from distinv.core import events
+from distinv.core.protocols import Holdout
 from distinv.core.sequencer import Sequencer
 from distinv.entry import Entry, NodeId
 from distinv.wire.codec import encode
@@ -77,3 +79,27 @@ class Situation(msgspec.Struct, frozen=True):
     """This cluster gives way to another: its leader takes nothing any more."""
     protocol: int = SPEAKS[0]
     """While serving: the newest that every server speaks."""
+    holdouts: tuple[Holdout, ...] = ()
+
+    def explain_protocol(self, what: str, needed: int) -> str | None:
+        """Return the error for a request that needs more than `protocol`.
+
+        None means that the client should retry: a member is about to state its protocol.
+        """
+        old = [each for each in self.holdouts if 0 < each.protocol < needed]
+        unknown = [each for each in self.holdouts if not each.protocol]
+        if old:
+            why = (
+                f"server {old[0].name} speaks only protocol {old[0].protocol}: "
+                "upgrade all servers first"
+            )
+        elif any(each.reached for each in unknown):
+            return None
+        elif unknown:
+            why = (
+                f"server {unknown[0].name} does not answer, so its protocol is unknown: "
+                "start it, or remove it from the cluster"
+            )
+        else:
+            why = f"a server speaks only protocol {self.protocol}: upgrade all servers first"
+        return f"{what} needs protocol {needed}, but {why}"[:TEXT_CHARS_MAX]

@@ -460,6 +460,8 @@ class Engine:
         address = None
         if leader is not None and leader != self.self_id:
             address = self.endpoint.address_of(leader)
+        protocol = node.cluster_protocol
+        settled = max(protocol, self.machine.agreement.protocol) >= node.protocol
         self.front.situation = Situation(
             node.serving,
             getattr(node.role, "handing_over", False),
@@ -467,7 +469,8 @@ class Engine:
             leader,
             address,
             node.log.dissolved is not None,
-            node.cluster_protocol,
+            protocol,
+            () if settled else node.holdouts(),
         )
 
     def _step(self, event: events.Event, now: int) -> None:

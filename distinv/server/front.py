@@ -337,13 +337,11 @@ class Front:
             self._deny(client, message, claims, denied)
             return False
         needed = command.protocol
-        # A new leader does not know yet what the others speak, but the log may have settled it.
+        # This leader may never have heard some member, but the log may have settled it.
         if needed > self.situation.protocol and needed > self._machine.agreement.protocol:
-            detail = (
-                f"the command needs protocol {needed}, and not every server of the cluster is "
-                f"known to speak more than {self.situation.protocol}: upgrade them all first"
-            )
-            self._not_taken(client, key, message.copy, "version_mismatch", detail)
+            detail = self.situation.explain_protocol("the command", needed)
+            reason = "overloaded" if detail is None else "version_mismatch"
+            self._not_taken(client, key, message.copy, reason, detail or "")
             return False
         return True
 

@@ -80,6 +80,8 @@ class Neighbours:
         """Something that the endpoint has noticed."""
         if isinstance(event, PeerSeen):
             self.presence.server_list.changed()
+            if protocol := self._endpoint.protocol_of(event.peer):
+                self._step(events.ProtocolHeard(event.peer, protocol), now)
         elif isinstance(event, DuplicateHeard):
             question = self.duplicates.on_heard(event.address, now)
             if question is not None:
@@ -94,6 +96,9 @@ class Neighbours:
     def _on_peer_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
         """Handle the beacon of a server of this cluster, or of a blank one."""
         self.other_limits.on_beacon(incoming, message, now)
+        # The handshake comes first, because a delayed beacon may be an earlier process's.
+        protocol = self._endpoint.protocol_of(incoming.peer) or message.newest_protocol
+        self._step(events.ProtocolHeard(incoming.peer, protocol, message.server_name), now)
         self._step(events.BeaconSeen(incoming.peer, message, incoming.address), now)
 
     def _on_dissolved(self, incoming: Incoming, message: ClusterDissolved, now: int) -> None:

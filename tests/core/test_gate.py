@@ -8,6 +8,7 @@ from scene import MS, Scene, Server, log_of
 from test_changes import QUICK, grown, has_voters
 
 from distinv.core import events
+from distinv.core.protocols import Holdout, Protocols, Spoken
 from distinv.entry import KIND_SINCE, Ballot, Entry, EntryKind, NodeId, make_entry
 from distinv.errors import UpgradeNeeded
 from distinv.wire.frame import SPEAKS
@@ -210,3 +211,43 @@ def test_a_server_does_not_start_on_a_log_of_a_later_release() -> None:
     entries.append(make_entry(last.position, last.ballot, last.time_us, LATER, b""))
     with pytest.raises(UpgradeNeeded, match=f"entry {last.index + 1} is of a kind that this"):
         Scene(logs={1: entries})
+
+
+# --- what a new leader knows ------------------------------------------------------------------
+
+
+def test_a_new_leader_knows_the_protocol_of_a_voter_that_is_down() -> None:
+    scene = Scene()
+    scene[1].step(events.ProtocolHeard(C, SPEAKS[1]))
+    assert scene[1].node.holdouts() == (), "only a leader has any"
+    scene[3].crash()
+    leader = scene.elect(1)
+    scene.run(2_000)
+    assert leader.node.cluster_protocol == SPEAKS[1]
+    assert leader.node.holdouts() == ()
+
+
+def test_holdouts_tell_an_unknown_protocol_from_an_old_one() -> None:
+    scene = Scene()
+    scene[3].crash()
+    leader = scene.elect(1)
+    scene.run(2_000)
+    assert leader.node.holdouts() == (Holdout("s3", 0, reached=False),)
+    leader.step(events.ProtocolHeard(C, 2))
+    assert leader.node.holdouts() == (Holdout("s3", 2, reached=False),)
+    assert leader.node.cluster_protocol == 2
+
+
+def test_the_protocol_of_a_client_is_ignored() -> None:
+    scene = Scene()
+    scene[1].step(events.ProtocolHeard(NodeId(99), 1))
+    leader = scene.elect(1)
+    scene.settle()
+    assert leader.node.cluster_protocol == SPEAKS[1]
+
+
+def test_protocols_forgets_the_longest_silent_server_that_does_not_vote() -> None:
+    protocols = Protocols(2)
+    for server in (A, B, C):
+        protocols.note(server, Spoken(3, "name", at=server), voters=(A,))
+    assert list(protocols.heard) == [A, C]

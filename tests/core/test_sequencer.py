@@ -111,4 +111,5 @@ def test_a_leader_knows_the_time_although_nobody_writes() -> None:
 def test_a_leader_needs_no_log_service_and_no_consent_to_an_agreement() -> None:
     leader = Scene().elect(1).node
     assert leader.log_status() is None
+    assert Sequencer.holdouts(leader) == (), "the default, which a shared log uses"
     assert leader.may_change_agreement

@@ -236,8 +236,8 @@ def test_a_command_that_some_server_cannot_carry_out_is_not_taken() -> None:
             1,
             1,
             "version_mismatch",
-            "the command needs protocol 2, and not every server of the cluster is known to speak "
-            "more than 1: upgrade them all first",
+            "the command needs protocol 2, but a server speaks only protocol 1: "
+            "upgrade all servers first",
         )
     ]
     assert desk.numbers() == []

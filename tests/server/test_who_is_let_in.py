@@ -8,6 +8,7 @@ import pytest
 
 from distinv.api import asks, calls
 from distinv.config import Limits
+from distinv.core.protocols import Holdout
 from distinv.credentials import (
     SEEN,
     Claims,
@@ -315,7 +316,7 @@ def test_names_are_revoked_while_a_server_is_down() -> None:
     assert earlier.admin.on_request(BOSS, order, alone) is None
     ((_, failed),) = earlier.admin.take_messages()
     assert isinstance(failed, QueryFailed)
-    assert "upgrade them all first" in failed.detail
+    assert "upgrade all servers first" in failed.detail
 
 
 def test_orders_about_the_cluster_need_a_right() -> None:
@@ -405,3 +406,12 @@ def test_nobody_gets_the_answer_of_a_session_to_be() -> None:
     shop.apply(OpenCommand(99, "office"), SessionCommand(ahead, 1, 1, RECEIVE))
     assert shop.machine.session_name(ahead) == "office"
     assert shop.said() == []
+
+
+def test_revoke_is_retried_while_a_server_is_about_to_state_its_protocol() -> None:
+    shop = Counter(protocol=1)
+    waiting = Situation(True, False, True, BOSS, None, holdouts=(Holdout("s3", 0, True),))
+    assert shop.admin.on_request(BOSS, AdminRequest(5, "revoke", 0, name="till-7"), waiting) is None
+    ((_, failed),) = shop.admin.take_messages()
+    assert isinstance(failed, QueryFailed)
+    assert failed.reason == "not_yet"

@@ -1,0 +1,152 @@
+"""A leader accepts an operation of protocol N if and only if every member last spoke N or later.
+
+It may have heard that in any role since its process started. A member that it has never heard is
+not reported as too old: the client retries, or the error says that the server does not answer.
+"""
+
+from __future__ import annotations
+
+import pytest
+from virtual_cluster import MS, VirtualCluster
+
+from distinv.api import calls
+from distinv.errors import VersionMismatch
+from distinv.inventory.protocol import commands
+from distinv.testing.virtual_hosts import Server
+from distinv.wire.frame import SPEAKS
+
+NEWEST = SPEAKS[1]
+
+
+@pytest.fixture(autouse=True)
+def put_item_is_new(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(commands.OPERATION_SINCE, commands.PutItem, NEWEST)
+
+
+def new_operation(cluster: VirtualCluster) -> Exception | None:
+    return cluster.ends(cluster.till.submit(calls.put_item("mug"))).error
+
+
+def restart(cluster: VirtualCluster, server: Server, protocol: int = NEWEST) -> None:
+    if server.alive:
+        server.crash()
+    server.start(endpoint=cluster.endpoint(server.id, speaks=(1, protocol)))
+
+
+def settled(servers: int = 3, seed: int = 1) -> VirtualCluster:
+    """Return a cluster that has had no command."""
+    cluster = VirtualCluster(servers, late=servers - 3, seed=seed)
+    cluster.settle()
+    cluster.run(1_000 * MS)
+    return cluster
+
+
+def follower(cluster: VirtualCluster) -> Server:
+    return next(server for server in cluster.servers[:3] if not server.serves)
+
+
+def agreed(cluster: VirtualCluster) -> int:
+    return cluster.leader.machine.agreement.protocol
+
+
+def test_new_operation_is_accepted_after_the_first_leader_died() -> None:
+    cluster = settled()
+    cluster.leader.crash()
+    cluster.run(60_000 * MS)
+    assert new_operation(cluster) is None
+    assert agreed(cluster) == NEWEST
+
+
+def test_new_operation_is_accepted_after_a_founder_died_before_any_leader() -> None:
+    cluster = VirtualCluster(3, late=3)
+    cluster.servers = [Server(cluster, number, expect=3) for number in (1, 2, 3)]
+    for server in cluster.servers:
+        server.start()
+    cluster.until(lambda: all(server.engine.node.birth is None for server in cluster.servers))
+    assert not any(server.serves for server in cluster.servers)
+    cluster.servers[0].crash()
+    assert new_operation(cluster) is None
+
+
+def test_new_operation_is_accepted_after_a_rolling_upgrade_and_a_crash() -> None:
+    cluster = VirtualCluster(3, late=3)
+    for protocol in (NEWEST - 1, NEWEST):
+        for server in cluster.servers:
+            restart(cluster, server, protocol)
+            cluster.run(1_000 * MS)
+        if protocol < NEWEST:
+            assert cluster.ends(cluster.till.submit(calls.put_location("shelf"))).error is None
+    assert agreed(cluster) == NEWEST - 1, "without a command there is still a way back"
+    cluster.leader.crash()
+    assert new_operation(cluster) is None
+
+
+def test_new_operation_waits_for_a_voter_that_has_had_no_time_to_answer() -> None:
+    cluster = VirtualCluster(3, late=1)
+    leader = cluster.settle()
+    call = cluster.till.submit(calls.put_item("mug"))
+    cluster.until(lambda: leader.engine.front.not_taken)
+    cluster.servers[2].start()
+    assert cluster.ends(call).error is None
+
+
+def test_error_names_a_voter_that_is_down_and_was_never_heard() -> None:
+    cluster = VirtualCluster(3, late=1)
+    error = new_operation(cluster)
+    assert isinstance(error, VersionMismatch)
+    assert str(error) == (
+        f"the command needs protocol {NEWEST}, but server s3 does not answer, so its protocol is "
+        "unknown: start it, or remove it from the cluster"
+    )
+    assert agreed(cluster) == 1
+    cluster.servers[2].start()
+    cluster.run(1_000 * MS)
+    assert new_operation(cluster) is None
+
+
+@pytest.mark.parametrize("down", [False, True])
+def test_voter_that_was_downgraded_blocks_the_new_operation(down: bool) -> None:
+    cluster = settled()
+    old, leader = follower(cluster), cluster.leader
+    restart(cluster, old, NEWEST - 1)
+    cluster.run(1_000 * MS)
+    if down:
+        old.crash()
+    leader.engine.transfer(
+        next(s.id for s in cluster.servers if s not in (old, leader)), cluster.now
+    )
+    leader.wake()
+    cluster.run(1_000 * MS)
+    assert cluster.leader is not leader
+    error = new_operation(cluster)
+    assert isinstance(error, VersionMismatch)
+    assert f"server {old.name} speaks only protocol {NEWEST - 1}: upgrade" in str(error)
+    assert agreed(cluster) == NEWEST - 1
+
+
+def test_old_learner_blocks_the_new_operation_before_it_has_found_the_new_leader() -> None:
+    cluster = settled(4)
+    learner = cluster.servers[3]
+    restart(cluster, learner, NEWEST - 1)
+    cluster.run(1_000 * MS)
+    cluster.partition([learner], cluster.servers)
+    cluster.leader.crash()
+    assert f"server s4 speaks only protocol {NEWEST - 1}" in str(new_operation(cluster))
+    cluster.run(cluster.timing.link_idle_us)
+    assert new_operation(cluster) is None, "like any learner, it is given up after a long silence"
+
+
+def test_learner_that_joins_and_dies_does_not_block_the_new_operation() -> None:
+    cluster = settled(4)
+    learner = cluster.servers[3]
+    learner.start()
+    cluster.until(lambda: learner.id in cluster.leader.engine.consensus.role.peers)
+    learner.crash()
+    assert new_operation(cluster) is None
+
+
+def test_single_server_accepts_the_new_operation_at_once() -> None:
+    cluster = VirtualCluster(3, late=3)
+    cluster.servers = [Server(cluster, 1)]
+    cluster.servers[0].start()
+    assert new_operation(cluster) is None
