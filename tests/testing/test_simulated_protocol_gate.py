@@ -1,12 +1,14 @@
-"""The simulator accepts `VersionMismatch` only before the cluster has agreed on the protocol."""
+"""The simulator accepts `VersionMismatch` only for a server whose protocol cannot be known."""
 
 import pytest
 from attrs import evolve
 
+from distinv.core.protocols import Protocols
 from distinv.inventory.protocol import commands
+from distinv.server.context import Situation
 from distinv.server.front import Front
 from distinv.testing.simulator.plan import draw_plan
-from distinv.testing.simulator.simulation import Outcome, simulate
+from distinv.testing.simulator.simulation import Outcome, Simulation, simulate
 
 
 @pytest.fixture(autouse=True)
@@ -27,7 +29,7 @@ def first_failure() -> str:
     return next(failure for seed in range(20) if (failure := run(seed).failure))
 
 
-def test_version_mismatch_before_the_agreement_passes(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_version_mismatch_for_a_future_protocol_passes(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 99)
     outcome = run(0)
     assert outcome.failure == ""
@@ -35,12 +37,13 @@ def test_version_mismatch_before_the_agreement_passes(monkeypatch: pytest.Monkey
 
 
 def test_version_mismatch_after_the_agreement_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Simulation, "_acquainted", lambda _: None)
+
     def acceptable(front, client, message, claims):
         if not message.command or front._check_command(message.command).protocol == 1:
             return True
-        front._not_taken(
-            client, (message.session, message.number), message.copy, "version_mismatch"
-        )
+        key = message.session, message.number
+        front._not_taken(client, key, message.copy, "version_mismatch", "s1 does not answer")
         return False
 
     monkeypatch.setattr(Front, "_acceptable", acceptable)
@@ -52,3 +55,19 @@ def test_version_mismatch_of_an_applied_command_fails(monkeypatch: pytest.Monkey
     monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 99)
     monkeypatch.setattr(Front, "_acceptable", lambda *arguments: acceptable(*arguments) or True)
     assert "was denied, but took effect" in first_failure()
+
+
+def test_version_mismatch_that_calls_an_unheard_server_too_old_fails(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(Protocols, "note", lambda *_: None)
+    monkeypatch.setattr(Situation, "explain_protocol", lambda *_: "upgrade them all first")
+    assert "but no server is too old: upgrade them all first" in first_failure()
+
+
+def test_version_mismatch_for_a_server_that_all_have_heard_fails(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(Protocols, "note", lambda *_: None)
+    monkeypatch.setattr(Situation, "explain_protocol", lambda *_: "server s1 does not answer")
+    assert "but every server had heard all the others" in first_failure()

@@ -21,6 +21,7 @@ from distinv.inventory.protocol import outcomes
 from distinv.testing.reference.model import Result, all_pages, plain
 from distinv.testing.reference.operations import LevelKey
 from distinv.testing.simulator.model import LogModel, Place
+from distinv.wire.frame import SPEAKS
 
 VOTERS_MAX = 5
 
@@ -42,6 +43,8 @@ class Pledge:
     """The protocol that the command needs."""
     agreed: int
     """`History.agreed` when the call began."""
+    acquainted: object
+    """`History.acquainted()` when the call began."""
 
 
 class History:
@@ -64,6 +67,8 @@ class History:
         self._denied: list[tuple[int, int]] = []
         self.leaders_protocols: Callable[[], Iterable[int]] = tuple
         """Returns the agreed protocol as each serving leader knows it, even a deposed one."""
+        self.acquainted: Callable[[], object] = lambda: None
+        """Returns the servers' processes if each running one has heard every member, else None."""
         self.answers = 0
         self.reads = 0
 
@@ -187,13 +192,22 @@ class History:
             raise SafetyViolation(f"{pledge.client}: ({pledge.issue}, {seq}) before {seqs[at]}")
         seqs.insert(at, (pledge.issue, seq))
 
-    def on_version_mismatch(self, pledge: Pledge) -> None:
-        """Check that the cluster had not agreed on the protocol of a rejected command."""
+    def on_version_mismatch(self, pledge: Pledge, message: str) -> None:
+        """All servers are of this release: only one that was never heard may hold a command up."""
+        if pledge.protocol > SPEAKS[1]:
+            return
         if pledge.protocol <= pledge.agreed:
-            raise SafetyViolation(
-                f"{pledge.client} got VersionMismatch for a command of protocol {pledge.protocol}, "
-                f"but the cluster had agreed on protocol {pledge.agreed}"
-            )
+            why = f"the cluster had agreed on protocol {pledge.agreed}"
+        elif "does not answer" not in message:
+            why = f"no server is too old: {message}"
+        elif pledge.acquainted is not None and pledge.acquainted == self.acquainted():
+            why = "every server had heard all the others"
+        else:
+            return
+        raise SafetyViolation(
+            f"{pledge.client} got VersionMismatch for a command of protocol {pledge.protocol}, "
+            f"but {why}"
+        )
 
     def on_unavailable(self, session: int, number: int) -> None:
         """A client was told that a command certainly had no effect, nor ever will."""

@@ -196,7 +196,11 @@ class SimClient(Process):
         world.history.model.sent[data] = order
         number = self.session.submit(data, now, deadline, order.key)
         history, protocol = world.history, Command(call.operations).protocol
-        self._calls[number] = Pledge(self.who, self.issued, history.told, protocol, history.agreed)
+        agreed = history.agreed
+        acquainted = history.acquainted() if protocol > agreed else None
+        self._calls[number] = Pledge(
+            self.who, self.issued, history.told, protocol, agreed, acquainted
+        )
         command = self.session._calls.get(number)
         assert isinstance(command, PendingCommand)
         self._commands[number] = command
@@ -332,7 +336,7 @@ class SimClient(Process):
             if isinstance(completion.error, PermissionDenied) and self.denied:
                 self._begin_anew()
             elif isinstance(completion.error, VersionMismatch) and isinstance(call, Pledge):
-                self.world.history.on_version_mismatch(call)
+                self.world.history.on_version_mismatch(call, str(completion.error))
             elif not isinstance(completion.error, (Unavailable, OutcomeUnknown)):
                 raise SafetyViolation(f"{self.who}: {completion.error!r}")
             self.world.note(self.who, f"{type(completion.error).__name__}: {completion.error}")

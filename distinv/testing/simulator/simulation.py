@@ -171,6 +171,7 @@ class Simulation:
             for server in (*self.servers, *self.copies)
             if server.engine is not None and server.leads
         ]
+        self.world.history.acquainted = self._acquainted
         if recording is not None:
             recording.begin(self.world, self.servers, self.copies)
         self.processes: list[Process] = [*self.servers, *self.clients]
@@ -183,6 +184,19 @@ class Simulation:
         self._struck: list[int] = []
         self._random = Random(f"healing {seed} {plan.stream}")
         self._stage = None if schedule is None else Stage(schedule, self)
+
+    def _acquainted(self) -> object:
+        """See `History.acquainted`. A server has heard another once a beacon has arrived."""
+        servers = (*self.servers, *self.copies)
+        engines = [server.engine for server in servers if server.engine is not None]
+        members = {server.node_id for server in servers if server.node_id}
+        for engine in engines:
+            members.update(engine.node.voters, getattr(engine.node.role, "peers", ()))
+        for engine in engines:
+            name_of = engine.neighbours.presence.server_list.name_of
+            if any(name_of(member) is None for member in members - {engine.self_id}):
+                return None
+        return [(server.boot, server.engine is None) for server in servers]
 
     def _prepare(self) -> None:
         """What a birth leaves behind, if the plan has one; servers beyond the voters are blank."""
