@@ -14,7 +14,7 @@ from distinv.testing.fuzzing.inbox import INBOX, TURN_EVERY
 from distinv.testing.fuzzing.making import KINDS, Maker, Pool
 from distinv.testing.fuzzing.mutation import Mutator
 from distinv.testing.fuzzing.scene import Intruder, tight_network
-from distinv.testing.fuzzing.target import Target
+from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.testing.virtual_hosts import Client
 from distinv.wire.codec import encode
 from distinv.wire.frame import encode_unordered
@@ -36,7 +36,7 @@ _LONG_PAUSE_US = 900_000
 _BODY_BYTES_MAX = 60_000
 
 
-class Answers:
+class Answers(Fuzz):
     """A client whose servers are hostile: it has calls open, and they answer what they like."""
 
     def __init__(self, seed: int) -> None:
@@ -165,8 +165,7 @@ TARGETS = (
         "messages of hostile servers, to a client",
         INBOX,
         Answers,
-        8_000,
-        8_000,
+        per_seed=8_000,
         remembers=True,
     ),
 )

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import resource
 import time
+import traceback
 from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ProcessPoolExecutor
@@ -50,7 +51,10 @@ class Report:
         self.failures += other.failures
         if other.slowest_us > self.slowest_us:
             self.slowest_us, self.slowest = other.slowest_us, other.slowest
-        for name, size in other.sizes.items():
+        self.note_sizes(other.sizes)
+
+    def note_sizes(self, sizes: dict[str, int]) -> None:
+        for name, size in sizes.items():
             self.sizes[name] = max(self.sizes.get(name, 0), size)
 
 
@@ -95,7 +99,7 @@ def run_seed(name: str, seed: int, count: int) -> Report:
     try:
         _feed(target, fuzz, seed, count, fed, report)
         fuzz.check()
-        _sample(fuzz, report)
+        report.note_sizes(fuzz.sizes())
     except Exception as problem:  # whatever it was, it is what is looked for
         text = f"{type(problem).__name__}: {problem}"[:500]
         inputs = report.inputs
@@ -128,25 +132,15 @@ def _feed(
         if number % SAMPLE_EVERY == 0 or took > SLOW_US * 1_000:
             before_ns, cpu_ns = cpu_ns, time.thread_time_ns()
             assert took < SLOW_US * 1_000 or cpu_ns - before_ns < SLOW_US * 1_000, "too slow"
-            _sample(fuzz, report)
+            report.note_sizes(fuzz.sizes())
         if number % target.check_every == 0 and number != count:
             fuzz.check()
 
 
-def _sample(fuzz: Fuzz, report: Report) -> None:
-    for name, size in fuzz.sizes().items():
-        report.sizes[name] = max(report.sizes.get(name, 0), size)
-
-
 def _place(problem: BaseException) -> str:
     """Where it was raised."""
-    trace = problem.__traceback__
-    while trace is not None and trace.tb_next is not None:
-        trace = trace.tb_next
-    if trace is None:
-        return ""
-    path = Path(trace.tb_frame.f_code.co_filename)
-    return f" ({'/'.join(path.parts[-2:])}:{trace.tb_lineno})"
+    frame = traceback.extract_tb(problem.__traceback__)[-1]
+    return f" ({'/'.join(Path(frame.filename).parts[-2:])}:{frame.lineno})"
 
 
 def replay(path: Path) -> int:

@@ -42,7 +42,7 @@ from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
 from distinv.testing.fuzzing.corpus import questions, work
 from distinv.testing.fuzzing.mutation import Mutator
 from distinv.testing.fuzzing.scene import tight
-from distinv.testing.fuzzing.target import Target
+from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.testing.virtual_hosts import CLUSTER, EPOCH_US
 from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
 
@@ -254,7 +254,7 @@ def _verify(data: bytes) -> None:
         pass
 
 
-class _Copies:
+class _Copies(Fuzz):
     """Files, to a server in memory and to one on disk: refused, or used from then on."""
 
     def __init__(self, seed: int) -> None:
@@ -305,12 +305,6 @@ class _Copies:
             StateMachine(str(incoming), self._limits).close()
             return True
 
-    def check(self) -> None:
-        pass
-
-    def sizes(self) -> dict[str, int]:
-        return {}
-
 
 TARGETS = (
     Target(
@@ -318,7 +312,6 @@ TARGETS = (
         "other servers' stores, spoilt, and forged under right sums",
         (),
         _Copies,
-        1_000,
-        1_000,
+        per_seed=1_000,
     ),
 )

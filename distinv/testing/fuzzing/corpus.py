@@ -12,6 +12,7 @@ from attrs import define, field
 from distinv.api import asks, calls
 from distinv.api.asks import Ask
 from distinv.api.calls import Call
+from distinv.entry import Voter, VoterSet, encode_voters
 from distinv.errors import BadDatagram
 from distinv.testing.fuzzing.scene import start_cluster, start_server, tight_network
 from distinv.testing.reference.model import Operation, ReferenceModel, build
@@ -167,6 +168,14 @@ def questions() -> list[Ask[Any]]:
         asks.resolve("order-7"),
         asks.history((3, 0), 10),
         asks.unknown(["apple", "nothing"], ["main"]),
+    ]
+
+
+def voter_payloads() -> list[bytes]:
+    """Payloads of voter entries."""
+    return [
+        encode_voters(VoterSet("shop", 7, tuple(Voter(node, f"s{node}") for node in nodes)))
+        for nodes in ((1,), (1, 2, 3), (5, 4, 3, 2, 1), ())
     ]
 
 

@@ -16,7 +16,7 @@ from distinv.config import Timing
 from distinv.credentials import make_claims
 from distinv.election import bully, ring
 from distinv.election.api import ElectionContext, ElectionFactory
-from distinv.entry import Ballot, NodeId, Voter, VoterSet, encode_voters
+from distinv.entry import Ballot, NodeId
 from distinv.errors import BadDatagram, DistinvError
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import decode_outcome, encode_outcome
@@ -329,35 +329,18 @@ def _answer(data: bytes) -> None:
     read_everything(data)
 
 
-# --- entries ------------------------------------------------------------------------------------
-
-
-def voter_payloads() -> list[bytes]:
-    """Payloads of voter entries."""
-    return [
-        encode_voters(VoterSet("shop", 7, tuple(Voter(node, f"s{node}") for node in nodes)))
-        for nodes in ((1,), (1, 2, 3), (5, 4, 3, 2, 1), ())
-    ]
-
-
 TARGETS = (
     Target(
         "header",
         "the clear head of a datagram",
         ("wire.frame.version_untrusted", "wire.frame.parse_header_untrusted"),
-        lambda seed: Decoding(
-            seed, captured(False).datagrams, _header, BadDatagram, packed=False
-        ),
-        50_000,
-        50_000,
+        lambda seed: Decoding(seed, captured(False).datagrams, _header, BadDatagram, packed=False),
     ),
     Target(
         "chunks",
         "the opened body of a datagram",
         ("wire.frame.parse_chunks_untrusted",),
         lambda seed: Decoding(seed, captured(False).bodies, _chunks, BadDatagram, packed=False),
-        50_000,
-        50_000,
     ),
     Target(
         "seals",
@@ -368,8 +351,6 @@ TARGETS = (
             "wire.seal.KeySeal.open_untrusted",
         ),
         _make_seals,
-        50_000,
-        50_000,
     ),
     Target(
         "tickets",
@@ -386,71 +367,53 @@ TARGETS = (
             "wire.keyring.Keyring.add_untrusted",
         ),
         _make_tickets,
-        50_000,
-        50_000,
     ),
     Target(
         "stream",
         "the byte stream of a link, in pieces of any size",
         ("wire.stream.StreamReader._split_untrusted",),
-        lambda seed: Decoding(
-            seed, _streams(), _stream, BadDatagram, packed=False
-        ),
-        50_000,
-        50_000,
+        lambda seed: Decoding(seed, _streams(), _stream, BadDatagram, packed=False),
     ),
     Target(
         "messages",
         "message bodies of every type",
         ("wire.codec.decode_untrusted",),
         _make_messages,
-        50_000,
-        50_000,
     ),
     Target(
         "bully",
         "what a peer's bully election says, to a live one",
         ("election.bully.decode_untrusted",),
         _make_bully,
-        50_000,
-        50_000,
     ),
     Target(
         "ring",
         "what a peer's ring election says, to a live one",
         ("election.ring.decode_untrusted",),
         _make_ring,
-        50_000,
-        50_000,
     ),
-    Target(
-        "multicast", "what a peer's multicast hands on", (), _make_multicast, 50_000, 50_000
-    ),
+    Target("multicast", "what a peer's multicast hands on", (), _make_multicast),
     Target(
         "group",
         "what a peer's `group` multicast sends, to a live one",
         ("multicast.frames.parse_frame_untrusted", "multicast.frames.parse_ranges_untrusted"),
         _make_group,
-        50_000,
-        50_000,
     ),
     Target(
         "outcomes",
         "a server's outcome of a command, as every call of a client reads it",
         (),
         lambda seed: Decoding(seed, captured(False).outcomes, _outcome, DistinvError),
-        20_000,
-        20_000,
+        per_seed=20_000,
     ),
     Target(
         "answers",
         "a server's answer to a question, as every question of a client reads it",
         (),
         lambda seed: Decoding(seed, captured(False).answers, _answer, DistinvError),
-        20_000,
-        20_000,
+        per_seed=20_000,
     ),
-)  # fmt: skip
+)
 
 
 def _streams() -> list[bytes]:

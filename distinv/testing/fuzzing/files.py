@@ -18,7 +18,7 @@ from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest
 from distinv.testing.fuzzing import workbooks
 from distinv.testing.fuzzing.mutation import BYTES_MAX, EDGES, Mutator
-from distinv.testing.fuzzing.target import Target
+from distinv.testing.fuzzing.target import Fuzz, Target
 
 CPU_SECONDS = 2
 MEMORY_BYTES = 512 << 20
@@ -60,7 +60,7 @@ _REPEATS = (1, 1, 1, 1, 1, 2, 3, 30, 990, 5_000, 60_000)
 _WORD = re.compile(rb"\d+|[A-Za-z]+")
 
 
-class Files:
+class Files(Fuzz):
     """Imports each input as a dry run, and writes the refused lines."""
 
     def __init__(self, seed: int, *, as_workbooks: bool) -> None:
@@ -120,12 +120,6 @@ class Files:
         json.dumps(plain(report), ensure_ascii=False).encode()
         return "refused lines" if report.errors else "taken"
 
-    def check(self) -> None:
-        pass
-
-    def sizes(self) -> dict[str, int]:
-        return {}
-
 
 @contextmanager
 def limited() -> Iterator[None]:
@@ -155,7 +149,6 @@ TARGETS = (
         (),
         lambda seed: Files(seed, as_workbooks=False),
         per_seed=500,
-        check_every=500,
         cost=5,
     ),
     Target(
@@ -164,7 +157,6 @@ TARGETS = (
         ("files.workbook_loader.load_untrusted",),
         lambda seed: Files(seed, as_workbooks=True),
         per_seed=50,
-        check_every=50,
         cost=50,
     ),
 )

@@ -24,7 +24,7 @@ from distinv.testing.fuzzing.corpus import Corpus, captured
 from distinv.testing.fuzzing.making import KINDS, Maker, Pool
 from distinv.testing.fuzzing.mutation import Mutator
 from distinv.testing.fuzzing.scene import Intruder, start_cluster, start_server, tight_network
-from distinv.testing.fuzzing.target import Target
+from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.testing.virtual_hosts import Client, Server
 from distinv.testing.virtual_network import VirtualNetwork
 from distinv.wire.codec import encode
@@ -81,7 +81,7 @@ def _watch_term(node: Node) -> None:
     vars(node)["step"] = watched
 
 
-class Siege:
+class Siege(Fuzz):
     """What both kinds of attack on a server share: the cluster, the victim, the demands."""
 
     net: VirtualNetwork
@@ -121,19 +121,17 @@ class Siege:
             written = client.wait(client.session.submit(call.encode(), net.now, deadline))
             if written is None or written.error:
                 return False
-            call.value(self._bytes(written.value))
+            assert isinstance(written.value, bytes)
+            call.value(written.value)
             read = client.wait(client.session.query(ask.encode(), net.now, deadline))
         finally:
             client.stop()
         if read is None or read.error:
             return False
-        level = ask.value(self._bytes(read.value))
+        assert isinstance(read.value, bytes)
+        level = ask.value(read.value)
         assert level.on_hand == count, f"wrote {count}, read {level.on_hand}"
         return True
-
-    def _bytes(self, value: Any) -> bytes:
-        assert isinstance(value, bytes)
-        return value
 
     def check(self) -> None:
         engine = self.victim.engine
@@ -256,6 +254,8 @@ class Insider(Siege):
         self.stopped = 0
         self.stuck = 0
         self._scenes = 0
+        self._election = ("bully", "ring")[seed // 2 % 2]
+        self._replaced: Server | None = None
         self._set_up()
 
     def _set_up(self) -> None:
@@ -263,15 +263,24 @@ class Insider(Siege):
         self._fed = 0
         self._theme: tuple[type, ...] = KINDS
         """What most messages are for a while: floods reach what variety does not."""
-        seed, number = self.seed, self.seed * 1_000 + self._scenes
-        role = _ROLES[seed % len(_ROLES)]
-        self.sealed = seed // 4 % 2 == 0
-        self.net = tight_network(number, sealed=self.sealed)
-        self._election = ("bully", "ring")[seed // 2 % 2]
+        self._start_hosts(self.seed * 1_000 + self._scenes)
+        for intruder in (self._voter, self._stranger):
+            intruder.endpoint.cluster_id = self.victim.engine.endpoint.cluster_id
+            intruder.greet(self.victim.id, self.victim.address)
+        corpus = captured(False, self._election)
+        self._mutator = Mutator(self.random, corpus.messages)
+        self._maker = Maker(self.random, self._pool(corpus))
+        self._copy = made_up_copy(self.victim.engine.cluster_id, self._voter.id)
+        self._refresh()
+
+    def _start_hosts(self, number: int) -> None:
+        """Start the victim, its cluster and the two intruders."""
+        role = _ROLES[self.seed % len(_ROLES)]
+        self.net = tight_network(number, sealed=self.seed // 4 % 2 == 0)
         if role == "blank":
             self.victim = start_server(self.net, 1, self._election)
             start_server(self.net, 2, self._election)
-            place, node, self._replaced = ("10.0.0.3", 4747), None, None
+            place, node = ("10.0.0.3", 4747), None
             self.net.run(400_000)
         else:
             servers = start_cluster(self.net, self._election)
@@ -283,14 +292,6 @@ class Insider(Siege):
             place, node, self._replaced = mad.address, mad.id, mad
         self._voter = Intruder(self.net, place, node)
         self._stranger = Intruder(self.net, ("10.0.9.9", 9))
-        for intruder in (self._voter, self._stranger):
-            intruder.endpoint.cluster_id = self.victim.engine.endpoint.cluster_id
-            intruder.greet(self.victim.id, self.victim.address)
-        corpus = captured(False, self._election)
-        self._mutator = Mutator(self.random, corpus.messages)
-        self._maker = Maker(self.random, self._pool(corpus))
-        self._copy = made_up_copy(self.victim.engine.cluster_id, self._voter.id)
-        self._refresh()
 
     # --- inputs -------------------------------------------------------------------------------
 
@@ -466,14 +467,12 @@ class Holder(Insider):
     """Two who have credentials, and say whatever servers say to one another: that has no effect."""
 
     def _set_up(self) -> None:
-        self._scenes += 1
-        self._fed = 0
-        self._theme = KINDS
-        number = self.seed * 1_000 + self._scenes
-        self.sealed, self._replaced = True, None
+        super()._set_up()
+        self._term = self.victim.engine.consensus.promised.term
+
+    def _start_hosts(self, number: int) -> None:
         self.net = tight_network(number, sealed=True)
         assert self.net.key is not None
-        self._election = ("bully", "ring")[self.seed // 2 % 2]
         servers = start_cluster(self.net, self._election)
         self.victim = next(
             each for each in servers if each.engine.consensus.serving is bool(self.seed % 2)
@@ -491,15 +490,6 @@ class Holder(Insider):
                 (("10.0.9.9", 9), None, "office", "office"),
             )
         ]
-        for intruder in (self._voter, self._stranger):
-            intruder.endpoint.cluster_id = self.victim.engine.endpoint.cluster_id
-            intruder.greet(self.victim.id, self.victim.address)
-        corpus = captured(False, self._election)
-        self._mutator = Mutator(self.random, corpus.messages)
-        self._maker = Maker(self.random, self._pool(corpus))
-        self._copy = made_up_copy(self.victim.engine.cluster_id, self._voter.id)
-        self._term = self.victim.engine.consensus.promised.term
-        self._refresh()
 
     def feed(self, data: bytes) -> str:
         return self._feed(data)
@@ -521,8 +511,8 @@ TARGETS = (
         "whole datagrams of somebody without the key, to a server",
         (*INBOX, "wire.endpoint.Endpoint._take_wrong_key_untrusted"),
         Outsider,
-        8_000,
-        4_000,
+        per_seed=8_000,
+        check_every=4_000,
         remembers=True,
     ),
     Target(
@@ -530,8 +520,8 @@ TARGETS = (
         "messages of somebody with a credential, to a server",
         (*INBOX, "wire.endpoint.Endpoint._find_untrusted"),
         Holder,
-        8_000,
-        4_000,
+        per_seed=8_000,
+        check_every=4_000,
         remembers=True,
     ),
     Target(
@@ -539,8 +529,8 @@ TARGETS = (
         "messages of somebody with the key, to a server",
         (*INBOX, "wire.codec.decode_untrusted", "wire.mark.decode_mark_untrusted"),
         Insider,
-        8_000,
-        4_000,
+        per_seed=8_000,
+        check_every=4_000,
         remembers=True,
     ),
 )

@@ -35,9 +35,9 @@ from distinv.storage.format import (
 )
 from distinv.storage.journal import Journal
 from distinv.storage.scan import scan
-from distinv.testing.fuzzing.decoders import voter_payloads
+from distinv.testing.fuzzing.corpus import voter_payloads
 from distinv.testing.fuzzing.mutation import Mutator
-from distinv.testing.fuzzing.target import Target
+from distinv.testing.fuzzing.target import Fuzz, Target
 
 _SEGMENT_BYTES = 4_096
 _DIRECTORY = Path("journal")
@@ -119,7 +119,7 @@ def _writes(data: bytes) -> Iterator[tuple[int, StoredWrite, bytes]]:
         sector = next_written(data, sector + write.sectors)
 
 
-class Journals:
+class Journals(Fuzz):
     """The first byte of an input says which segment the rest is in the place of.
 
     Its highest bit says that the segments after that one are not there.
@@ -186,9 +186,6 @@ class Journals:
         for segments in self._journals:
             assert scan(_Shelf(dict(segments)), _DIRECTORY).torn is None
 
-    def sizes(self) -> dict[str, int]:
-        return {}
-
 
 TARGETS = (
     Target(
@@ -196,7 +193,6 @@ TARGETS = (
         "segments of the journal, from the disk: CorruptLog or StorageError, and the server stops",
         (),
         Journals,
-        5_000,
-        5_000,
+        per_seed=5_000,
     ),
 )

@@ -8,9 +8,10 @@ from attrs import evolve
 
 from distinv import config
 from distinv.entry import ClusterId, NodeId
+from distinv.testing.fuzzing.bounds import endpoint_bounds, endpoint_sizes
 from distinv.testing.fuzzing.corpus import captured
 from distinv.testing.fuzzing.mutation import EDGES, Mutator
-from distinv.testing.fuzzing.target import Target
+from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.transport.api import Address
 from distinv.wire.endpoint import Endpoint, LinkReset
 from distinv.wire.frame import (
@@ -35,7 +36,7 @@ _DATAGRAM, _CHUNKS, _HEADED = range(3)
 """What the first byte of an input says the rest is."""
 
 
-class Links:
+class Links(Fuzz):
     """The victim has a peer of old that turned hostile; anybody else may speak as well."""
 
     def __init__(self, seed: int) -> None:
@@ -212,16 +213,9 @@ class Links:
 
     def check(self) -> None:
         """Somebody honest can talk to the victim, and what it keeps is within bounds."""
-        sizes = self.sizes()
-        assert sizes["peers"] <= self._limits.peers_max
-        assert sizes["noticed"] <= self._limits.notices_max
-        assert sizes["touched"] <= self._limits.peers_max
-        assert sizes["bytes"] <= self._limits.peers_max * (
-            self._limits.link_queue_bytes
-            + self._limits.link_window_bytes
-            + self._limits.link_reorder_bytes
-            + 2 * self._limits.message_bytes
-        )
+        sizes = endpoint_sizes(self._victim)
+        for name, bound in endpoint_bounds(self._limits).items():
+            assert sizes[name] <= bound, f"{name}: {sizes[name]} of at most {bound}"
         honest, address = self._endpoint(100 + self._fed), ("10.0.0.3", 3)
         honest.connect(self._victim._id, VICTIM, self.now)
         honest.send(self._victim._id, b"works", self.now)
@@ -235,19 +229,10 @@ class Links:
         self._victim.take_events()
 
     def sizes(self) -> dict[str, int]:
-        victim = self._victim
-        kept = 0
-        for peer in victim._peers.values():
-            kept += peer._sender._flight_bytes + peer._sender._stream.waiting_bytes
-            if peer._receiver is not None:
-                kept += peer._receiver._order.early_bytes + len(peer._receiver._stream._partial)
-                assert len(peer._receiver._unasked) <= 4 * self._limits.link_window_fragments
-        return {
-            "peers": len(victim._peers),
-            "noticed": len(victim._noticed),
-            "touched": len(victim._touched),
-            "bytes": kept,
-        }
+        sizes = endpoint_sizes(self._victim)
+        assert sizes["unasked"] <= endpoint_bounds(self._limits)["unasked"]
+        tables = {name: sizes[name] for name in ("peers", "noticed", "touched")}
+        return tables | {"bytes": sizes["link bytes"]}
 
 
 TARGETS = (
@@ -260,8 +245,8 @@ TARGETS = (
             "wire.endpoint.Endpoint._take_wrong_key_untrusted",
         ),
         Links,
-        20_000,
-        5_000,
+        per_seed=20_000,
+        check_every=5_000,
         remembers=True,
     ),
 )

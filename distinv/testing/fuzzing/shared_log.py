@@ -39,6 +39,5 @@ TARGETS = (
         ),
         _make,
         per_seed=20_000,
-        check_every=20_000,
     ),
 )

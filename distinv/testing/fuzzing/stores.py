@@ -11,7 +11,7 @@ from random import Random
 
 import msgspec
 
-from distinv.entry import Ballot, EntryKind, decode_voters, make_entry
+from distinv.entry import Ballot, EntryKind, make_entry
 from distinv.errors import InvalidRequest
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.protocol import queries
@@ -21,8 +21,7 @@ from distinv.inventory.protocol.commands import (
     is_of_later_release,
 )
 from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.testing.fuzzing.corpus import captured, work
-from distinv.testing.fuzzing.decoders import voter_payloads
+from distinv.testing.fuzzing.corpus import captured, voter_payloads, work
 from distinv.testing.fuzzing.scene import tight
 from distinv.testing.fuzzing.target import Decoding, Target
 from distinv.testing.virtual_hosts import EPOCH_US
@@ -49,10 +48,13 @@ class Store:
         self.limits = tight().limits
         self.machine = StateMachine(":memory:", self.limits)
         self._applied = 0
-        self.session = self.apply_batch(encode_batch([OpenCommand(1, "fuzz")]))[0].session
-        self._number = 0
+        self._open_session()
         for call in work():
             self.command(call.encode())
+
+    def _open_session(self) -> None:
+        self.session = self.apply_batch(encode_batch([OpenCommand(1, "fuzz")]))[0].session
+        self._number = 0
 
     def apply_batch(self, payload: bytes) -> list[Applied]:
         machine, random = self.machine, self._random
@@ -68,8 +70,7 @@ class Store:
         """Apply a command as the next of a session."""
         applied = self._next(data)
         if applied.kind == "expired":  # nothing happened for a day
-            self.session = self.apply_batch(encode_batch([OpenCommand(1, "fuzz")]))[0].session
-            self._number = 0
+            self._open_session()
             applied = self._next(data)
         if applied.kind != "expired":
             assert applied.kind == "result", applied
@@ -80,16 +81,14 @@ class Store:
         command = SessionCommand(self.session, self._number, self._number - 5, data)
         return self.apply_batch(encode_batch([command]))[0]
 
-    def problems(self) -> list[str]:
-        return self.machine.problems()
-
     def sizes(self) -> dict[str, int]:
         return {"sessions": self.machine.session_count, "keys": self.machine._keys.count}
 
     def check(self) -> None:
         assert self.machine.session_count <= self.limits.sessions_max
         assert self.machine._keys.count <= self.limits.keys_max
-        assert not self.problems(), self.problems()[0]
+        problems = self.machine.problems()
+        assert not problems, problems[0]
         self.machine.state_digest()
         self.machine.flush()
 
@@ -182,16 +181,6 @@ def _batches(seed: int) -> list[bytes]:
     return [encode_batch(commands[at : at + 4]) for at in range(0, len(commands), 2)]
 
 
-class _Voters(Decoding):
-    """Payloads of voter entries."""
-
-    def __init__(self, seed: int) -> None:
-        super().__init__(seed, voter_payloads(), self._decode, (InvalidRequest,))
-
-    def _decode(self, data: bytes) -> None:
-        decode_voters(data)
-
-
 TARGETS = (
     Target(
         "commands",
@@ -202,8 +191,8 @@ TARGETS = (
             "inventory.protocol.commands._decode_untrusted",
         ),
         _Commands,
-        5_000,
-        2_500,
+        per_seed=5_000,
+        check_every=2_500,
         remembers=True,
     ),
     Target(
@@ -211,8 +200,7 @@ TARGETS = (
         "clients' questions, to the decoder and to the store",
         ("inventory.protocol.queries.decode_query_untrusted",),
         _Queries,
-        10_000,
-        10_000,
+        per_seed=10_000,
         remembers=True,
     ),
     Target(
@@ -220,8 +208,8 @@ TARGETS = (
         "batches of commands in committed log entries",
         (),
         _Entries,
-        5_000,
-        2_500,
+        per_seed=5_000,
+        check_every=2_500,
         remembers=True,
     ),
 )

@@ -7,36 +7,35 @@ allowed to raise is caught there and counted as an outcome.
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import Protocol
 
-from attrs import frozen
+from attrs import Factory, frozen
 
 from distinv.testing.fuzzing.mutation import Mutator
 
 
-class Fuzz(Protocol):
+class Fuzz(ABC):
     """One scene. Inputs follow from the seed it was made with, and from nothing else."""
 
+    @abstractmethod
     def generate(self) -> bytes:
         """The next input."""
-        ...
 
+    @abstractmethod
     def feed(self, data: bytes) -> str:
         """Take one input in, this scene's or any other; returns what came of it, in a word.
 
         Raises whatever must not happen.
         """
-        ...
 
-    def check(self) -> None:
+    def check(self) -> None:  # noqa: B027  # a scene without state has nothing to check
         """Assert that the scene still works and has kept its bounds."""
-        ...
 
     def sizes(self) -> dict[str, int]:
         """How much is kept, by table."""
-        ...
+        return {}
 
 
 @frozen
@@ -48,16 +47,16 @@ class Target:
     covers: tuple[str, ...]
     """The functions for untrusted bytes behind it, `module.Class.function` without the package."""
     make: Callable[[int], Fuzz]
-    per_seed: int
+    per_seed: int = 50_000
     """Inputs for one scene: what a seed stands for."""
-    check_every: int
+    check_every: int = Factory(lambda self: self.per_seed, takes_self=True)
     remembers: bool = False
     """What comes of an input depends on those before it: a reproducer needs them all."""
     cost: int = 1
     """A slow target gets this many times fewer inputs in a campaign over all targets."""
 
 
-class Decoding:
+class Decoding(Fuzz):
     """A function that remembers nothing, or nearly: inputs are examples, spoilt."""
 
     def __init__(
@@ -96,9 +95,3 @@ class Decoding:
         except self._allowed as refused:
             return type(refused).__name__
         return "taken"
-
-    def check(self) -> None:
-        pass
-
-    def sizes(self) -> dict[str, int]:
-        return {}
