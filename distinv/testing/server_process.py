@@ -6,6 +6,7 @@ import json
 import signal
 import subprocess
 from collections.abc import Callable, Sequence
+from inspect import isawaitable
 from pathlib import Path
 from typing import Any
 
@@ -209,15 +210,18 @@ class ServerProcess:
 
 async def wait_until(
     condition: Callable[[], Any], timeout: float, complaint: str | Callable[[], str]
-) -> None:
-    """Look again and again; `condition` may be asynchronous. Raises ServerFailed."""
+) -> Any:
+    """Return the first true result of `condition`, which may be asynchronous.
+
+    Raises ServerFailed after `timeout` seconds.
+    """
     with anyio.move_on_after(timeout):
         while True:
-            holds = condition()
-            if not isinstance(holds, bool):
-                holds = await holds
-            if holds:
-                return
+            found = condition()
+            if isawaitable(found):
+                found = await found
+            if found:
+                return found
             await anyio.sleep(_POLL_S)
     told = complaint if isinstance(complaint, str) else complaint()
     raise ServerFailed(f"{told} after {timeout:g} s")

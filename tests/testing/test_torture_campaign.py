@@ -225,7 +225,7 @@ def test_servers_on_hosts_of_their_own(capsys: pytest.CaptureFixture[str]) -> No
         pytest.skip(report["reason"])
     assert report["problems"] == []
     assert (status, report["verdict"], report["namespaces"]) == (0, "ok", True)
-    assert list(privileges._orphans(privileges._namespaces())) == []
+    assert not any(map(privileges._is_orphan, privileges._namespaces()))
     assert not [
         name for name in privileges._namespaces() if name.startswith(privileges.name_of(""))
     ]

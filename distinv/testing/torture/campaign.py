@@ -51,7 +51,6 @@ _DISK_BYTES_PER_S = 1 << 20
 """What the servers write is far less: a disk that fills up does so on purpose only."""
 _QUIET_S = 1.0
 """Clients go on for so long after everything has healed."""
-_NO_DISK = "disk_full"
 _NEED_OTHERS = (Kind.LEAVE, Kind.DISK_LOST)
 """With one or two servers one votes: without it, or its disk, nothing is left."""
 
@@ -174,10 +173,10 @@ class _Campaign:
         self._started = time.monotonic()
         self._log = stack.enter_context((directory / "faults.log").open("w", buffering=1))
         self._say_aloud = say
-        self._namespaces: Namespaces | None = None
+        namespaces = None
         if settings.namespaces:
-            self._namespaces = stack.enter_context(Namespaces(settings.servers))
-            stack.enter_context(self._namespaces.entered())
+            namespaces = stack.enter_context(Namespaces(settings.servers))
+            stack.enter_context(namespaces.entered())
         self._client_cuts = Cuts()
         self._log_kinds = settings.log_kinds if settings.log else ()
         self._servers = ServerProcesses(
@@ -191,10 +190,10 @@ class _Campaign:
             loss=settings.loss,
             seed=settings.seed,
             steered=not settings.namespaces,
-            places=self._namespaces.places if self._namespaces else None,
+            places=namespaces.places if namespaces else None,
             program=program_with(settings.plant, twice=LogKind.TWICE in self._log_kinds),
         )
-        self._wires: Wires = self._namespaces or SteeredWires(self._servers, self._client_cuts)
+        self._wires: Wires = namespaces or SteeredWires(self._servers, self._client_cuts)
         self._disk = self._mount_disk(directory) if Kind.DISK_FULL in settings.kinds else None
 
     def _mount_disk(self, directory: Path) -> SmallDisk | None:
@@ -203,7 +202,7 @@ class _Campaign:
         try:
             disk = SmallDisk.mount(directory / f"server-{self._settings.servers}", size_bytes)
         except NotPermitted as reason:
-            self._outcome.left_out[_NO_DISK] = str(reason)
+            self._outcome.left_out[Kind.DISK_FULL.value] = str(reason)
             return None
         self._stack.callback(lambda: disk.close(keep=bool(self._outcome.problems)))
         return disk
@@ -374,13 +373,10 @@ async def _group() -> AsyncIterator[TaskGroup]:
         async with anyio.create_task_group() as group:
             yield group
     except BaseExceptionGroup as errors:
-        raise _first_of(errors) from None
-
-
-def _first_of(error: BaseException) -> BaseException:
-    while isinstance(error, BaseExceptionGroup):
-        error = error.exceptions[0]
-    return error
+        first: BaseException = errors
+        while isinstance(first, BaseExceptionGroup):
+            first = first.exceptions[0]
+        raise first from None
 
 
 async def _until_signal(play: Callable[[], Awaitable[None]]) -> None:

@@ -14,24 +14,17 @@ It takes time in proportion to n log n for n calls: 100,000 of them take seconds
 from __future__ import annotations
 
 from bisect import bisect
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import cache
 from inspect import signature
 from operator import itemgetter
+from typing import Any
 
 from attrs import define, field, frozen
 
 from distinv.testing.reference.model import Operation, ReferenceModel, Result
 from distinv.testing.reference.operations import COMMANDS, LevelKey, Row
-from distinv.testing.torture.evidence import (
-    Evidence,
-    Placement,
-    Problem,
-    Told,
-    gather,
-    in_order,
-    rows_of,
-)
+from distinv.testing.torture.evidence import Evidence, Placement, Problem, Told, gather
 from distinv.testing.torture.history import Call
 
 PROBLEMS_MAX = 100
@@ -79,6 +72,11 @@ def _gravity(problem: Problem) -> int:
     return _GRAVITY.index(problem.kind) if problem.kind in _GRAVITY else len(_GRAVITY)
 
 
+def _sorted_rows(answer: Iterable[Iterable[Any]]) -> tuple[tuple[Any, ...], ...]:
+    """Rows of an answer, as they are compared."""
+    return tuple(sorted(tuple(row) for row in answer))
+
+
 def _operations(call: Call) -> list[Operation]:
     """Return the operations of a command, without the arguments that the model does not need."""
     parts: list[Row] = [{"operation": call.operation, "arguments": call.arguments}]
@@ -120,8 +118,8 @@ class _Checking:
 
     def replay(self) -> None:
         """Execute every command at its place, and compare what its caller was told."""
-        for placement in in_order(self.evidence.placed):
-            call, seq = placement.call, placement.seq
+        for seq, placement in sorted(self.evidence.placed.items()):
+            call = placement.call
             self.model.skip(seq=seq - 1)
             try:
                 result = self.model.execute(_operations(call))
@@ -142,19 +140,19 @@ class _Checking:
             wanted = f"refused as {result.code}" if result.code else "accepted"
             self._complain("answer", f"replay at seq {placement.seq}: it must be {wanted}", call)
         elif call.outcome == "accepted" and not answer.get("trimmed"):
-            levels = rows_of(map(_LEVEL, result.receipt["levels"]))
-            if rows_of(answer.get("levels", ())) != levels:
+            levels = _sorted_rows(map(_LEVEL, result.receipt["levels"]))
+            if _sorted_rows(answer.get("levels", ())) != levels:
                 self._complain("answer", f"replay gives the levels {levels}", call)
         elif call.outcome == "refused":
             self._compare_refusal(call, result.receipt)
 
     def _compare_refusal(self, call: Call, error: Row) -> None:
         answer = call.answer
-        shortages = rows_of(map(_SHORTAGE, error.get("shortages", ())))
+        shortages = _sorted_rows(map(_SHORTAGE, error.get("shortages", ())))
         on_hand = error["current"]["on_hand"] if isinstance(error.get("current"), dict) else None
         if answer.get("code") != error["code"]:
             self._complain("answer", f"replay: it must be refused as {error['code']}", call)
-        elif "shortages" in answer and rows_of(answer["shortages"]) != shortages:
+        elif "shortages" in answer and _sorted_rows(answer["shortages"]) != shortages:
             self._complain("answer", f"replay gives the shortages {shortages}", call)
         elif "current" in answer and answer["current"] != on_hand:
             self._complain("answer", f"replay: {on_hand} were on hand", call)

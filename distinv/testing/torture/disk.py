@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from distinv.testing.torture.privileges import NotPermitted, name_of, require_root, run_command
+from distinv.testing.torture.privileges import name_of, require_root, run_command, try_command
 
 _STEPS_BYTES = (1 << 20, 1 << 16, 1 << 12)
 
@@ -54,7 +54,4 @@ class SmallDisk:
         if keep:
             self.free()
             shutil.copytree(self.path, self.path.with_name(f"{self.path.name}.disk"))
-        try:
-            run_command("umount", "--lazy", str(self.path))
-        except NotPermitted:
-            pass  # it is gone already
+        try_command("umount", "--lazy", str(self.path))

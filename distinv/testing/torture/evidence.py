@@ -7,10 +7,10 @@ command: it takes effect at most once, though refused attempts have places of th
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
 from typing import Any, TypeAlias
 
 from attrs import define, field, frozen
+from msgspec.structs import replace
 
 from distinv.testing.torture.history import Call
 
@@ -177,15 +177,7 @@ class _Gathering:
         elif resolved.seq is not None:
             accepted = resolved.outcome == "accepted"
             # What was resolved is what the answer would have been: compare it as one.
-            answered = Call(
-                call.client,
-                call.start,
-                resolved.end,
-                call.operation,
-                call.arguments,
-                resolved.answer,
-                resolved.seq,
-            )
+            answered = replace(call, end=resolved.end, answer=resolved.answer, seq=resolved.seq)
             self._place(Placement(resolved.seq, answered, accepted, call.start, at))
 
     def _read_attempts(self, attempts: list[_Line]) -> None:
@@ -256,13 +248,3 @@ class _Gathering:
 
     def _complain(self, kind: str, text: str, *calls: Call) -> None:
         self.evidence.problems.append(Problem(kind, text, calls))
-
-
-def in_order(placed: dict[int, Placement]) -> Iterator[Placement]:
-    """The placements by seq."""
-    return (placed[seq] for seq in sorted(placed))
-
-
-def rows_of(answer: Iterable[Iterable[Any]]) -> tuple[tuple[Any, ...], ...]:
-    """Rows of an answer, as they are compared."""
-    return tuple(sorted(tuple(row) for row in answer))

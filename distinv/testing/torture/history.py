@@ -74,7 +74,7 @@ class Call(msgspec.Struct, frozen=True):
 
     def describe(self) -> str:
         """One line for people: the call as it stands in the file."""
-        return encode_call(self).decode()
+        return _ENCODER.encode(self).decode()
 
 
 class _Server(msgspec.Struct):
@@ -163,16 +163,11 @@ _ENCODER = msgspec.json.Encoder()
 _DECODER = msgspec.json.Decoder(Call)
 
 
-def encode_call(call: Call) -> bytes:
-    """One line, without its end."""
-    return _ENCODER.encode(call)
-
-
 def write_history(path: str | os.PathLike[str], calls: Iterable[Call]) -> None:
     """Write the calls, one object a line, in the order in which they began."""
     with open(path, "wb") as file:
         for call in calls:
-            file.write(encode_call(call) + b"\n")
+            file.write(_ENCODER.encode(call) + b"\n")
 
 
 def read_history(path: str | os.PathLike[str]) -> list[Call]:

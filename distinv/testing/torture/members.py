@@ -7,7 +7,6 @@ than the others hold copies loses what is on them, and no protocol can help that
 from __future__ import annotations
 
 import shutil
-from collections.abc import Awaitable, Callable
 
 import anyio
 
@@ -17,8 +16,8 @@ from distinv.core.birth import odd_voters
 from distinv.entry import NodeId
 from distinv.errors import DistinvError
 from distinv.testing.processes import ServerFailed, ServerProcess, ServerProcesses, ServerStatus
+from distinv.testing.server_process import wait_until
 
-_POLL_S = 0.05
 _PATIENCE_S = 60.0
 """Far longer than it takes, with leaders that are killed all the time."""
 _AGAIN_S = 0.5
@@ -38,7 +37,11 @@ class Members:
         """It gives its vote up and stops by itself; it comes again with nothing."""
         self._leaving = server, node
         await self._dismiss(server, node)
-        await self._come_again(server)
+        status = await server.wait_ended(_PATIENCE_S)
+        if status != 0:
+            raise ServerFailed(f"{server.name} left with status {status}, not in good order")
+        self._begin_anew(server)
+        self._leaving = None
 
     @property
     def unfinished(self) -> tuple[ServerProcess, ...]:
@@ -53,16 +56,7 @@ class Members:
             self._stopping.launch()
             self._stopping = None
         if self._leaving is not None:
-            server, node = self._leaving
-            await self._dismiss(server, node)
-            await self._come_again(server)
-
-    async def _come_again(self, server: ServerProcess) -> None:
-        status = await server.wait_ended(_PATIENCE_S)
-        if status != 0:
-            raise ServerFailed(f"{server.name} left with status {status}, not in good order")
-        self._begin_anew(server)
-        self._leaving = None
+            await self.leave(*self._leaving)
 
     async def lose_disk(self, server: ServerProcess) -> None:
         """Killed, and what it has written is gone."""
@@ -76,26 +70,30 @@ class Members:
     async def restart(self, server: ServerProcess) -> None:
         """SIGTERM, and again; it comes as far as the leader was when it was stopped."""
         await server.wait_ready()  # before that it handles no signal
-        leader = await self._leader()
+        applied = (await self._leader()).applied
         self._stopping = server
         status = await server.stop()
         if status != 0:
             raise ServerFailed(f"{server.name} stopped with status {status}, not in good order")
         server.launch()
         self._stopping = None
-        await self._until(
-            lambda: self._has_come_to(server, leader.applied),
-            f"{server.name} has not caught up after its restart",
-        )
 
-    async def _has_come_to(self, server: ServerProcess, index: int) -> bool:
-        statuses = await self._processes.ask()
-        return any(each.name == server.name and each.applied >= index for each in statuses)
+        async def caught_up() -> bool:
+            statuses = await self._processes.ask()
+            return any(each.name == server.name and each.applied >= applied for each in statuses)
+
+        await wait_until(
+            caught_up, _PATIENCE_S, f"{server.name} has not caught up after its restart"
+        )
 
     # --- who votes ----------------------------------------------------------------------------
 
     async def node_of(self, server: ServerProcess) -> NodeId:
-        return (await self._status(server)).node
+        async def look() -> NodeId | None:
+            statuses = await self._processes.ask()
+            return next((each.node for each in statuses if each.name == server.name), None)
+
+        return NodeId(await wait_until(look, _PATIENCE_S, f"{server.name} does not say what it is"))
 
     async def can_spare_a_disk(self) -> bool:
         """With fewer voters it could be the only one that has everything."""
@@ -113,27 +111,14 @@ class Members:
             voters = (await self._leader()).voters
             return gone not in voters and len(voters) == full
 
-        await self._until(settled, f"there are no {full} voters again")
+        await wait_until(settled, _PATIENCE_S, f"there are no {full} voters again")
 
     async def _leader(self) -> ServerStatus:
-        found: list[ServerStatus] = []
+        async def look() -> list[ServerStatus]:
+            return [each for each in await self._processes.ask() if each.role in SERVING]
 
-        async def look() -> bool:
-            found[:] = [each for each in await self._processes.ask() if each.role in SERVING]
-            return bool(found)
-
-        await self._until(look, "there is no leader")
-        return max(found, key=lambda status: status.term)
-
-    async def _status(self, server: ServerProcess) -> ServerStatus:
-        found: list[ServerStatus] = []
-
-        async def look() -> bool:
-            found[:] = [each for each in await self._processes.ask() if each.name == server.name]
-            return bool(found)
-
-        await self._until(look, f"{server.name} does not say what it is")
-        return found[0]
+        leaders: list[ServerStatus] = await wait_until(look, _PATIENCE_S, "there is no leader")
+        return max(leaders, key=lambda status: status.term)
 
     # --- patience -----------------------------------------------------------------------------
 
@@ -153,10 +138,3 @@ class Members:
                 await anyio.sleep(_AGAIN_S)
             return
         raise ServerFailed(f"no leader lets {server.name} go: {last}")
-
-    async def _until(self, condition: Callable[[], Awaitable[bool]], complaint: str) -> None:
-        with anyio.move_on_after(_PATIENCE_S):
-            while not await condition():
-                await anyio.sleep(_POLL_S)
-            return
-        raise ServerFailed(f"{complaint} after {_PATIENCE_S:.0f} s")

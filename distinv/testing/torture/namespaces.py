@@ -27,6 +27,7 @@ from distinv.testing.torture.privileges import (
     remove_leftovers,
     require_root,
     run_command,
+    try_command,
 )
 
 _NETWORK = "10.213.37"
@@ -65,10 +66,7 @@ class Namespaces:
     def close(self) -> None:
         """Remove everything. Processes in it keep running, without a network."""
         while self._made:
-            try:
-                run_command("ip", "netns", "del", self._made.pop())
-            except NotPermitted:
-                pass  # it is gone already
+            try_command("ip", "netns", "del", self._made.pop())
 
     @property
     def places(self) -> list[Place]:
@@ -176,10 +174,7 @@ class Namespaces:
     def _forget(self, server: int) -> None:
         """The bridge forgets where the host is; it may not have known."""
         entry = ("fdb", "del", _hardware(server + 1), "dev", f"p{server + 1}", "master")
-        try:
-            run_command("bridge", "-n", self._switch, *entry)
-        except NotPermitted:
-            pass
+        try_command("bridge", "-n", self._switch, *entry)
 
 
 def _hardware(number: int) -> str:

@@ -90,14 +90,8 @@ class Nemesis:
             while self._calm:
                 await anyio.sleep(_POLL_S)
             await self._some_command()
-            leader = await self._leader()
-            if leader is None:
-                continue
-            with self._hold(leader):
-                await self._kill(leader, "the leader")
-                self.counts[Kind.LEADER_KILL] += 1
-                await _sleep_us(fault.lasts_us)
-                leader.launch()
+            if leader := await self._leader():
+                await self._kill(leader, "the leader", fault)
 
     async def trouble(self, faults: Iterable[Fault]) -> None:
         """Do one fault after another."""
@@ -139,19 +133,17 @@ class Nemesis:
     # --- processes --------------------------------------------------------------------------------
 
     async def _kill_any(self, fault: Fault) -> None:
-        server = await self._victim(fault)
-        if server is None:
-            return
+        if server := await self._victim(fault):
+            await self._kill(server, "any server", fault)
+
+    async def _kill(self, server: ServerProcess, whom: str, fault: Fault) -> None:
         with self._hold(server):
-            await self._kill(server, "any server")
-            self.counts[Kind.KILL] += 1
+            self._say(f"kill {server.name}, {whom}")
+            self.counts["server_kills"] += 1
+            await server.kill()
+            self.counts[fault.kind] += 1
             await _sleep_us(fault.lasts_us)
             server.launch()
-
-    async def _kill(self, server: ServerProcess, whom: str) -> None:
-        self._say(f"kill {server.name}, {whom}")
-        self.counts["server_kills"] += 1
-        await server.kill()
 
     async def _pause(self, fault: Fault) -> None:
         server = await self._victim(fault)
@@ -239,10 +231,9 @@ class Nemesis:
         Raises ServerFailed.
         """
         with anyio.move_on_after(_READY_S):
-            while True:
-                if all(server.is_ready or server.name in self._held for server in servers):
-                    return
+            while not all(server.is_ready or server.name in self._held for server in servers):
                 await anyio.sleep(_POLL_S)
+            return
         late = " ".join(server.name for server in servers if not server.is_ready)
         raise ServerFailed(f"not ready after {_READY_S:.0f} s: {late}")
 

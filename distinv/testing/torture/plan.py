@@ -14,7 +14,6 @@ from random import Random
 from attrs import frozen
 
 _MS = 1_000
-_SECOND = 1_000_000
 
 
 class Kind(StrEnum):

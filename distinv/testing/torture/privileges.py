@@ -7,6 +7,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from distinv.errors import DistinvError
@@ -41,6 +42,12 @@ def run_command(*command: str) -> str:
     return done.stdout
 
 
+def try_command(*command: str) -> None:
+    """Run a command that removes something which may be gone already."""
+    with suppress(NotPermitted):
+        run_command(*command)
+
+
 def require_root(command: str) -> None:
     """Raises NotPermitted for any other user, or without this system command."""
     if os.geteuid() != 0:
@@ -56,18 +63,16 @@ def name_of(part: str) -> str:
 
 def remove_leftovers() -> None:
     """Remove the namespaces and mounts of campaigns that were killed before they could do it."""
-    for namespace in _orphans(_namespaces()):
-        _try("ip", "netns", "del", namespace)
-    for device, path in list(_mounts()):
-        if list(_orphans([device])):
-            _try("umount", "--lazy", path)
+    for namespace in filter(_is_orphan, _namespaces()):
+        try_command("ip", "netns", "del", namespace)
+    for device, path in _mounts():
+        if _is_orphan(device):
+            try_command("umount", "--lazy", path)
 
 
-def _orphans(names: list[str]) -> Iterator[str]:
-    for name in names:
-        found = re.match(rf"{PREFIX}(\d+)[a-z]", name)
-        if found and not Path("/proc", found[1]).exists():
-            yield name
+def _is_orphan(name: str) -> bool:
+    found = re.match(rf"{PREFIX}(\d+)[a-z]", name)
+    return found is not None and not Path("/proc", found[1]).exists()
 
 
 def _namespaces() -> list[str]:
@@ -86,10 +91,3 @@ def _mounts() -> Iterator[tuple[str, str]]:
     for line in lines:
         device, path, *_ = line.split()
         yield device, path
-
-
-def _try(*command: str) -> None:
-    try:
-        run_command(*command)
-    except NotPermitted:
-        pass  # somebody else was faster

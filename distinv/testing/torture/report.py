@@ -6,6 +6,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from msgspec.structs import asdict
+
 from distinv.testing.torture.campaign import Outcome
 from distinv.testing.torture.checker import Judgement
 from distinv.testing.torture.evidence import Problem
@@ -139,15 +141,7 @@ def _resolved(calls: Sequence[Call], judgement: Judgement | None) -> dict[str, i
 def problem_report(problem: Problem) -> dict[str, Any]:
     """A problem with the calls that prove it, as they stand in the history."""
     calls = [
-        {
-            "client": call.client,
-            "start": call.start,
-            "end": call.end,
-            "operation": call.operation,
-            "arguments": call.arguments,
-            "answer": call.answer,
-            "seq": call.seq,
-        }
+        asdict(call)
         for call in problem.calls[:_PROBLEM_CALLS]
         if call.operation not in ("ledger", "servers")
     ]

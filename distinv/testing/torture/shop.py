@@ -6,8 +6,8 @@ bears a reference of its own, so that the ledger tells what became of it in any 
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import AsyncExitStack
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
 from random import Random
 from typing import Any
 
@@ -47,7 +47,7 @@ class Shop:
     make_client: Callable[[str], InventoryClient]
     seed: int
     habits: Habits
-    _closing: bool = False
+    closing: bool = False
     _asked: dict[str, None] = field(factory=dict)
     """Keys of commands whose outcome has been found out, or will not be."""
     _references: int = 0
@@ -84,11 +84,7 @@ class Shop:
 
     def close(self) -> None:
         """Every caller makes no further call."""
-        self._closing = True
-
-    @property
-    def closing(self) -> bool:
-        return self._closing
+        self.closing = True
 
     def next_reference(self) -> str:
         self._references += 1
@@ -98,8 +94,10 @@ class Shop:
         """Nobody need ask any more what became of the command with this key."""
         self._asked[key] = None
 
-    def _client(self, name: str) -> _Till:
-        return _Till(name, self.make_client(name))
+    @asynccontextmanager
+    async def _client(self, name: str) -> AsyncIterator[Teller]:
+        async with self.make_client(name) as client:
+            yield Teller(name, client)
 
     async def _must(self, teller: Teller, operation: str, arguments: Arguments) -> None:
         call = await self.recorder.command(teller, operation, arguments, timeout=_AUDIT_S)
@@ -168,20 +166,6 @@ class Shop:
 
 class ShopFailed(Exception):
     """The service is not there, though nothing is broken any more."""
-
-
-class _Till:
-    """A client while it is open, under its name."""
-
-    def __init__(self, name: str, client: InventoryClient) -> None:
-        self._teller = Teller(name, client)
-
-    async def __aenter__(self) -> Teller:
-        await self._teller.client.__aenter__()
-        return self._teller
-
-    async def __aexit__(self, *what: Any) -> None:
-        await self._teller.client.__aexit__(*what)
 
 
 class _Caller:
