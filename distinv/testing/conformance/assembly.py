@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from functools import partial
 from random import Random
 
 from distinv.config import Limits, Timing
@@ -57,7 +56,7 @@ class Assembly(Machines[Multicast, MulticastAction]):
         self._calls: Counter[int] = Counter()
         self._numbers: dict[tuple[int, bytes], int] = {}
         """The call of `on_send` that each body was first sent by."""
-        self._links: dict[tuple[int, int], int] = {}
+        self._links: Counter[tuple[int, int]] = Counter()
         """How often each link was reset: what was sent before does not arrive."""
         for number in range(1, count + 1):
             chance = Random(self.random.getrandbits(64))
@@ -84,14 +83,14 @@ class Assembly(Machines[Multicast, MulticastAction]):
         for number in range(count):
             for source in self.machines:
                 body = b"%d of %d at %d" % (number, source, self.now)
-                self.at(self.now + number * 50, partial(self.send, source, body))
+                self.after(number * 50, self.send, source, body)
 
     def reset(self, source: int, to: int) -> None:
         """What is under way from `source` to `to` is gone, and `source` is told so."""
         if source == to:
             return
         self.note(f"the link from {source} to {to} is reset")
-        self._links[source, to] = self._links.get((source, to), 0) + 1
+        self._links[source, to] += 1
         self._sent.setdefault((source, to), [[]]).append([])
         self.call(source, lambda each: each.on_peer_lost(NodeId(to), self.now))
 
@@ -157,16 +156,16 @@ class Assembly(Machines[Multicast, MulticastAction]):
         self._bodies[body] = None
 
     def _unicast(self, source: NodeId, action: Unicast) -> None:
-        to, life = action.to, self._links.get((source, action.to), 0)
+        to, life = action.to, self._links[source, action.to]
         assert to in self.machines and to != source, (  # noqa: PT018
             f"{source} sends to {to}, who is no peer; {self.tale()}"
         )
 
         def arrive() -> None:
-            if self._links.get((source, to), 0) == life:
+            if self._links[source, to] == life:
                 self._hear(source, to, action.body)
 
-        self.at(self.now + LATENCY_US, arrive)
+        self.after(LATENCY_US, arrive)
 
     def _group(self, source: NodeId, action: Group) -> None:
         if len(action.body) > GROUP_BODY_BYTES_MAX:
@@ -176,8 +175,7 @@ class Assembly(Machines[Multicast, MulticastAction]):
             for _ in range(copies if to != source else 0):
                 if self.random.random() >= self.loss:
                     delay_us = LATENCY_US + self.random.randrange(2_000 if self.reordering else 1)
-                    arrive = partial(self._hear, source, to, action.body)
-                    self.at(self.now + delay_us, arrive)
+                    self.after(delay_us, self._hear, source, to, action.body)
 
     def _hear(self, source: NodeId, to: NodeId, body: bytes) -> None:
         self.note(f"{to} gets {shown(body)} of {source}")
@@ -200,7 +198,7 @@ class Assembly(Machines[Multicast, MulticastAction]):
             self.act(source, list(multicast.on_acknowledged(peer, count, self.now)))
 
         if count and self.random.random() >= self.loss:
-            self.at(self.now + self.durable_us, arrive)
+            self.after(self.durable_us, arrive)
 
 
 def _are_beginnings(delivered: Sequence[bytes], parts: Sequence[Sequence[bytes]]) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import threading
 from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -10,11 +9,12 @@ from ipaddress import ip_address
 from typing import ClassVar, Self
 
 import anyio
-from attrs import define, evolve, field
+from attrs import define, field
 
 from distinv.config import Network
 from distinv.discovery.api import Discovery, DiscoveryContext, DiscoveryFactory
 from distinv.testing.conformance.loops import ATTEMPT_S, ATTEMPTS, DEADLINE_S, LoopSuite
+from distinv.testing.ports import free_port
 from distinv.transport.api import Datagram, Transport, TransportContext, TransportFactory
 from distinv.transport.udp import open_udp
 
@@ -196,19 +196,12 @@ class DiscoverySuite(LoopSuite):
 
     def _network(self) -> Network:
         """With a port for announcements that nobody else on this machine uses."""
-        return evolve(Network(port=0), beacon_port=_free_port())
+        return Network(port=0, beacon_port=free_port())
 
 
 async def _close(resource: Transport | Discovery) -> None:
     with anyio.CancelScope(shield=True):
         await resource.aclose()
-
-
-def _free_port() -> int:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
 
 
 async def _find(sender: _Party, hearer: _Party, body: bytes) -> None:

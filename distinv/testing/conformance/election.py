@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from random import Random
 from typing import ClassVar, Self
 
 import pytest
 
+from distinv.config import SECOND
 from distinv.election.api import ElectionFactory
 from distinv.entry import Ballot, NodeId
 from distinv.testing.conformance.electorate import ANSWER_US, BODY_BYTES_MAX, TIMING, Electorate
 from distinv.testing.conformance.suite import Suite, growth_of, noise, watched
 from distinv.testing.simulator.simulation import simulate
 
-SECOND = 1_000_000
 PATIENCE_US = 10 * SECOND
 """In which somebody must be nominated: the watchdog helps after one second, but costs time."""
 CALM_US = 2 * SECOND
@@ -119,7 +118,7 @@ class ElectionSuite(Suite):
             net = self._leaderless(7, seed=seed, loss=0.1 * (seed % 3), elects=True)
             net.suspect(net.alive(), 7, within_us=100_000)
             for node in net.random.sample(net.alive(), 2):
-                net.at(net.random.randrange(250_000), _later(net.kill, node))
+                net.at(net.random.randrange(250_000), net.kill, node)
             net.run(400_000)
             if net.leader is None:
                 net.suspect(net.alive(), None, within_us=100_000)
@@ -329,7 +328,7 @@ class ElectionSuite(Suite):
         """A little of everything."""
         net = self._leaderless(5, seed=seed, loss=0.2, elects=True)
         net.suspect(net.alive(), 5, within_us=50_000)
-        net.at(150_000, _later(net.kill, 4))
+        net.at(150_000, net.kill, 4)
         net.run(SECOND)
         net.suspect(net.alive(), 4, within_us=50_000)
         net.run(net.now + 2 * SECOND)
@@ -354,10 +353,6 @@ class ElectionSuite(Suite):
         elif state == "led":
             net.lead(3)
         return net
-
-
-def _later(kill: Callable[[int], None], node: int) -> Callable[[], None]:
-    return lambda: kill(node)
 
 
 def _busiest(events: list[tuple[int, NodeId]]) -> tuple[int, int, int]:

@@ -8,7 +8,6 @@ Whatever an election returns is checked at once against what it may return.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from functools import partial
 from random import Random
 
 from attrs import frozen
@@ -116,15 +115,13 @@ class Electorate(Machines[Election, ElectionAction]):
     def suspect(self, nodes: Iterable[int], leader: int | None, within_us: int = 1) -> None:
         """These servers miss the leader, each of them at some time of its own."""
         for node in nodes:
-            after_us = self.random.randrange(within_us)
-            self.at(self.now + after_us, partial(self._suspect, NodeId(node), leader))
+            self.after(self.random.randrange(within_us), self._suspect, NodeId(node), leader)
 
     def send(self, source: int, to: int, body: bytes) -> None:
         """A message that may be lost or late; it gets through to living voters only."""
         self.note(f"{source} sends {to} {shown(body)}")
         if self.random.random() >= self.loss:
-            arrives = self.now + self.random.choice(self.delays_us)
-            self.at(arrives, partial(self._deliver, NodeId(source), NodeId(to), body))
+            self.after(self.random.choice(self.delays_us), self._deliver, source, to, body)
 
     def run_until_nominated(self, within_us: int) -> NodeId | None:
         """The first that lives and is nominated, None when nobody is in time."""
@@ -162,7 +159,7 @@ class Electorate(Machines[Election, ElectionAction]):
         )
         self.nominations.append(Nomination(self.now, by, whom))
         if self.elects:
-            self.at(self.now + CAMPAIGN_US, partial(self._win, whom))
+            self.after(CAMPAIGN_US, self._win, whom)
 
     def _send(self, source: NodeId, action: object) -> None:
         assert isinstance(action, SendElection), (
@@ -193,8 +190,7 @@ class Electorate(Machines[Election, ElectionAction]):
         self.call(node, lambda election: election.on_suspect(missed, self.now))
         if self.insistent:
             span_us = TIMING.suspect_floor_us
-            after_us = span_us + self.random.randrange(span_us)
-            self.at(self.now + after_us, partial(self._suspect_again, node))
+            self.after(span_us + self.random.randrange(span_us), self._suspect_again, node)
 
     def _suspect_again(self, node: NodeId) -> None:
         if node in self._suspicious:

@@ -9,11 +9,12 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable
 from functools import partial
-from heapq import heappop, heappush
+from heapq import heappop
 from random import Random
 from typing import Any, Generic, Protocol, TypeVar
 
 from distinv.entry import NodeId
+from distinv.testing.virtual_network import EventQueue
 
 _STEPS_MAX = 50_000
 """Of one run, which takes some hundreds: beyond that something circulates."""
@@ -32,16 +33,14 @@ MachineT = TypeVar("MachineT", bound=Machine)
 ActionT = TypeVar("ActionT")
 
 
-class Machines(ABC, Generic[MachineT, ActionT]):
+class Machines(EventQueue, ABC, Generic[MachineT, ActionT]):
     """Machines by the id of their server; whoever derives from this fills `machines`."""
 
     def __init__(self, seed: int) -> None:
+        super().__init__()
         self.random = Random(seed)
-        self.now = 0
         self.machines: dict[NodeId, MachineT] = {}
         self.lines: list[str] = []
-        self._order = 0
-        self._waiting: list[tuple[int, int, Callable[[], None]]] = []
 
     @abstractmethod
     def act(self, source: NodeId, actions: list[ActionT]) -> None:
@@ -58,10 +57,6 @@ class Machines(ABC, Generic[MachineT, ActionT]):
         actions = list(returned)
         self.act(NodeId(node), actions)
         return actions
-
-    def at(self, time: int, happen: Callable[[], None]) -> None:
-        self._order += 1
-        heappush(self._waiting, (time, self._order, happen))
 
     def run(
         self, until: int, stop: Callable[[], bool] = lambda: False, *, late_us: int = 0
@@ -112,12 +107,13 @@ class Machines(ABC, Generic[MachineT, ActionT]):
             )
             if due is not None and (best is None or due + late_us < best[0]):
                 best = (due + late_us, partial(self.remind, node))
-        if self._waiting and (best is None or self._waiting[0][0] <= best[0]):
-            return self._waiting[0][0], self._take_waiting
+        if self._heap and (best is None or self._heap[0][0] <= best[0]):
+            return self._heap[0][0], self._call_first
         return best
 
-    def _take_waiting(self) -> None:
-        heappop(self._waiting)[2]()
+    def _call_first(self) -> None:
+        _, _, call, arguments = heappop(self._heap)
+        call(*arguments)
 
 
 def shown(body: bytes) -> str:

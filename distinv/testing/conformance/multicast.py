@@ -7,13 +7,13 @@ from typing import ClassVar, Self
 
 import pytest
 
+from distinv.config import SECOND
 from distinv.entry import NodeId
 from distinv.multicast.api import MulticastFactory
 from distinv.testing.conformance.assembly import Assembly
 from distinv.testing.conformance.suite import Suite, growth_of, noise, watched
 from distinv.testing.simulator.simulation import simulate
 
-SECOND = 1_000_000
 PATIENCE_US = 5 * SECOND
 MESSAGES = 40
 ANSWERS_MAX = 64
