@@ -28,14 +28,12 @@ from distinv.server.engine import Engine
 from distinv.storage.api import EntryRecord, IdentityRecord, PromiseRecord
 from distinv.storage.memory import MemoryStorage
 from distinv.testing.simulator.hostile import Silent
-from distinv.testing.virtual_network import BROADCAST, Host, VirtualNetwork
+from distinv.testing.virtual_network import BROADCAST, EPOCH_US, Host, VirtualNetwork
 from distinv.transport.api import Address
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring
 
 CLUSTER = "shop"
-EPOCH_US = 1_700_000_000_000_000
-"""The wall clock's reading when virtual time is 0."""
 ELECTIONS: dict[str, ElectionFactory] = {"bully": Bully, "ring": Ring, "silent": Silent}
 
 

@@ -21,6 +21,8 @@ from distinv.wire.endpoint import Endpoint, EndpointEvent, Incoming
 from distinv.wire.keyring import seal_for
 
 BROADCAST: Address = ("255.255.255.255", 4746)
+EPOCH_US = 1_700_000_000_000_000
+"""The wall clock's reading when virtual time is 0."""
 _PROBE_US = 400
 _OVERDUE_US = 20
 """Delay of a turn whose deadline has already passed, so that time advances in any case."""

@@ -43,7 +43,8 @@ from distinv.testing.fuzzing.corpus import questions, work
 from distinv.testing.fuzzing.mutation import Mutator
 from distinv.testing.fuzzing.scene import tight
 from distinv.testing.fuzzing.target import Fuzz, Target
-from distinv.testing.virtual_hosts import CLUSTER, EPOCH_US
+from distinv.testing.virtual_hosts import CLUSTER
+from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
 
 MADE_UP_ENTRIES = 400

@@ -24,7 +24,7 @@ from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.testing.fuzzing.corpus import captured, voter_payloads, work
 from distinv.testing.fuzzing.scene import tight
 from distinv.testing.fuzzing.target import Decoding, Target
-from distinv.testing.virtual_hosts import EPOCH_US
+from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.batch import (
     Agreement,
     CloseSession,

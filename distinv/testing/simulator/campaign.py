@@ -8,7 +8,7 @@ import json as json_module
 import os
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from contextlib import nullcontext
 from functools import partial
@@ -80,17 +80,10 @@ class _Title(msgspec.Struct, frozen=True):
 class Record:
     """A file of JSON lines: which seeds this very code has run, and what came of them."""
 
-    def __init__(
-        self,
-        path: Path | None,
-        plant: str | None,
-        schedule: str | None,
-        settings: tuple[str, ...] = (),
-    ) -> None:
+    def __init__(self, path: Path | None, title: _Title) -> None:
         """Raises ConfigError for a file that is none, or that other code has written."""
         self._path = path
         self.done: dict[int, Done] = {}
-        title = _Title(code_version(), plant, schedule, settings)
         if path is None:
             return
         if not path.exists():
@@ -223,20 +216,12 @@ def _chunks(seeds: range) -> list[range]:
     return [range(first, last) for first, last in itertools.pairwise(cuts)]
 
 
-def _results(
-    chunks: list[range],
-    jobs: int,
-    plant: str | None,
-    schedule: str | None,
-    settings: tuple[str, ...],
-) -> Iterator[Done]:
+def _results(run_chunk: Callable[[range], Done], chunks: list[range], jobs: int) -> Iterator[Done]:
     if jobs <= 1:
-        for chunk in chunks:
-            yield _run_chunk(chunk, plant, schedule, settings)
+        yield from map(run_chunk, chunks)
         return
     with ProcessPoolExecutor(jobs) as workers:
         try:
-            run_chunk = partial(_run_chunk, plant=plant, schedule=schedule, settings=settings)
             yield from workers.map(run_chunk, chunks)
         except BaseException:
             workers.shutdown(wait=False, cancel_futures=True)
@@ -268,17 +253,17 @@ def run(
     check_schedule(schedule)
     draw_plan(0).changed(settings)
     changes = tuple(settings)
-    book = Record(record, plant, schedule, changes)
-    before = {chunk[0]: book.done.get(chunk[0]) for chunk in _chunks(seeds)}
-    kept = [
-        done
-        for chunk in _chunks(seeds)
-        if (done := before[chunk[0]]) is not None and done.last == chunk[-1]
-    ]
-    todo = [chunk for chunk in _chunks(seeds) if before[chunk[0]] not in kept]
+    book = Record(record, _Title(code_version(), plant, schedule, changes))
+    kept, todo = [], []
+    for chunk in _chunks(seeds):
+        if (done := book.done.get(chunk[0])) is not None and done.last == chunk[-1]:
+            kept.append(done)
+        else:
+            todo.append(chunk)
     started = time.perf_counter()
     results: list[Done] = []
-    for done in _results(todo, jobs or os.cpu_count() or 1, plant, schedule, changes):
+    run_chunk = partial(_run_chunk, plant=plant, schedule=schedule, settings=changes)
+    for done in _results(run_chunk, todo, jobs or os.cpu_count() or 1):
         book.add(done)
         results.append(done)
         if not json:

@@ -29,7 +29,8 @@ from distinv.testing.simulator.drawing import LATER_SEEDS
 from distinv.testing.simulator.model import Place
 from distinv.testing.simulator.shop import CLOSING, LOCATIONS, OPENING, SKUS, Order, Shop
 from distinv.testing.simulator.watcher import SimWatch
-from distinv.testing.simulator.world import BROADCAST, Process, World
+from distinv.testing.simulator.world import Process, World
+from distinv.testing.virtual_network import BROADCAST
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import make_credential, seal_for
 

@@ -23,7 +23,7 @@ class Disk:
         """A sync takes between half and three times as long."""
         self._storage = MemoryStorage()
         self._life = 0
-        self._synced: Callable[[int], None] = _nobody
+        self._synced: Callable[[int], None] = lambda ticket: None
         self._syncing = False
         self._staged: list[tuple[int, int]] = []
         """(engine's ticket, storage's ticket) of writes not durable yet."""
@@ -121,7 +121,3 @@ class Disk:
         if self._staged:
             self._start_sync()
         self._synced(ticket)
-
-
-def _nobody(ticket: int) -> None:
-    """Before the first recovery nobody waits for a write."""

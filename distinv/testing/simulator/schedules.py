@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 from distinv.testing.simulator.drawing import MS
 from distinv.testing.simulator.stage import Heal, Schedule, Stage, Story
-from distinv.testing.simulator.world import EPOCH_US, FOREVER_US
+from distinv.testing.simulator.world import FOREVER_US
+from distinv.testing.virtual_network import EPOCH_US
 
 if TYPE_CHECKING:
     from distinv.testing.simulator.servers import SimServer

@@ -33,7 +33,8 @@ from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.disk import Disk
 from distinv.testing.simulator.faults import Trap
-from distinv.testing.simulator.world import BROADCAST, EPOCH_US, Process, World
+from distinv.testing.simulator.world import Process, World
+from distinv.testing.virtual_network import BROADCAST, EPOCH_US
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import Keyring, make_box
 from distinv.wire.messages import AdminRequest
@@ -112,7 +113,7 @@ class SimServer(Process):
         """Its disk is a copy, and may lack what was acknowledged since."""
         self._roll: RollCall | None = None
         """While it asks whether another process has its identity, and does nothing else."""
-        self._entrance: Callable[[], None] = _nothing
+        self._entrance: Callable[[], None] = lambda: None
         """Take part, with what was opened at the start."""
         self.took_part = False
         """It has run, and not only asked."""
@@ -576,7 +577,3 @@ class SimServer(Process):
                 raise SafetyViolation(
                     f"{self.name} leads on although its disk has been writing for {stalled_us} us"
                 )
-
-
-def _nothing() -> None:
-    """A server that was never started has nothing to begin with."""

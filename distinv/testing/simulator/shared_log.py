@@ -36,7 +36,8 @@ from distinv.testing.simulator.drawing import MS
 from distinv.testing.simulator.restore import Restore
 from distinv.testing.simulator.servers import SimServer
 from distinv.testing.simulator.simulation import PROGRESS_US, Simulation
-from distinv.testing.simulator.world import EPOCH_US, FOREVER_US, World
+from distinv.testing.simulator.world import FOREVER_US, World
+from distinv.testing.virtual_network import EPOCH_US
 
 _HOST = "log"
 _NAME = "shop"

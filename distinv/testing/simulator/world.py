@@ -10,10 +10,9 @@ from __future__ import annotations
 import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from heapq import heappop, heappush
+from heapq import heappop
 from math import log
 from random import Random
-from typing import Any
 
 from attrs import frozen
 
@@ -22,14 +21,12 @@ from distinv.entry import NodeId
 from distinv.testing.simulator.checkers import History
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan
+from distinv.testing.virtual_network import BROADCAST, EventQueue
 from distinv.transport.api import Address
 from distinv.wire.keyring import seal_for
 from distinv.wire.seal import Seal
 
-BROADCAST: Address = ("255.255.255.255", 4746)
 SERVER_PORT = 4747
-EPOCH_US = 1_700_000_000_000_000
-"""What a right wall clock says when virtual time begins."""
 FOREVER_US = 1 << 62
 
 _PPM = 1_000_000
@@ -126,19 +123,17 @@ class Process(ABC):
         self._turn_at = FOREVER_US
 
 
-class World:
+class World(EventQueue):
     def __init__(self, seed: int, plan: Plan, config: Config, *, trace: bool) -> None:
+        super().__init__()
         self.seed = seed
         self.plan = plan
         self.config = config
-        self.now = 0
         self.random = Random(f"world {seed} {plan.stream}")
         self.history = History(config.limits, shared_log=plan.shared_log)
         self.turns = 0
         self.arrivals = 0
         self.healed = False
-        self._heap: list[tuple[int, int, Callable[..., None], tuple[Any, ...]]] = []
-        self._count = 0
         self._processes: dict[Address, Process] = {}
         self._moved: dict[str, str] = {}
         """The machine that has an address now, of those that were given since the beginning."""
@@ -193,13 +188,6 @@ class World:
             self.recording.told(self.now, who, what)
 
     # --- time ---------------------------------------------------------------------------------
-
-    def at(self, time: int, call: Callable[..., None], *arguments: Any) -> None:
-        self._count += 1
-        heappush(self._heap, (time, self._count, call, arguments))
-
-    def after(self, delay: int, call: Callable[..., None], *arguments: Any) -> None:
-        self.at(self.now + delay, call, *arguments)
 
     def run_until(self, time: int, done: Callable[[], bool]) -> bool:
         """Run events up to `time`, or until `done` after some turn; True when done."""
