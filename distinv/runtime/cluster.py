@@ -12,7 +12,7 @@ until it is back.
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import AsyncExitStack
 from pathlib import Path
 from types import TracebackType
@@ -22,7 +22,7 @@ import anyio
 import anyio.to_thread
 
 from distinv._util.entropy import randomness
-from distinv.config import Config, lan, text_name
+from distinv.config import SECOND, Config, lan, text_name
 from distinv.core.leader import Leader
 from distinv.credentials.key_file import KEY_VARIABLE, load_key
 from distinv.discovery.api import DiscoveryFactory
@@ -48,8 +48,6 @@ from distinv.storage.api import StorageFactory
 from distinv.transport.addresses import parse_addresses
 from distinv.transport.api import Address, TransportFactory
 from distinv.wire.messages import StatusReply
-
-_SECOND_US = 1_000_000
 
 
 class Cluster:
@@ -176,7 +174,11 @@ class Cluster:
 
     async def ready(self) -> None:
         """Wait until there is a leader and, when it is this server, until it serves."""
-        await self._wait_until(self._is_ready)
+        driver = self._require_driver()
+        try:
+            await driver.wait_until(self._is_ready)
+        finally:
+            self._failure_raised = self._failure_raised or driver.failure is not None
 
     async def serve(self) -> None:
         """Take part until the context is left or `stop` is called.
@@ -222,7 +224,7 @@ class Cluster:
         driver.leave()
         with anyio.move_on_after(timeout):
             while not (leaving.done or leaving.refusal or driver.ended.is_set()):
-                await anyio.sleep(self._config.timing.heartbeat_us / _SECOND_US)
+                await anyio.sleep(self._config.timing.heartbeat_us / SECOND)
         if leaving.refusal:
             raise InvalidRequest(f"{leaving.refusal}.")
         if not leaving.done:
@@ -325,13 +327,6 @@ class Cluster:
     def _is_ready(self) -> bool:
         return self.is_leader or self.leader not in (None, self.node_id)
 
-    async def _wait_until(self, condition: Callable[[], bool]) -> None:
-        driver = self._require_driver()
-        try:
-            await driver.wait_until(condition)
-        finally:
-            self._failure_raised = self._failure_raised or driver.failure is not None
-
     def _raise_failure(self) -> None:
         failure = self._require_driver().failure
         if failure is not None:
@@ -349,7 +344,7 @@ class Cluster:
 
         # As `HandOver.patience_us`: first for what is queued, then for the promises.
         patience_us = 2 * node.with_writes_us(self._config.timing.transfer_us, 4)
-        with anyio.move_on_after(patience_us / _SECOND_US):
+        with anyio.move_on_after(patience_us / SECOND):
             await driver.wait_until(settled)
         return not isinstance(node.role, Leader)
 

@@ -22,7 +22,7 @@ from anyio.abc import TaskGroup
 
 from distinv._util.clock import monotonic_us, slept_us
 from distinv._util.eventloop import Alarm
-from distinv.config import Config
+from distinv.config import SECOND, Config
 from distinv.core.events import InvariantBroken, LeaderChanged, LogEvent
 from distinv.core.leader import Leader
 from distinv.discovery.api import Discovery
@@ -50,14 +50,13 @@ T = TypeVar("T")
 
 Renew = Callable[[Past], Awaitable[Resources]]
 
-_SECOND_US = 1_000_000
 _ANSWER_US = 1_000
 """After so much time of applying, what was applied is answered: clients go on meanwhile."""
 _CLOCK_US = 10_000
 """How often a busy server looks whether its wall clock was set."""
 _TICK_S = 1.0
 """How often observers get a `Tick`, and the free disk space is measured."""
-_FOREVER_US = 3_600 * _SECOND_US
+_FOREVER_US = 3_600 * SECOND
 """Nothing is due: whoever has set this wakes the loop."""
 
 
@@ -147,16 +146,16 @@ class Driver:
                     self._tasks = group
                     if self._measurements is not None:
                         self._tell_started()
-                        self._start(group, self._tick)
+                        self._start(self._tick)
                     machine = self.engine.machine
                     if isinstance(machine, StateMachine) and machine.path != MEMORY:
-                        self._start(group, self._measure_disk, machine.path)
-                    self._start(group, self._read, self._transport, group)
+                        self._start(self._measure_disk, machine.path)
+                    self._start(self._read, self._transport)
                     if self._group is not None:
-                        self._start(group, self._read, self._group, group)
-                    self._start(group, self._read_discovery)
-                    self._start(group, self._read_storage, group)
-                    await self._keeping_failure(self._keep_time, group)
+                        self._start(self._read, self._group)
+                    self._start(self._read_discovery)
+                    self._start(self._read_storage)
+                    await self._keeping_failure(self._keep_time)
                     group.cancel_scope.cancel()
             except Exception as error:
                 self._fail(error)
@@ -168,8 +167,9 @@ class Driver:
         self._stopping = True
         self.wake()
 
-    def _start(self, group: TaskGroup, task: Callable[..., Awaitable[None]], *args: object) -> None:
-        group.start_soon(self._keeping_failure, task, *args)
+    def _start(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
+        assert self._tasks is not None, "tasks are started only while `run` runs"
+        self._tasks.start_soon(self._keeping_failure, task, *args)
 
     async def _keeping_failure(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
         try:
@@ -228,7 +228,7 @@ class Driver:
             return
         self.engine.on_log_event(SignOff(), monotonic_us())
         self.wake()
-        with anyio.move_on_after(timing.log_patience_us / _SECOND_US):
+        with anyio.move_on_after(timing.log_patience_us / SECOND):
             while not (worker.signed_off or self.ended.is_set()):
                 await self.sleep(timing.link_ack_us)
             last = node.commit
@@ -269,11 +269,11 @@ class Driver:
 
     # --- readers --------------------------------------------------------------------------------
 
-    async def _read(self, source: Transport | GroupListener, group: TaskGroup) -> None:
+    async def _read(self, source: Transport | GroupListener) -> None:
         receive = source.receive
         while True:
             self._take_in(await receive())
-            self._take_turn(group)
+            self._take_turn()
 
     def _take_in(self, datagrams: list[Datagram]) -> None:
         room = self._limits.inbox_datagrams - len(self._inbox)
@@ -294,12 +294,12 @@ class Driver:
         except Exception as error:
             self._audience.say(f"can no longer receive announcements: {error!r}", "warning")
 
-    async def _read_storage(self, group: TaskGroup) -> None:
+    async def _read_storage(self) -> None:
         with self._committed.reader() as committed:
             while True:
                 await committed.next()
                 if self._committed.outcomes:  # unless a turn in between has seen it
-                    self._take_turn(group)
+                    self._take_turn()
 
     async def _probe(self, peer: NodeId, address: Address) -> None:
         try:
@@ -333,7 +333,7 @@ class Driver:
             await self._run_blocking(lambda: snapshots.look(head))
         except StorageError as error:
             snapshots.discard()
-            rest_s = engine.refused_snapshot(monotonic_us()) // _SECOND_US
+            rest_s = engine.refused_snapshot(monotonic_us()) // SECOND
             self._audience.say(
                 f"cannot use the snapshot that was received: {error} Asks again in {rest_s} s",
                 "warning",
@@ -341,7 +341,7 @@ class Driver:
         else:
             engine.exchanging = True
             while self._jobs:
-                await anyio.sleep(self._timing.tick_us / _SECOND_US)
+                await self.sleep(self._timing.tick_us)
             engine.exchanging = False
             from_log = self._log_worker is not None
             if replace_store(engine, snapshots, head, monotonic_us(), from_log=from_log):
@@ -354,7 +354,7 @@ class Driver:
         self._audience.say(_why_anew(past), "warning")
         with anyio.CancelScope(shield=True):
             while self._jobs:
-                await anyio.sleep(self._timing.tick_us / _SECOND_US)
+                await self.sleep(self._timing.tick_us)
             await self._run_blocking(self._storage.close)
             self._process_commits(monotonic_us())
             resources = await self._renew(past)
@@ -380,13 +380,13 @@ class Driver:
             try:
                 self.engine.on_log_event(event, monotonic_us())
                 if self._tasks is not None:
-                    self._take_turn(self._tasks)
+                    self._take_turn()
             except Exception as error:
                 self._fail(error)  # at once: the log may await something before it passes this on
                 raise
 
     async def sleep(self, duration_us: int) -> None:
-        await anyio.sleep(duration_us / _SECOND_US)
+        await anyio.sleep(duration_us / SECOND)
 
     async def copy_store(self) -> SnapshotSource:
         machine = self.engine.machine
@@ -399,16 +399,16 @@ class Driver:
 
     # --- turns ----------------------------------------------------------------------------------
 
-    async def _keep_time(self, group: TaskGroup) -> None:
+    async def _keep_time(self) -> None:
         """Take a turn when something is due, when somebody calls, and while work is left."""
         with closing(self._alarm):
             self._alarm.ring()
             while not self._stopping:
                 await self._alarm.wait()
-                self._take_turn(group)
-            self._take_turn(group)  # what is still to be said
+                self._take_turn()
+            self._take_turn()  # what is still to be said
 
-    def _take_turn(self, group: TaskGroup) -> None:
+    def _take_turn(self) -> None:
         """One turn, by whichever task has a reason; none of them awaits anything in it.
 
         What was heard is answered and written before anything is applied: the disk and the
@@ -421,7 +421,7 @@ class Driver:
         defers = not self._stopping and applier.defers(now)
         ended = defers or not applier.waiting or engine.has_output
         if ended:
-            self._answer_and_write(now, group)
+            self._answer_and_write(now)
         if engine.neighbours.duplicates.displaced is not None:
             raise engine.neighbours.duplicates.displaced
         if applier.waiting and not defers:
@@ -431,7 +431,7 @@ class Driver:
                 now = monotonic_us()
                 if engine.has_output or not ended:
                     ended = True
-                    self._carry_out(engine.end_turn(now), group)
+                    self._carry_out(engine.end_turn(now))
         if self._flush_at is not None and self._flush_at <= now:
             self._flush()
         if engine.leaving.done and not self._stopping:
@@ -440,7 +440,7 @@ class Driver:
         past = None if self._installing or self._stopping else engine.past(now)
         if past is not None:
             self._status_before, self._deadline = engine.status(), now + _FOREVER_US
-            self._start(group, self._begin_anew, past)
+            self._start(self._begin_anew, past)
             return
         self._deadline = engine.deadline()
         if self._flush_at is not None and self._flush_at < self._deadline:
@@ -448,7 +448,7 @@ class Driver:
         if self._inbox or self._refused or (applier.waiting and not defers):
             self._alarm.ring()
         else:
-            self._alarm.set(max(0, self._deadline - monotonic_us()) / _SECOND_US)
+            self._alarm.set(max(0, self._deadline - monotonic_us()) / SECOND)
 
     def _process_input(self, now: int) -> None:
         engine = self.engine
@@ -475,22 +475,22 @@ class Driver:
                 raise ticket
             self.engine.persisted(ticket, now)
 
-    def _answer_and_write(self, now: int, group: TaskGroup) -> None:
+    def _answer_and_write(self, now: int) -> None:
         """End the engine's turn; when the disk is done after a moment, end it once more."""
         engine, committed = self.engine, self._committed
         turn = engine.end_turn(now)
         if turn.write is None:
-            self._carry_out(turn, group)
+            self._carry_out(turn)
             done = bool(committed.outcomes)
         else:
             committed.expect()
-            self._carry_out(turn, group)
+            self._carry_out(turn)
             done = committed.wait()  # perhaps for an earlier write
         if done:
             now = monotonic_us()
             self._process_commits(now)
             if engine.has_output:
-                self._carry_out(engine.end_turn(now), group)
+                self._carry_out(engine.end_turn(now))
 
     def _apply(self, now: int) -> None:
         """Apply what is committed, until it is time to answer."""
@@ -510,7 +510,7 @@ class Driver:
         self._unflushed, self._flush_at = 0, None
         self.engine.machine.flush()
 
-    def _carry_out(self, turn: Turn, group: TaskGroup) -> None:
+    def _carry_out(self, turn: Turn) -> None:
         if turn.write is not None:
             self._storage.submit(turn.write.ticket, turn.write.records)
         if turn.datagrams:
@@ -518,16 +518,16 @@ class Driver:
         for peer, address in turn.probes:
             if peer not in self._probing and len(self._probing) < self._limits.servers_max:
                 self._probing[peer] = None
-                self._start(group, self._probe, peer, address)
+                self._start(self._probe, peer, address)
         if turn.snapshot is not None and not self._installing:
             self._installing = True
-            self._start(group, self.install, turn.snapshot)
+            self._start(self.install, turn.snapshot)
         if turn.jobs:
             self._jobs += len(turn.jobs)  # not by their tasks, which begin some time
             for job in turn.jobs:
-                self._start(group, self._run_job, job)
+                self._start(self._run_job, job)
         while self._log_worker is not None and self.engine.log_requests:
-            self._start(group, self._log_worker.run, self.engine.log_requests.pop(0))
+            self._start(self._log_worker.run, self.engine.log_requests.pop(0))
         node = self.engine.node
         hands_over = type(node.role) is Leader and node.role.hand_over.target is not None
         situation = (node.role, hands_over, node.leader, node.leader_ballot, node.serving)

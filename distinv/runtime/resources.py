@@ -20,7 +20,6 @@ from distinv.election.api import ElectionFactory
 from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, DistinvError, PluginError, StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.schema import MEMORY
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.multicast.api import MulticastFactory
 from distinv.runtime.applied import AppliedFile, Mark, read_mark
@@ -146,11 +145,8 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
     _check_directory(plan, recovered)
     machine = _open_store(plan, in_memory=inline)
     try:
-        snapshots: Snapshots
-        if machine.path == MEMORY:
-            snapshots = MemorySnapshots(plan.config.limits)
-        else:
-            snapshots = FileSnapshots(plan.data_dir, plan.config.limits)
+        limits = plan.config.limits
+        snapshots = MemorySnapshots(limits) if inline else FileSnapshots(plan.data_dir, limits)
         if isinstance(storage, KeepsStore) and (kept := storage.open_store(snapshots)) is not None:
             machine.abandon()
             machine = kept
@@ -158,16 +154,11 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
         if begun is not None:
             storage.commit([begun])
         _check_kind_of_log(plan, recovered)
-        keyring = None
-        if plan.key is not None:
-            in_memory = machine.path == MEMORY
-            keyring = (
-                Keyring([plan.key])
-                if in_memory
-                else open_keyring(plan.data_dir, plan.key, plan.audience.say)
-            )
-        if machine.path == MEMORY:
+        if inline:
+            keyring = None if plan.key is None else Keyring([plan.key])
             return Resources(storage, inline, recovered, machine, snapshots, (), keyring)
+        say = plan.audience.say
+        keyring = None if plan.key is None else open_keyring(plan.data_dir, plan.key, say)
         applied = _open_applied(plan.data_dir, machine, recovered)
     except BaseException:
         machine.abandon()
@@ -205,7 +196,7 @@ async def begin_anew(plan: Plan, resources: Resources, past: Past) -> Resources:
             "outside of the data directory"
         )
     opened.keyring = resources.keyring
-    if opened.machine.path == MEMORY:
+    if opened.inline:
         opened.remembered = (*before, past) if isinstance(past, Dissolved) else before
     return opened
 

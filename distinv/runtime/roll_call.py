@@ -13,11 +13,10 @@ from contextlib import suppress
 import anyio
 
 from distinv._util.clock import monotonic_us
+from distinv.config import SECOND
 from distinv.discovery.api import Discovery
 from distinv.server.roll_call import RollCall
 from distinv.transport.api import Datagram, Transport
-
-_SECOND_US = 1_000_000
 
 
 async def call_the_roll(roll: RollCall, transport: Transport, discovery: Discovery) -> None:
@@ -67,5 +66,5 @@ class _Caller:
             if roll.over(now):
                 return
             self._news = anyio.Event()
-            with anyio.move_on_after(max(0, roll.deadline() - now) / _SECOND_US):
+            with anyio.move_on_after(max(0, roll.deadline() - now) / SECOND):
                 await self._news.wait()

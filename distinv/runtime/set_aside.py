@@ -23,9 +23,6 @@ _BEGUN = re.compile(r"(dissolv|outdat)ing-([0-9a-f]{16})")
 _DONE = re.compile(r"(dissolv|outdat)ed-([0-9a-f]{16})(-\d+)?")
 _SUCCESSOR = "successor"
 
-ASIDE = "dissolved-*"
-"""What a copy of a server's data directory may leave out."""
-
 
 def set_aside(data_dir: Path, past: Past) -> None:
     """Put away all that `data_dir` holds but for the cluster keys; it is blank then.

@@ -17,10 +17,9 @@ import anyio
 from distinv._util import clock as machine
 from distinv.client import backend, client
 from distinv.client import driver as client_driver
+from distinv.config import SECOND
 from distinv.runtime import driver, opening, roll_call
 from distinv.testing.virtual_loop import jumping_loop
-
-_SECOND_US = 1_000_000
 
 _READERS: tuple[ModuleType, ...] = (
     *(machine, driver, opening, roll_call),
@@ -78,4 +77,4 @@ def loop_time() -> Iterator[None]:
 
 
 def _loop_us() -> int:
-    return int(anyio.current_time() * _SECOND_US)
+    return int(anyio.current_time() * SECOND)
