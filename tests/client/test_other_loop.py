@@ -11,6 +11,7 @@ import inspect
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
+from random import Random
 from typing import Any
 
 import anyio
@@ -20,50 +21,24 @@ from client_shop import Shop
 from distinv.api import calls
 from distinv.client.client import InventoryClient
 from distinv.errors import WrongEventLoop
+from distinv.testing.reference.model import ReferenceModel
+from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 
 pytestmark = pytest.mark.anyio
 
 _LINES = {"a": 1}
 
+
+def _drawn(name: str) -> Callable[[InventoryClient], Any]:
+    arguments = Draw(Random(0)).arguments(name, ReferenceModel().state)
+    return lambda client: getattr(client, name)(**arguments)
+
+
 CALLS: dict[str, Callable[[InventoryClient], Any]] = {
-    "put_item": lambda client: client.put_item("b"),
-    "get_item": lambda client: client.get_item("a"),
-    "delete_item": lambda client: client.delete_item("a"),
-    "list_items": lambda client: client.list_items(),
-    "set_thresholds": lambda client: client.set_thresholds("a", reorder_point=1),
-    "list_low_stock": lambda client: client.list_low_stock(),
-    "put_location": lambda client: client.put_location("shelf"),
-    "list_locations": lambda client: client.list_locations(),
-    "delete_location": lambda client: client.delete_location("shelf"),
-    "level": lambda client: client.level("a"),
-    "levels": lambda client: client.levels(["a"]),
-    "available": lambda client: client.available("a"),
-    "list_levels": lambda client: client.list_levels(),
+    **{name: _drawn(name) for name in [*COMMANDS, *QUERIES]},
     "iter_levels": lambda client: anext(client.iter_levels()),
-    "receive": lambda client: client.receive(_LINES),
-    "ship": lambda client: client.ship(_LINES),
-    "purchase": lambda client: client.purchase(_LINES),
-    "adjust": lambda client: client.adjust("a", -1),
-    "set_on_hand": lambda client: client.set_on_hand("a", 1, force=True),
-    "transfer": lambda client: client.transfer(_LINES, "main", "shelf"),
     "execute": lambda client: client.execute([calls.ship(_LINES)]),
-    "reverse": lambda client: client.reverse(1),
-    "reserve": lambda client: client.reserve(_LINES),
-    "extend": lambda client: client.extend(1),
-    "commit": lambda client: client.commit(1),
-    "release": lambda client: client.release(1),
-    "fulfill": lambda client: client.fulfill(1),
     "hold": lambda client: client.hold(_LINES).__aenter__(),
-    "get_reservation": lambda client: client.get_reservation(1),
-    "list_reservations": lambda client: client.list_reservations(),
-    "open_count": lambda client: client.open_count(),
-    "record_count": lambda client: client.record_count(1, _LINES),
-    "apply_count": lambda client: client.apply_count(1),
-    "discard_count": lambda client: client.discard_count(1),
-    "get_count": lambda client: client.get_count(1),
-    "list_counts": lambda client: client.list_counts(),
-    "ledger": lambda client: client.ledger(),
-    "digest": lambda client: client.digest(),
     "resolve": lambda client: client.resolve("order 1"),
     "watch": lambda client: anext(client.watch()),
     "import_file": lambda client: client.import_file(Path(__file__), kind="receive"),
