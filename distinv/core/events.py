@@ -45,6 +45,8 @@ class ProtocolHeard(_Value, frozen=True):
     protocol: int
     server_name: str = ""
     """Empty for a handshake, which may also be a client's."""
+    proved: bool = True
+    """False for a beacon without a handshake. It may be a replay, so it never raises a protocol."""
 
 
 class OtherClusterMet(_Value, frozen=True):

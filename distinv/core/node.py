@@ -320,7 +320,10 @@ def _on_protocol_heard(node: Node, event: ProtocolHeard) -> None:
     source = event.source
     if not (event.server_name or source in node.voters or source in node.protocols.heard):
         return
-    changed = node.note_protocol(source, event.protocol, event.server_name)
+    protocol = event.protocol
+    if not event.proved:
+        protocol = min(protocol, node.protocols.of(source).protocol)
+    changed = node.note_protocol(source, protocol, event.server_name)
     if changed and isinstance(node.role, Leader):
         node.role.gate.look()
 

@@ -97,8 +97,9 @@ class Neighbours:
         """Handle the beacon of a server of this cluster, or of a blank one."""
         self.other_limits.on_beacon(incoming, message, now)
         # The handshake comes first, because a delayed beacon may be an earlier process's.
-        protocol = self._endpoint.protocol_of(incoming.peer) or message.newest_protocol
-        self._step(events.ProtocolHeard(incoming.peer, protocol, message.server_name), now)
+        proved = self._endpoint.protocol_of(incoming.peer)
+        protocol, name = proved or message.newest_protocol, message.server_name
+        self._step(events.ProtocolHeard(incoming.peer, protocol, name, bool(proved)), now)
         self._step(events.BeaconSeen(incoming.peer, message, incoming.address), now)
 
     def _on_dissolved(self, incoming: Incoming, message: ClusterDissolved, now: int) -> None:

@@ -251,3 +251,11 @@ def test_protocols_forgets_the_longest_silent_server_that_does_not_vote() -> Non
     for server in (A, B, C):
         protocols.note(server, Spoken(3, "name", at=server), voters=(A,))
     assert list(protocols.heard) == [A, C]
+
+
+def test_a_beacon_without_a_handshake_can_only_lower_a_protocol() -> None:
+    server = Scene()[1]
+    server.step(events.ProtocolHeard(C, 2))
+    for stated, remembered in ((3, 2), (1, 1)):
+        server.step(events.ProtocolHeard(C, stated, "s3", proved=False))
+        assert server.node.protocols.of(C).protocol == remembered

@@ -150,3 +150,21 @@ def test_single_server_accepts_the_new_operation_at_once() -> None:
     cluster.servers = [Server(cluster, 1)]
     cluster.servers[0].start()
     assert new_operation(cluster) is None
+
+
+def test_replayed_beacon_does_not_hide_a_downgrade() -> None:
+    cluster = settled()
+    old = follower(cluster)
+    recorded = cluster.recorded = []
+    cluster.run(2 * cluster.timing.beacon_us)
+    cluster.recorded = None
+    restart(cluster, old, NEWEST - 1)
+    cluster.run(1_000 * MS)
+    old.crash()
+    cluster.run(cluster.timing.link_idle_us + 1_000 * MS)
+    for source, destination, data in recorded:
+        if source == old.address:
+            cluster.send(source, destination, data)
+    cluster.run(100 * MS)
+    assert isinstance(new_operation(cluster), VersionMismatch)
+    assert agreed(cluster) == NEWEST - 1
