@@ -1,7 +1,8 @@
 """What all servers agree on, once everybody can: an `Agreement` in the log.
 
 The leader puts it before the first commands that it orders from then on. So it stands at one place
-in the log, costs no entry of its own, and a cluster without commands has none.
+in the log, and a cluster without commands has none. An operation of a later protocol is accepted
+only after that protocol's `Agreement` has been applied.
 """
 
 from __future__ import annotations
@@ -39,7 +40,11 @@ class AgreementProposer:
     def before(self, commands: list[LogCommand], machine: Machine) -> list[LogCommand]:
         """The commands, behind what has to be agreed on before they are carried out."""
         node, present = self._node, machine.agreement
-        protocol = max(present.protocol, node.cluster_protocol)
+        may_change = present.protocol < AGREEMENTS_SINCE or node.may_change_agreement
+        protocol = max(present.protocol, node.cluster_protocol if may_change else 0)
+        if protocol < KEY_DROPS_SINCE:
+            # A key drop must follow the agreement that allows it. Its client asks again.
+            commands = [each for each in commands if not isinstance(each, KeyDrop)]
         wanted = Agreement(protocol, self._limits)
         if not node.serving or protocol < AGREEMENTS_SINCE:
             return commands
@@ -47,13 +52,8 @@ class AgreementProposer:
             if protocol == node.protocol:  # the newest that it speaks
                 self.settled_in = node.leader_ballot
             return commands
-        if (node.leader_ballot, wanted) == self._asked:
+        if not may_change or (node.leader_ballot, wanted) == self._asked:
             return commands
-        if present.protocol >= AGREEMENTS_SINCE and not node.may_change_agreement:
-            if present.protocol >= KEY_DROPS_SINCE:
-                return commands
-            # A key drop must follow the agreement that allows it. Its client asks again.
-            return [each for each in commands if not isinstance(each, KeyDrop)]
         self._asked = node.leader_ballot, wanted
         return [wanted, *commands]
 

@@ -314,7 +314,7 @@ class Engine:
     def end_turn(self, now: int) -> Turn:
         """Form batches, hand over the turn's write, pack datagrams."""
         front, endpoint, send = self.front, self.endpoint, self._context.send
-        if front.submitted:
+        if front.submitted or front.wants_agreement:
             commands = front.take_submissions()
             if self._proposer.settled_in != self.node.leader_ballot:
                 commands = self._proposer.before(commands, self.machine)

@@ -96,6 +96,8 @@ class Front:
         self.outbox: list[tuple[NodeId, Message]] = []
         """What `take_messages` returns; likewise the next one."""
         self.submitted: list[LogCommand] = []
+        self.wants_agreement = False
+        """In this turn a command was delayed until the log has agreed on its protocol."""
         self.situation = Situation(False, False, False, None, None)
         self.not_taken: dict[str, int] = {}
         """How many copies of commands were turned away, by reason."""
@@ -110,6 +112,7 @@ class Front:
 
     def take_submissions(self) -> list[LogCommand]:
         commands, self.submitted = self.submitted, []
+        self.wants_agreement = False
         return commands
 
     def _send(self, client: NodeId, message: Message) -> None:
@@ -337,9 +340,13 @@ class Front:
             self._deny(client, message, claims, denied)
             return False
         needed = command.protocol
-        # This leader may never have heard some member, but the log may have settled it.
-        if needed > self.situation.protocol and needed > self._machine.agreement.protocol:
-            detail = self.situation.explain_protocol("the command", needed)
+        if needed > self._machine.agreement.protocol:
+            # Only the log can allow it: what this server knows may change before it appends.
+            detail = None
+            if needed > self.situation.protocol:
+                detail = self.situation.explain_protocol("the command", needed)
+            else:
+                self.wants_agreement = True
             reason = "overloaded" if detail is None else "version_mismatch"
             self._not_taken(client, key, message.copy, reason, detail or "")
             return False

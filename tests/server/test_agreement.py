@@ -45,6 +45,7 @@ class Leader:
     cluster_protocol: int = 1
     protocol: int = 2
     leader_ballot: Ballot = BALLOT
+    may_change_agreement: bool = True
 
 
 @define
@@ -86,6 +87,11 @@ def test_a_relay_appends_no_key_drop_before_the_agreement_that_allows_it() -> No
     assert proposer.before([drop, OPEN], machine) == [OPEN]
     relay.may_change_agreement = True
     assert proposer.before([drop, OPEN], machine) == [Agreement(3), drop, OPEN]
+
+
+def test_a_leader_appends_no_key_drop_once_the_gate_has_closed_again() -> None:
+    proposer = AgreementProposer(Leader(protocol=3), Limits())  # type: ignore[arg-type]
+    assert proposer.before([KeyDrop(b"gone"), OPEN], Mock(agreement=Agreement(2))) == [OPEN]
 
 
 def test_who_does_not_serve_asks_for_nothing() -> None:

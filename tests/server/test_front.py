@@ -243,7 +243,8 @@ def test_a_command_that_some_server_cannot_carry_out_is_not_taken() -> None:
     assert desk.numbers() == []
     desk.front.situation = msgspec.structs.replace(SERVING, protocol=2)
     desk.ask(1, copy=2, body=b"new")
-    assert desk.numbers() == [1]
+    assert desk.said() == [desk.not_taken(1, 2, "overloaded")], "until the log has agreed on it"
+    assert desk.numbers() == []
 
 
 def test_a_command_of_the_agreed_protocol_is_taken_while_a_server_is_silent() -> None:

@@ -6,14 +6,19 @@ not reported as too old: the client retries, or the error says that the server d
 
 from __future__ import annotations
 
+from typing import Any
+
 import pytest
 from virtual_cluster import MS, VirtualCluster
 
 from distinv.api import calls
+from distinv.core import events
+from distinv.entry import NodeId
 from distinv.errors import VersionMismatch
 from distinv.inventory.protocol import commands
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.frame import SPEAKS
+from distinv.wire.messages import Join
 
 NEWEST = SPEAKS[1]
 
@@ -168,3 +173,38 @@ def test_replayed_beacon_does_not_hide_a_downgrade() -> None:
     cluster.run(100 * MS)
     assert isinstance(new_operation(cluster), VersionMismatch)
     assert agreed(cluster) == NEWEST - 1
+
+
+def test_new_operation_never_precedes_the_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A learner closes the gate in the very turn in which the operation arrives."""
+    cluster = settled()
+    old = follower(cluster)
+    restart(cluster, old, NEWEST - 1)
+    cluster.run(1_000 * MS)
+    assert cluster.ends(cluster.till.submit(calls.put_location("shelf"))).error is None
+    restart(cluster, old)
+    cluster.run(1_000 * MS)
+    engine = cluster.leader.engine
+    on_request = engine.front.on_request
+
+    def then_a_learner_joins(*arguments: Any) -> None:
+        on_request(*arguments)
+        engine._step(events.Received(NodeId(99), Join("s9")), cluster.now)
+
+    monkeypatch.setattr(engine.front, "on_request", then_a_learner_joins)
+    assert isinstance(new_operation(cluster), VersionMismatch)
+    assert agreed(cluster) == NEWEST - 1
+
+
+def test_new_operation_is_accepted_in_a_session_from_before_the_upgrade() -> None:
+    cluster = settled()
+    old = follower(cluster)
+    restart(cluster, old, NEWEST - 1)
+    cluster.run(1_000 * MS)
+    assert cluster.ends(cluster.till.submit(calls.put_location("shelf"))).error is None
+    restart(cluster, old)
+    cluster.run(1_000 * MS)
+    steps = calls.put_item("mug"), calls.receive({"mug": 5}), calls.ship({"mug": 5})
+    for call in [cluster.till.submit(step) for step in steps]:
+        assert cluster.ends(call).error is None
+    assert (agreed(cluster), cluster.leader.machine.seq) == (NEWEST, 4), "all three, in order"
