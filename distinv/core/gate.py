@@ -55,6 +55,11 @@ class Gate:
         spoken = [(server, node.protocols.of(server).protocol) for server in others]
         return [(node.self_id, node.protocol), *spoken]
 
+    @property
+    def confirmed(self) -> bool:
+        """Whether every follower has answered this leader."""
+        return all(each.came_blank is not None for _, each in self._leader.followers)
+
     def holdouts(self) -> tuple[Holdout, ...]:
         """Return the members that keep `protocol` below this server's."""
         return tuple(

@@ -230,6 +230,10 @@ class Node(Replica):
     def cluster_protocol(self) -> int:
         return self.role.gate.protocol if isinstance(self.role, Leader) else SPEAKS[0]
 
+    @property
+    def protocol_confirmed(self) -> bool:
+        return isinstance(self.role, Leader) and self.role.gate.confirmed
+
     def holdouts(self) -> tuple[Holdout, ...]:
         return self.role.gate.holdouts() if isinstance(self.role, Leader) else ()
 

@@ -149,6 +149,11 @@ class Sequencer(ABC):
         """While serving: whether it knows enough of the other servers to replace an `Agreement`."""
         return True
 
+    @property
+    def protocol_confirmed(self) -> bool:
+        """While serving: `cluster_protocol` rests on no memory from before this leadership."""
+        return True
+
     def holdouts(self) -> tuple[Holdout, ...]:
         """While serving: the members that keep `cluster_protocol` low, if they can be named."""
         return ()

@@ -14,7 +14,7 @@ from distinv.config import Limits, Timing
 from distinv.core.sequencer import Sequencer
 from distinv.entry import NO_BALLOT, NodeId
 from distinv.server.machine import Machine
-from distinv.wire.batch import KEY_DROPS_SINCE, Agreement, KeyDrop, LogCommand
+from distinv.wire.batch import KEY_DROPS_SINCE, Agreement, KeyDrop, LogCommand, Revocation
 from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.messages import Beacon
 from distinv.wire.shared_limits import TOLD_SINCE, differences, told
@@ -37,11 +37,19 @@ class AgreementProposer:
         self.settled_in = NO_BALLOT
         """As the leader of that ballot it has nothing more to order: no need to call `before`."""
 
-    def before(self, commands: list[LogCommand], machine: Machine) -> list[LogCommand]:
-        """The commands, behind what has to be agreed on before they are carried out."""
+    def before(
+        self, commands: list[LogCommand], machine: Machine, *, needed: bool = False
+    ) -> list[LogCommand]:
+        """The commands, behind what has to be agreed on before they are carried out.
+
+        `needed`: an operation waits for a later protocol. Only such a request may rely on the
+        remembered protocol of a silent member, which may have been downgraded since.
+        """
         node, present = self._node, machine.agreement
         may_change = present.protocol < AGREEMENTS_SINCE or node.may_change_agreement
-        protocol = max(present.protocol, node.cluster_protocol if may_change else 0)
+        needed = needed or any(isinstance(each, KeyDrop | Revocation) for each in commands)
+        may_raise = may_change and (needed or node.protocol_confirmed)
+        protocol = max(present.protocol, node.cluster_protocol if may_raise else 0)
         if protocol < KEY_DROPS_SINCE:
             # A key drop must follow the agreement that allows it. Its client asks again.
             commands = [each for each in commands if not isinstance(each, KeyDrop)]

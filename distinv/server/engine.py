@@ -315,9 +315,10 @@ class Engine:
         """Form batches, hand over the turn's write, pack datagrams."""
         front, endpoint, send = self.front, self.endpoint, self._context.send
         if front.submitted or front.wants_agreement:
+            needed = front.wants_agreement
             commands = front.take_submissions()
             if self._proposer.settled_in != self.node.leader_ballot:
-                commands = self._proposer.before(commands, self.machine)
+                commands = self._proposer.before(commands, self.machine, needed=needed)
             self._step(events.Submit(commands), now)
         if front.reads.asked:
             for ticket in front.reads.take_tickets():

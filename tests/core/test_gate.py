@@ -225,6 +225,7 @@ def test_a_new_leader_knows_the_protocol_of_a_voter_that_is_down() -> None:
     scene.run(2_000)
     assert leader.node.cluster_protocol == SPEAKS[1]
     assert leader.node.holdouts() == ()
+    assert not leader.node.protocol_confirmed
 
 
 def test_holdouts_tell_an_unknown_protocol_from_an_old_one() -> None:

@@ -113,3 +113,4 @@ def test_a_leader_needs_no_log_service_and_no_consent_to_an_agreement() -> None:
     assert leader.log_status() is None
     assert Sequencer.holdouts(leader) == (), "the default, which a shared log uses"
     assert leader.may_change_agreement
+    assert Sequencer.protocol_confirmed.fget(leader), "the default"  # type: ignore[attr-defined]

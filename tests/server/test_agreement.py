@@ -46,6 +46,7 @@ class Leader:
     protocol: int = 2
     leader_ballot: Ballot = BALLOT
     may_change_agreement: bool = True
+    protocol_confirmed: bool = True
 
 
 @define

@@ -126,7 +126,7 @@ def test_voter_that_was_downgraded_blocks_the_new_operation(down: bool) -> None:
     error = new_operation(cluster)
     assert isinstance(error, VersionMismatch)
     assert f"server {old.name} speaks only protocol {NEWEST - 1}: upgrade" in str(error)
-    assert agreed(cluster) == NEWEST - 1
+    assert agreed(cluster) < NEWEST
 
 
 def test_old_learner_blocks_the_new_operation_before_it_has_found_the_new_leader() -> None:
@@ -208,3 +208,18 @@ def test_new_operation_is_accepted_in_a_session_from_before_the_upgrade() -> Non
     for call in [cluster.till.submit(step) for step in steps]:
         assert cluster.ends(call).error is None
     assert (agreed(cluster), cluster.leader.machine.seq) == (NEWEST, 4), "all three, in order"
+
+
+def test_old_operation_does_not_lock_out_a_voter_that_was_downgraded_unheard() -> None:
+    cluster = settled()
+    old, leader = follower(cluster), cluster.leader
+    successor = next(each for each in cluster.servers if each not in (old, leader))
+    cluster.partition([old], [successor])
+    restart(cluster, old, NEWEST - 1)
+    cluster.run(1_000 * MS)
+    assert cluster.ends(cluster.till.submit(calls.put_location("shelf"))).error is None
+    leader.engine.transfer(successor.id, cluster.now)
+    leader.wake()
+    cluster.until(lambda: successor.serves)
+    assert cluster.ends(cluster.till.submit(calls.put_location("yard"))).error is None
+    assert agreed(cluster) == NEWEST - 1
