@@ -107,7 +107,8 @@ async def test_who_gives_up_leaving_may_have_lost_its_vote(
 ) -> None:
     """The leader had taken the order, and its word did not come in time: "it keeps its vote"."""
     shop = MemoryCluster(tmp_path, config=brisk())
-    async with running(*(shop.server(number) for number in range(4))) as servers:
+    # The fourth starts later: four blank servers that expect three can found two clusters.
+    async with running(*map(shop.server, range(3))) as servers, running(shop.server(3)):
         leader = leader_of(servers)
         await eventually(lambda: len(leader.status().servers) == 4)
         leaver = next(
