@@ -224,6 +224,8 @@ async def test_max_payload_is_reported_also_after_a_change(settings):
             await log.put("header", bytes(90_000))
             await assert_limit(log, "max_payload", 100_000)
             await service.reconfigure(settings(10_000))
+            with suppress(LogUnavailable):  # the old connection, which the reload may have closed
+                await log.last_index()
             await assert_limit(log, "max_payload", 10_000)
             assert await log.get("header") == bytes(90_000)
             await service.reconfigure(settings(100_000))
