@@ -67,6 +67,7 @@ def test_a_curve_has_its_points() -> None:
     rows = found["lines"]["rows"]
     assert [row["point"] for row in rows] == [1, 20, 100]
     assert all((row["per_s"]["median"] > 0) == (row["p50_ms"]["median"] > 0) for row in rows)
+    assert any(row["per_s"]["median"] > 0 for row in rows)
 
 
 @pytest.mark.parametrize("runs", [1, pytest.param(3, marks=pytest.mark.sweep)])
