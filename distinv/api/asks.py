@@ -43,6 +43,7 @@ from distinv.api.values import (
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.outcomes import ItemRow, LevelRow
+from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import (
     MAIN,
     Count,
@@ -68,7 +69,7 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class ReadOptions(TypedDict, total=False):
-    """What every question takes besides its own arguments."""
+    """The keyword arguments that every query accepts."""
 
     read: Read
     """`linearizable` (the default) sees everything acknowledged before; `local` may lag."""
@@ -209,7 +210,10 @@ def ledger(
     newest_first: bool = False,
     **options: Unpack[ReadOptions],
 ) -> Ask[Page[LedgerEntry]]:
-    """What happened, by seq. `since` is a seq or a time, `after` a page's `next` or a seq."""
+    """List ledger entries in the order of their seqs.
+
+    `since` is a seq or a time. `after` is a page's `next`, or a seq.
+    """
     at = isinstance(since, datetime)
     query = queries.AskLedger(
         text(sku),
@@ -342,7 +346,7 @@ def _same(kind: type[T]) -> Callable[[Any], T]:
 
 
 def _ask(query: queries.Query, options: ReadOptions, read: Callable[[Any], T]) -> Ask[T]:
-    queries.check_query(query)
+    query.check(LIMITS)
     return Ask(query, read, options and checked(options))
 
 

@@ -102,7 +102,7 @@ IMPLICIT_TRUE = cast(bool, _ImplicitTrue(True))
 
 
 class CommandOptions(TypedDict, total=False):
-    """What every command takes besides its own arguments."""
+    """The keyword arguments that every command accepts."""
 
     reason: str | None
     """A word of at most 64 characters, such as sold, returned, damaged."""

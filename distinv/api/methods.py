@@ -94,7 +94,7 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             raise
 
     async def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
-        """What became of the command with this key, the caller's own or an error's.
+        """Look up the outcome of a command by its key: the caller's own, or one from an error.
 
         The receipt; the refusal, as a value; or None: it had no effect (for a key of the caller's
         own: so far, send it again with the key). An undecided command of another client is decided
@@ -114,8 +114,8 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
 
         `after`: the token of a change or of progress (from any server, and an earlier run), or the
         seq at which the stock was read; by default what happens from now on. Only levels whose
-        sku begins with `prefix`, at `location`, and only `kinds` of changes, are told. When there
-        is nothing to tell `Progress` comes, about once a second. It outlasts outages.
+        sku begins with `prefix`, at `location`, and only `kinds` of changes, are reported. While
+        nothing changes, it yields `Progress` about once a second. It continues after an outage.
 
         With partitions the order holds within each partition, and `after` is a token, or 0.
 
@@ -152,7 +152,7 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         takes effect each time, unless one is given.
 
         How a file is to be read is found out, or said: `columns` maps its headings to those that
-        are told under "files" in the documentation, or lists them when there are no headings;
+        are listed under "files" in the manual, or lists them when there are no headings;
         `decimal` is the mark before decimals; `in_units`: 25 of an item in kg is 25 kg. `create`:
         False for no new items and locations, True for all, also those that look like a slip.
 

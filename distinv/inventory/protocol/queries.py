@@ -437,13 +437,8 @@ def decode_query_untrusted(data: bytes, limits: Limits = LIMITS) -> Query:
         query: Query = _query_decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         raise InvalidRequest("The bytes are not a query.") from None
-    check_query(query, limits)
-    return query
-
-
-def check_query(query: Query, limits: Limits = LIMITS) -> None:
-    """Raises InvalidRequest, InvalidSku, InvalidLocation, TooManyLines."""
     query.check(limits)
+    return query
 
 
 def _check_page(limit: int, limits: Limits) -> None:
