@@ -47,9 +47,11 @@ class AgreementProposer:
         """
         node, present = self._node, machine.agreement
         may_change = present.protocol < AGREEMENTS_SINCE or node.may_change_agreement
-        needed = needed or any(isinstance(each, KeyDrop | Revocation) for each in commands)
-        may_raise = may_change and (needed or node.protocol_confirmed)
-        protocol = max(present.protocol, node.cluster_protocol if may_raise else 0)
+        kinds = {type(each) for each in commands}
+        newest = node.cluster_protocol if may_change else 0
+        if not (needed or KeyDrop in kinds or node.protocol_confirmed):
+            newest = min(newest, AGREEMENTS_SINCE if Revocation in kinds else 0)
+        protocol = max(present.protocol, newest)
         if protocol < KEY_DROPS_SINCE:
             # A key drop must follow the agreement that allows it. Its client asks again.
             commands = [each for each in commands if not isinstance(each, KeyDrop)]

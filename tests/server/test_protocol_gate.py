@@ -18,7 +18,7 @@ from distinv.errors import VersionMismatch
 from distinv.inventory.protocol import commands
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.frame import SPEAKS
-from distinv.wire.messages import Join
+from distinv.wire.messages import AdminRequest, Join
 
 NEWEST = SPEAKS[1]
 
@@ -222,4 +222,9 @@ def test_old_operation_does_not_lock_out_a_voter_that_was_downgraded_unheard() -
     leader.wake()
     cluster.until(lambda: successor.serves)
     assert cluster.ends(cluster.till.submit(calls.put_location("yard"))).error is None
+    assert agreed(cluster) == NEWEST - 1
+    revoke = AdminRequest(number=1, what="revoke", server=0, name="till-7")
+    successor.engine.on_own_request(revoke, cluster.now)
+    successor.wake()
+    cluster.until(lambda: "till-7" in successor.engine.machine.revoked)
     assert agreed(cluster) == NEWEST - 1
