@@ -54,7 +54,7 @@ def test_a_trial_shows_what_would_change(shop: CommandLine, write: Write) -> Non
     tried = shop("import", file, "--kind", "set", "--dry-run")
     assert tried.status == 0
     assert tried.out.splitlines() == [
-        "note: 1 line without a quantity, such as line 4",
+        "note: ignored 1 line without a quantity (see line 4)",
         "not needed: Price",
         "new items: imp-5",
         "2 levels change; the largest:",
