@@ -1,1 +1,1 @@
-"""Import and export of files that people bring."""
+"""Import and export of CSV, JSON and spreadsheet files."""

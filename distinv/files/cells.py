@@ -1,7 +1,7 @@
-"""A file as rows of cells: CSV in all its forms, and JSON. Spreadsheets are in `workbook`.
+"""Parse CSV and JSON files into rows of cells. See `workbook` for spreadsheets.
 
-Nothing here knows what a cell means. A row that cannot be read costs that row: those behind it are
-read all the same.
+This module does not interpret the cells. A malformed row is reported on its own, and parsing
+continues with the next row.
 """
 
 from __future__ import annotations
@@ -21,42 +21,50 @@ from distinv.files.encodings import open_text
 from distinv.inventory.protocol.rules import is_text
 
 ROW_CHARS = 1 << 20
-"""Whoever writes a longer one has written something else than rows."""
+"""Maximum length of a row. A file with a longer row is not a table."""
 CELL_LINES = 200
-"""A quotation mark that is not closed within so many lines was not meant to open a cell."""
+"""Maximum number of lines in a quoted cell. A quote that stays open longer is treated as stray."""
 COLUMNS_MAX = 1_000
 SEPARATORS = ",;\t|"
 
 
 class CellRow(msgspec.Struct, frozen=True, gc=False):
-    """One row of a file; `line` is where it begins, from 1. Of a JSON array: which object it is."""
+    """One row of a file. `line` is its first line number, or its position in a JSON array, from
+    1.
+    """
 
     line: int
     cells: Any
-    """A list; of JSON a dict."""
+    """The cell values: a list, or a dict for JSON."""
     problem: str = ""
-    """Why the cells are not to be trusted."""
+    """Description of the parse error, or empty if the row is well formed."""
     quoted: bool = False
-    """A program wrote the row: its first cell is quoted, or its workbook is an export."""
+    """Whether the row looks machine-generated: its first cell is quoted, or its workbook is a
+    distinv export.
+    """
 
 
 Rows: TypeAlias = Callable[[int, int], Iterator[CellRow]]
-"""`rows(heading, width)`: those behind the row of headings that begins in line `heading`, of which
-there are `width`. With 0 and 0 from the first one on."""
+"""A function `rows(heading, width)` that yields the data rows of a file.
+
+`heading` is the line number of the heading row, and `width` is its number of columns. `rows(0, 0)`
+yields every row.
+"""
 
 
 def check_separator(separator: str | None) -> None:
-    """Raises InvalidRequest."""
+    """Raise InvalidRequest if `separator` cannot be used as a CSV separator."""
     if separator is not None and (not is_text(separator, 1, 1) or separator in '"\r\n'):
         raise InvalidRequest(
-            "A separator is one character other than a quotation mark or a line break, not "
-            f"{separator!r:.60}."
+            "the separator must be one character other than a quotation mark or a line break, "
+            f"not {separator!r:.60}"
         )
 
 
 def too_long(line: int) -> InvalidRequest:
     return InvalidRequest(
-        f"Line {line} is longer than {ROW_CHARS >> 20} MiB: this is not a file of rows."
+        f"line {line} is longer than {ROW_CHARS >> 20} MiB; check that the file is a table in "
+        "CSV or JSON format"
     )
 
 
@@ -64,13 +72,13 @@ def too_long(line: int) -> InvalidRequest:
 
 
 class _Lines:
-    """The lines of a file, some of which may be read once more."""
+    """Iterator over the lines of a file that allows lines to be pushed back."""
 
     def __init__(self, file: TextIO) -> None:
         self._file = file
-        self._again: deque[str] = deque()
+        self._pushed_back: deque[str] = deque()
         self.taken: list[str] = []
-        """Since it was cleared."""
+        """The lines read since the caller last cleared this list."""
         self._taken_chars = 0
         self.number = 0
 
@@ -78,21 +86,23 @@ class _Lines:
         return self
 
     def __next__(self) -> str:
-        text = self._again.popleft() if self._again else self._file.readline(ROW_CHARS + 1)
+        text = (
+            self._pushed_back.popleft() if self._pushed_back else self._file.readline(ROW_CHARS + 1)
+        )
         if not text:
             raise StopIteration
         if len(text) > ROW_CHARS:
             raise too_long(self.number + 1)
         self._taken_chars = len(text) + (self._taken_chars if self.taken else 0)
         if len(self.taken) == CELL_LINES or self._taken_chars > ROW_CHARS:
-            self._again.appendleft(text)
+            self._pushed_back.appendleft(text)
             raise csv.Error
         self.taken.append(text)
         self.number += 1
         return text
 
-    def give_back(self, lines: Sequence[str]) -> None:
-        self._again.extendleft(reversed(lines))
+    def push_back(self, lines: Sequence[str]) -> None:
+        self._pushed_back.extendleft(reversed(lines))
         self.number -= len(lines)
 
 
@@ -119,23 +129,27 @@ def _csv_rows(lines: _Lines, separator: str, heading: int, width: int) -> Iterat
         except StopIteration:
             return
         except csv.Error:
-            lines.give_back(taken[1:])
-            cells = _loosely(taken[0], separator)
+            lines.push_back(taken[1:])
+            cells = _split_leniently(taken[0], separator)
             if any(cell[:1] == '"' and cell.count('"') % 2 for cell in cells):
-                problem = "its quotation marks do not match."
+                problem = (
+                    "the quotation marks in this line do not match; add the missing one or "
+                    "remove the extra one"
+                )
         quoted = taken[0][0] == '"'
         if at <= heading:
             trusted = quoted
             continue
         if several and not trusted:
-            apart = [_plainly(text, separator) for text in taken]
-            # Two lines are more likely a text with a line break, but for the mark of an inch.
+            apart = [_split_ignoring_quotes(text, separator) for text in taken]
+            # A two-line cell is probably text with a line break, unless it ends in an inch mark.
             is_odd = len(taken) > 2 or re.search(r'\d"\s*$', taken[-1])
             if is_odd and all(len(each) == width for each in apart):
                 last = at + len(taken) - 1
                 problem = (
-                    f"a quotation mark in line {at} and one in line {last} make one cell of all "
-                    'between them. If these are rows of their own, write "" for each mark.'
+                    f"the quotation marks in lines {at} and {last} join everything between them "
+                    "into one cell; if these lines are separate rows, write each quotation mark "
+                    'as ""'
                 )
                 yield from [CellRow(at + nth, each, problem) for nth, each in enumerate(apart)]
                 continue
@@ -143,41 +157,41 @@ def _csv_rows(lines: _Lines, separator: str, heading: int, width: int) -> Iterat
             yield CellRow(at, cells, problem, quoted)
 
 
-def _loosely(text: str, separator: str) -> list[str]:
-    """The cells of a line whose quotation marks do not follow the rules."""
+def _split_leniently(text: str, separator: str) -> list[str]:
+    """Split a line with malformed quoting into cells."""
     closed = re.sub(rf'"[ \t]+(?={re.escape(separator)}|\r?\n?$)', '"', text)
     try:
         return next(csv.reader([closed], delimiter=separator, skipinitialspace=True, strict=True))
-    except csv.Error:  # then they are part of the text
-        return _plainly(text, separator)
+    except csv.Error:  # Treat the quotation marks as part of the text.
+        return _split_ignoring_quotes(text, separator)
 
 
-def _plainly(text: str, separator: str) -> list[str]:
+def _split_ignoring_quotes(text: str, separator: str) -> list[str]:
     return text.rstrip("\r\n").split(separator)
 
 
 # --- JSON -------------------------------------------------------------------------------------
 
 
-class _Repeated(dict[str, Any]):
-    """An object that says something twice."""
+class _DuplicateKeys(dict[str, Any]):
+    """A JSON object with a duplicate key."""
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     values = dict(pairs)
-    return values if len(values) == len(pairs) else _Repeated(values)
+    return values if len(values) == len(pairs) else _DuplicateKeys(values)
 
 
 _decoder = json.JSONDecoder(object_pairs_hook=_object)
 _ARRAY = re.compile(r'[\ufeff\s]*(\{\s*"[^"]*"\s*:\s*)?\[(?=\s*[{\]])')
-"""By itself, or as the first thing in an object: `{"products": [`."""
+"""Matches an array at the top level or as the first value of an object, as in `{"products": [`."""
 _LIST = re.compile(r"\[(?=\s*\{)")
 _WHITE = re.compile(r"[\s,]*")
 _NEXT = re.compile(r"\}\s*,\s*(?=\{)|\]")
 
 
 def json_rows(path: Path, encoding: str) -> Rows:
-    """One object a line, or an array of them."""
+    """Return a row source for a JSON Lines file or a JSON array of objects."""
 
     def rows(heading: int, width: int) -> Iterator[CellRow]:
         with open_text(path, encoding) as file:
@@ -190,9 +204,9 @@ def json_rows(path: Path, encoding: str) -> Rows:
 
 def _json_row(number: int, value: Any) -> CellRow:
     if not isinstance(value, dict):
-        return CellRow(number, {}, "not a JSON object.")
-    if isinstance(value, _Repeated):
-        return CellRow(number, value, "a name stands twice in it: remove one.")
+        return CellRow(number, {}, "expected a JSON object")
+    if isinstance(value, _DuplicateKeys):
+        return CellRow(number, value, "this object has a duplicate key; remove one of them")
     return CellRow(number, value)
 
 
@@ -208,18 +222,19 @@ def _json_lines(file: TextIO) -> Iterator[CellRow]:
         try:
             value = _decoder.decode(text)
         except (ValueError, RecursionError):
-            yield CellRow(number, {}, "invalid JSON.")
+            yield CellRow(number, {}, "invalid JSON")
             continue
         yield _json_row(number, value)
 
 
 def _array(file: TextIO) -> Iterator[CellRow]:
-    """The objects of an array, without ever holding all of it."""
+    """Yield the objects of a JSON array without loading the whole array into memory."""
     text, number, ended = file.read(1 << 16), 0, False
     at = text.index("[") + 1
     reparsed = 0
     while True:
-        if at > 1 << 16:  # every JSONDecodeError counts the lines before its position
+        # Drop parsed text, because every JSONDecodeError rescans it to count lines.
+        if at > 1 << 16:
             text, at = text[at:], 0
         match = _WHITE.match(text, at)
         at = match.end() if match else at
@@ -229,13 +244,15 @@ def _array(file: TextIO) -> Iterator[CellRow]:
             if another is None:
                 return
             if number:
-                raise InvalidRequest("The file holds several lists: keep the one that is meant.")
+                raise InvalidRequest(
+                    "the file contains several lists; keep only the list that you want to import"
+                )
             at = another.end()
         problem = ""
         try:
             value, end = _decoder.raw_decode(text, at)
         except (ValueError, RecursionError) as error:
-            if not ended and _is_cut(error, len(text)):
+            if not ended and _is_truncated(error, len(text)):
                 if len(text) - at > ROW_CHARS:
                     raise too_long(number + 1) from None
                 more = file.read(max(1 << 16, len(text) - at))
@@ -243,24 +260,27 @@ def _array(file: TextIO) -> Iterator[CellRow]:
                 continue
             if at == len(text):
                 return
-            problem = "invalid JSON."
+            problem = "invalid JSON"
             following = _NEXT.search(text, at)
             end = len(text) if following is None else following.end()
             value = {}
-            # Parsing resumes inside the invalid object, so nested ones are parsed again and again.
+            # Parsing resumes inside the invalid object, so its nested objects are parsed
+            # repeatedly.
             reparsed += max(0, getattr(error, "pos", len(text)) - end)
             if reparsed > 2 * ROW_CHARS:
                 raise InvalidRequest(
-                    f"The file is not valid JSON at object {number + 1}, and the following objects "
-                    "cannot be told apart: correct it."
+                    f"the file is not valid JSON at object {number + 1}, and the objects after "
+                    "it cannot be read; correct that object"
                 ) from None
         number += 1
         yield CellRow(number, {}, problem) if problem else _json_row(number, value)
         at = end
 
 
-def _is_cut(error: Exception, length: int) -> bool:
-    """Whether it may be no error, but the end of what was read so far."""
+def _is_truncated(error: Exception, length: int) -> bool:
+    """Return whether the parse error may only mean that the buffer ends in the middle of a
+    value.
+    """
     if not isinstance(error, json.JSONDecodeError):
         return False
     return error.pos > length - 10 or error.msg.startswith("Unterminated")

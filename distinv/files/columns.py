@@ -1,4 +1,4 @@
-"""Which column of a file means what: by its heading, in the words of shops and their systems."""
+"""Identify the columns of a file by the headings that shops and their software commonly use."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _HEADING_CHARS = 500
 
 
 def heading_of(cell: object) -> str:
-    """`On hand`, `on_hand` and `ON-HAND:` are one heading."""
+    """Normalize a heading, so that `On hand`, `on_hand` and `ON-HAND:` compare equal."""
     return _normalized(str(cell)[:_HEADING_CHARS])
 
 
@@ -33,15 +33,18 @@ def _normalized(text: str) -> str:
     return _OTHER.sub("", text.casefold())
 
 
-_ASIDE = re.compile(r"[(\[]\s*([^\W\d_]+)\.?\s*[)\]]")
+_QUALIFIER = re.compile(r"[(\[]\s*([^\W\d_]+)\.?\s*[)\]]")
 
 
-def _short(cell: object) -> str:
-    """`Qty (pcs)` without what says nothing. `Qty (boxes)` or `Stock (min)` is something else."""
+def _without_unit(cell: object) -> str:
+    """Normalize a heading after removing a redundant unit, as in `Qty (pcs)`.
+
+    Qualifiers that change the meaning, as in `Qty (boxes)` or `Stock (min)`, are kept.
+    """
     text = str(cell)[:_HEADING_CHARS].casefold()
     if "(" not in text and "[" not in text:
         return heading_of(text)
-    return heading_of(_ASIDE.sub(lambda found: "" if found[1] in PIECES else found[0], text))
+    return heading_of(_QUALIFIER.sub(lambda found: "" if found[1] in PIECES else found[0], text))
 
 
 KNOWN: dict[str, Sequence[str]] = {
@@ -112,8 +115,10 @@ KNOWN: dict[str, Sequence[str]] = {
     "attributes": ("attributes",),
     "discontinued": ("discontinued",),
 }
-"""The headings that are known for each column, in groups: one of an earlier group is preferred, two
-of one group are a question."""
+"""Recognized headings for each column, grouped by priority.
+
+A heading from an earlier group wins. Two headings from the same group are ambiguous.
+"""
 
 _GROUPS = {column: [words_of(group) for group in groups] for column, groups in KNOWN.items()}
 
@@ -125,40 +130,40 @@ _NO_LOCATION = words_of(
     farbe grosse prix cout categorie marque fournisseur poids precio coste categoria marca proveedor
     prezzo costo fornitore prijs merk leverancier"""
 )
-"""What else stands beside a code, when every location has a column of its own."""
+"""Headings that are not location names, for files with one column per location."""
 
-BESIDE_SCANS = words_of(
+SCANNER_HEADINGS = words_of(
     """time date datetime timestamp zeit datum uhrzeit heure fecha hora data ora shelf regal user
     device scanner id no nr number type symbology"""
 )
-"""What a scanner writes beside a code. None of it is a quantity."""
+"""Headings of the extra columns that barcode scanners write. None of them holds a quantity."""
 
 _LOTS = words_of(
     """lot lots lotno lotnumber lotserialnumber batch batchno batchnumber serial serialnumber charge
     chargennummer bin binname binlocation lagerplatz regal shelf expirydate mhd"""
 )
-"""Where there are several lines for one level, and each is a part of it."""
+"""Headings that indicate lots, serial numbers or bins, where several lines add up to one level."""
 
-_SAID_OTHERWISE = frozenset().union(
+_OTHER_COLUMNS = frozenset().union(
     *[group for column, groups in _GROUPS.items() if column != "location" for group in groups]
 )
 
 
-# --- what was found ---------------------------------------------------------------------------
+# --- column detection -------------------------------------------------------------------------
 
 
 @frozen
 class Wanted:
-    """What a kind of file needs to say, and may."""
+    """The required and optional columns for one kind of import."""
 
     needed: tuple[str, ...]
     allowed: tuple[str, ...]
-    says: str
-    """`stock` (also for items), `orders`, or `changes`."""
+    subject: str
+    """Subject of the file: `stock` (also used for items), `orders` or `changes`."""
 
     @property
     def amount(self) -> str:
-        """The column with the number of units; empty when there is none."""
+        """Name of the quantity column, or empty if this kind of import has none."""
         return next((name for name in ("quantity", "on_hand") if name in self.needed), "")
 
     @property
@@ -168,22 +173,22 @@ class Wanted:
 
 @frozen
 class Columns:
-    """Where in a row stands what. The numbers count cells from 0."""
+    """Positions of the recognized columns in a row, counted from 0."""
 
     cells: Mapping[str, tuple[int, ...]] = Factory(dict)
-    """By column; the first cell with a value counts."""
+    """Candidate cell positions by column name. The first non-empty cell is used."""
     by_location: Mapping[str, tuple[int, ...]] = Factory(dict)
-    """By location, when each has its own."""
+    """Cell positions by location, for files with one column per location."""
     unused: tuple[int, ...] = ()
     system: System | None = None
     other_codes: str = ""
-    """The heading of another column that may be the code."""
+    """Heading of a second column that could hold the SKUs, if there is one."""
     has_lots: bool = False
-    """Lines about one level are parts of it."""
+    """Whether several lines for the same level are added up."""
     guesses_locations: bool = False
-    """The heading of its locations may be that of shelves."""
+    """Whether the location column was guessed from a synonym, and so might hold shelves instead."""
 
-    def serves(self, wanted: Wanted) -> bool:
+    def satisfies(self, wanted: Wanted) -> bool:
         found = set(self.cells) | ({"on_hand"} if self.by_location else set())
         return found >= set(wanted.needed)
 
@@ -196,27 +201,29 @@ def find_columns(
     *,
     create: bool,
 ) -> Columns:
-    """What the headings of a table mean. `given` comes first: what the user has said of them.
+    """Identify the columns from their headings. The user's mapping, `given`, takes precedence.
 
-    Raises InvalidRequest when two may mean the same, or when one may be a location or not.
+    Raises InvalidRequest if two headings match the same column, or if it is unclear whether a
+    heading names a location.
     """
     known = [heading_of(each) for each in headings]
-    said = _said(headings, wanted, given)
-    system = None if said else _system_of(known, wanted)
+    explicit = _resolve_mapping(headings, wanted, given)
+    system = None if explicit else _system_of(known, wanted)
     if system is not None:
-        return _of_system(headings, wanted, system, locations)
-    free = [at for at in range(len(headings)) if at not in said and known[at]]
+        return _system_columns(headings, wanted, system, locations)
+    free = [at for at in range(len(headings)) if at not in explicit and known[at]]
     cells = {
-        column: tuple([at for at, meaning in said.items() if meaning == column])
-        for column in dict.fromkeys(said.values())
+        column: tuple([at for at, meaning in explicit.items() if meaning == column])
+        for column in dict.fromkeys(explicit.values())
         if column and "@" not in column
     }
-    places = {at: meaning.partition("@")[2] for at, meaning in said.items() if "@" in meaning}
-    if len(set(places.values())) < len(places) or (places and "on_hand" in said.values()):
+    mapped = {at: meaning.partition("@")[2] for at, meaning in explicit.items() if "@" in meaning}
+    if len(set(mapped.values())) < len(mapped) or (mapped and "on_hand" in explicit.values()):
         raise InvalidRequest(
-            "two columns are given for the stock of one location: give each location one column."
+            "two columns are mapped to the stock of the same location; map only one column to "
+            "each location"
         )
-    by_location: dict[str, tuple[int, ...]] = {name: (at,) for at, name in places.items()}
+    by_location: dict[str, tuple[int, ...]] = {name: (at,) for at, name in mapped.items()}
     if "on_hand" in wanted.needed and not by_location and "on_hand" not in cells:
         by_location = _locations(headings, free, locations, create=create)
     taken = set(by_location.values())
@@ -230,12 +237,14 @@ def find_columns(
         if at is not None:
             cells[column] = (at,)
             free.remove(at)
-    columns = Columns(cells, by_location, _rest(headings, cells, by_location, said))
-    if "sku" in cells and cells["sku"][0] not in said and known[cells["sku"][0]] != "sku":
+    columns = Columns(cells, by_location, _rest(headings, cells, by_location, explicit))
+    if "sku" in cells and cells["sku"][0] not in explicit and known[cells["sku"][0]] != "sku":
         rival = next((at for at in free if _is("sku", headings[at])), None)
         columns = evolve(columns, other_codes="" if rival is None else str(headings[rival]))
-    place = cells.get("location")
-    guessed = place is not None and place[0] not in said and known[place[0]] != "location"
+    location = cells.get("location")
+    guessed = (
+        location is not None and location[0] not in explicit and known[location[0]] != "location"
+    )
     return evolve(columns, guesses_locations=guessed, has_lots=bool(_LOTS.intersection(known)))
 
 
@@ -247,47 +256,57 @@ def _rest(
     headings: Sequence[object],
     cells: Mapping[str, tuple[int, ...]],
     by_location: Mapping[str, tuple[int, ...]],
-    said: Iterable[int] = (),
+    explicit: Iterable[int] = (),
 ) -> tuple[int, ...]:
-    used = {at for ats in (*cells.values(), *by_location.values()) for at in ats} | set(said)
+    used = {at for positions in (*cells.values(), *by_location.values()) for at in positions} | set(
+        explicit
+    )
     return tuple([at for at in range(len(headings)) if at not in used])
 
 
-def _said(headings: Sequence[object], wanted: Wanted, given: Mapping[str, str]) -> dict[int, str]:
-    """What the user has said of the cells. Raises InvalidRequest."""
-    said: dict[int, str] = {}
+def _resolve_mapping(
+    headings: Sequence[object], wanted: Wanted, given: Mapping[str, str]
+) -> dict[int, str]:
+    """Resolve the user's column mapping to cell positions. Raises InvalidRequest if it is
+    invalid.
+    """
+    explicit: dict[int, str] = {}
     for heading, meaning in given.items():
         exact = [at for at, each in enumerate(headings) if str(each).strip() == heading.strip()]
-        alike = [at for at, each in enumerate(headings) if heading_of(each) == heading_of(heading)]
-        if not (exact or alike):
-            continue  # this may be a title: see `Table`, which tells when it is in no heading
-        column, _, place = meaning.partition("@")
-        if column not in ("", *wanted.all) or (place and column != "on_hand"):
+        similar = [
+            at for at, each in enumerate(headings) if heading_of(each) == heading_of(heading)
+        ]
+        if not (exact or similar):
+            continue  # This row may be a title. `detection` reports unmatched headings.
+        column, _, location = meaning.partition("@")
+        if column not in ("", *wanted.all) or (location and column != "on_hand"):
             names = ", ".join(wanted.all)
-            raise InvalidRequest(f"There is no column {meaning!r:.60}: there may be {names}.")
-        said[(exact or alike)[0]] = meaning
-    return said
+            raise InvalidRequest(f"cannot map a column to {meaning!r:.60}; choose one of: {names}")
+        explicit[(exact or similar)[0]] = meaning
+    return explicit
 
 
 def _find(column: str, headings: Sequence[object], free: Iterable[int]) -> int | None:
-    """The cell that stands for a column. Raises InvalidRequest when two may."""
+    """Return the position of `column`, or None. Raises InvalidRequest if several headings match."""
     exact = [at for at in free if str(headings[at]).strip().lower() == column]
     if len(exact) > 1:
-        raise InvalidRequest(f"the column {column!r} is there twice: rename or remove one.")
+        raise InvalidRequest(f"the column {column!r} appears twice; rename or remove one of them")
     if column == "reference" and not exact:
         free = [at for at in free if heading_of(headings[at]) != "reference"]
-    if column in ("quantity", "on_hand"):  # "In stock?" is answered with yes or no
+    if column in ("quantity", "on_hand"):  # A column like "In stock?" holds yes or no.
         free = [at for at in free if not str(headings[at]).rstrip().endswith("?")]
     for group in _GROUPS[column]:
-        names = [at for at in free if {heading_of(headings[at]), _short(headings[at])} & group]
+        names = [
+            at for at in free if {heading_of(headings[at]), _without_unit(headings[at])} & group
+        ]
         rivals = [at for at in names if at not in exact]
         if exact and not (rivals and column in ("quantity", "on_hand")):
             return exact[0]
         if len(names) > 1:
             one, other = (str(headings[at]) for at in names[:2])
             raise InvalidRequest(
-                f"both {one!r:.60} and {other!r:.60} may be the {column}: say which one, "
-                f"columns={{{one!r}: {column!r}}} (--map {one + '=' + column!r})."
+                f"both {one!r:.60} and {other!r:.60} could be the {column} column; choose one, "
+                f"for example with columns={{{one!r}: {column!r}}} (--map {one + '=' + column!r})"
             )
         if names:
             return names[0]
@@ -297,9 +316,9 @@ def _find(column: str, headings: Sequence[object], free: Iterable[int]) -> int |
 def _locations(
     headings: Sequence[object], free: Sequence[int], locations: Sequence[str], *, create: bool
 ) -> dict[str, tuple[int, ...]]:
-    """One column a location, when the names of some are known; a sum beside them is not needed.
+    """Find the columns that are named after locations. A total column next to them is ignored.
 
-    Raises InvalidRequest when others may be locations, too.
+    Raises InvalidRequest if a column is ambiguous or may name a location that does not exist.
     """
     known = _by_heading(locations)
     names = {at: heading_of(headings[at]) for at in free if headings[at] not in KNOWN}
@@ -309,27 +328,28 @@ def _locations(
     ]
     if amounts and len(found) == 1:
         (at,) = found
-        if _is("location", headings[at]):  # "Shop" says where something is, as "Location" does
+        if _is("location", headings[at]):  # Here "Shop" is a synonym of "Location", not a name.
             return {}
         one, other = str(headings[at]), str(headings[amounts[0]])
         raise InvalidRequest(
-            f"{one!r:.60} is a location, and {other!r:.60} may be what is there, or a sum: say "
-            f"what it is, columns={{{other!r}: ''}} (--map {other + '='!r}) for nothing."
+            f"column {one!r:.60} is named after a location, so column {other!r:.60} is "
+            "ambiguous: it could be the stock at that location or a total. Map it explicitly, "
+            f"or ignore it with columns={{{other!r}: ''}} (--map {other + '='!r})."
         )
     if not found:
         return {}
     new = {
         at: str(headings[at]).strip()
         for at in names
-        if at not in found and names[at] not in _NO_LOCATION and names[at] not in _SAID_OTHERWISE
+        if at not in found and names[at] not in _NO_LOCATION and names[at] not in _OTHER_COLUMNS
     }
     if new and not create:
         listed = ", ".join([repr(name) for name in new.values()])
         name = next(iter(new.values()))
         raise InvalidRequest(
-            f"{listed:.200} may be locations, as {next(iter(found.values()))!r} is one, but there "
-            "are none of these names: create them first, or say that a column is something else, "
-            f"columns={{{name!r}: ''}} (--map {name + '='!r})."
+            f"column {next(iter(found.values()))!r} is named after a location, but these columns "
+            f"match no location: {listed:.200}. Create the locations first, or ignore a column "
+            f"with columns={{{name!r}: ''}} (--map {name + '='!r})."
         )
     return {name: (at,) for at, name in (found | new).items()}
 
@@ -342,34 +362,36 @@ def _by_heading(locations: Iterable[str]) -> dict[str, str]:
 
 
 def _system_of(known: Sequence[str], wanted: Wanted) -> System | None:
-    if wanted.says == "changes":
+    if wanted.subject == "changes":
         return None
     for system in SYSTEMS:
-        if system.signs <= set(known) and (system.says == "orders") == (wanted.says == "orders"):
+        if system.signature <= set(known) and (system.subject == "orders") == (
+            wanted.subject == "orders"
+        ):
             return system
     return None
 
 
-def other_use(headings: Sequence[object], wanted: Wanted) -> str:
-    """What a system's export is good for, when it is not for this; or nothing."""
+def other_kind_hint(headings: Sequence[object], wanted: Wanted) -> str:
+    """Return a hint if the headings match a known export that needs another kind of import."""
     known = {heading_of(each) for each in headings}
     for system in SYSTEMS:
-        if system.signs <= known and system.says != wanted.says:
-            kind = "set" if system.says == "stock" else "orders"
-            return f" This is {system.name}: import it with kind={kind!r} (--kind {kind})."
+        if system.signature <= known and system.subject != wanted.subject:
+            kind = "set" if system.subject == "stock" else "orders"
+            return f" This file is {system.name}; import it with kind={kind!r} (--kind {kind})."
     return ""
 
 
-def _of_system(
+def _system_columns(
     headings: Sequence[object], wanted: Wanted, system: System, locations: Sequence[str]
 ) -> Columns:
     known = [heading_of(each) for each in headings]
     cells = {}
     for column, names in system.columns.items():
-        ats = tuple([known.index(name) for name in names if name in known])
-        if ats and (column in wanted.all or column == "unit"):
-            cells[column] = ats
-    if system.left_out:
+        positions = tuple([known.index(name) for name in names if name in known])
+        if positions and (column in wanted.all or column == "unit"):
+            cells[column] = positions
+    if system.stockless_types:
         cells["type"] = tuple([at for at, name in enumerate(known) if name.endswith("type")][:1])
     by_location: dict[str, tuple[int, ...]] = {}
     if "on_hand" in wanted.needed:
@@ -377,14 +399,16 @@ def _of_system(
         for start in system.by_location:
             for at, name in enumerate(known):
                 if name.startswith(start) and name != start:
-                    place = existing.get(name[len(start) :]) or _behind(start, str(headings[at]))
-                    by_location[place] = (*by_location.get(place, ()), at)
+                    location = existing.get(name[len(start) :]) or _after_prefix(
+                        start, str(headings[at])
+                    )
+                    by_location[location] = (*by_location.get(location, ()), at)
     unused = _rest(headings, cells, by_location)
     return Columns(cells, by_location, unused, system, has_lots=system.has_lots)
 
 
-def _behind(start: str, heading: str) -> str:
-    """The rest of a heading, as it is written: `Harbour` of `inventory_Harbour`."""
+def _after_prefix(start: str, heading: str) -> str:
+    """Return the part of `heading` after the prefix `start`: `Harbour` for `inventory_Harbour`."""
     for at in range(min(len(heading), _HEADING_CHARS)):
         if heading_of(heading[:at]) == start and heading[at].isalnum():
             return heading[at:].strip()

@@ -1,4 +1,4 @@
-"""Import and export over a `Backend`: the work of `import_file` and `export`."""
+"""Implementation of `import_file` and `export` on top of a `Backend`."""
 
 from __future__ import annotations
 
@@ -37,14 +37,16 @@ from distinv.model import Count, ImportReport, Location, Page
 T = TypeVar("T")
 
 PAGE_ROWS = LIMITS.page_rows
-ASKED_SINGLY = 200
-"""Items that are asked for one by one; for more of them the whole catalogue is read."""
-UNDER_WAY = 4
-"""Batches that are sent before the first is answered: one is on its way, one is applied."""
-TRIES = 6
-"""Of one batch, each as long as a call may take: an election is over long before."""
+SINGLE_LOOKUPS_MAX = 200
+"""Maximum number of items to look up individually. For more, the whole catalogue is read."""
+IN_FLIGHT_MAX = 4
+"""Maximum number of batches in flight, so that sending overlaps with applying."""
+ATTEMPTS_MAX = 6
+"""Maximum attempts per batch. Each gets the full call timeout, so they easily outlast an
+election.
+"""
 IMPORT_ID_CHARS = 100
-"""With the number of a batch it is an idempotency key."""
+"""Maximum length of an import id. The id and a batch number together form an idempotency key."""
 
 ShowProgress = Callable[[int, int], object]
 
@@ -65,13 +67,13 @@ async def import_file(
 ) -> ImportReport:
     """See `AsyncInventory.import_file`."""
     if on_error not in ("stop", "skip"):
-        raise InvalidRequest(f"on_error must be 'stop' or 'skip', not {on_error!r:.60}.")
+        raise InvalidRequest(f"on_error must be 'stop' or 'skip', not {on_error!r:.60}")
     resumes = not dry_run and (kind != "set" or import_id is not None)
     if backend.is_partitioned and resumes and (on_error == "skip" or refused_to is not None):
-        # A later run reads in the history which lines were left out.
+        # A rerun would have to look up the skipped lines in a single cluster's history.
         raise InvalidRequest(
-            "An import into partitions cannot skip lines: find the wrong ones with a dry run, and "
-            "correct the file."
+            "an import into a partitioned inventory cannot skip lines; find the invalid lines "
+            "with a dry run and correct the file"
         )
     stocktake = None if count is None else await backend.ask(asks.get_count(count))
     file_kind = kind_of(kind, stocktake)
@@ -79,8 +81,8 @@ async def import_file(
     if backend.claims is not None and not backend.claims.may(file_kind.right):
         raise PermissionDenied(backend.claims.lacks(file_kind.right))
     if import_id is not None and not is_text(import_id, IMPORT_ID_CHARS, 1):
-        raise InvalidRequest(f"An import_id is text of 1 to {IMPORT_ID_CHARS} characters.")
-    check_key(f"{import_id}:1")  # each of its keys is as good as this one
+        raise InvalidRequest(f"import_id must be a string of 1 to {IMPORT_ID_CHARS} characters")
+    check_key(f"{import_id}:1")  # If this key is valid, so are the keys of the other batches.
     path, show = Path(path), progress or (lambda done, of: None)
     if refused_to is not None:
         _check_target(Path(refused_to), path)
@@ -99,36 +101,38 @@ async def import_file(
     )
     with closing(job):
         steps = job.first_pass.run()
-        while await backend.run_blocking(partial(_goes_on, steps)):
+        while await backend.run_blocking(partial(_advance, steps)):
             show(0, job.first_pass.lines)
         show(0, job.first_pass.lines)
         strict = dry_run or on_error == "stop"
-        await _look_ahead(backend, job, locations, stocktake, strict=strict, dry_run=dry_run)
+        await _validate(backend, job, locations, stocktake, strict=strict, dry_run=dry_run)
         largest = await backend.run_blocking(job.preview.largest)
         top = await backend.ask(asks.level_rows(largest))
         changes = job.preview.changes(top)
-        if not dry_run and not (job.tally.refused and on_error == "stop"):
+        if not dry_run and not (job.tally.rejected and on_error == "stop"):
             await _send(backend, job, show, skip=on_error == "skip")
         if refused_to is not None:
-            await backend.run_blocking(partial(job.write_refused, Path(refused_to)))
+            await backend.run_blocking(partial(job.write_rejected, Path(refused_to)))
         return await backend.run_blocking(partial(job.report, changes, dry_run=dry_run))
 
 
 def _check_target(target: Path, source: Path) -> None:
-    """Before anything is applied. Raises InvalidRequest."""
+    """Raise InvalidRequest if `target` is not a usable path for the file of rejected lines."""
     if target.exists() and source.exists() and target.samefile(source):
-        raise InvalidRequest(f"refused_to is the file itself, {str(target)!r}: name another one.")
+        raise InvalidRequest(
+            f"refused_to must not be the file being imported ({str(target)!r}); choose another name"
+        )
     if not target.name or not target.parent.is_dir() or target.is_dir():
         raise InvalidRequest(
-            f"Cannot write {str(target)!r}: give a file name in an existing folder."
+            f"cannot write {str(target)!r}; specify a file name in an existing folder"
         )
 
 
-def _goes_on(steps: Iterator[None]) -> bool:
+def _advance(steps: Iterator[None]) -> bool:
     return next(steps, True) is None
 
 
-async def _look_ahead(
+async def _validate(
     backend: Backend,
     job: Import,
     locations: Sequence[Location],
@@ -137,151 +141,154 @@ async def _look_ahead(
     strict: bool,
     dry_run: bool,
 ) -> None:
-    """Before anything is sent: which names mean nothing, and what would change? If `strict`, what
-    would be refused now?
+    """Check the file's SKUs and locations and preview the changes, before anything is sent.
+
+    If `strict` is true, also reject the lines that the current stock cannot cover.
     """
     names = await backend.run_blocking(partial(job.names, locations))
-    if len(names.items) > ASKED_SINGLY:
-        await _show_items(backend, names.note_known)
+    if len(names.items) > SINGLE_LOOKUPS_MAX:
+        await _scan_items(backend, names.note_known)
     else:
         for sku in tuple(names.items):
             found, _ = await backend.ask(asks.item_rows(sku, None, 1))
             names.note_known(found)
-    if names.has_new:  # what is new may be a slip for any other
-        await _show_items(backend, names.note_alike)
+    if names.has_new:  # A new SKU may be a typo for any existing SKU.
+        await _scan_items(backend, names.note_similar)
     for number in () if dry_run or not job.has_keys else (0, 1):
-        job.again = job.again or await _was_used(backend, job.key_of(number))
+        job.is_rerun = job.is_rerun or await _was_used(backend, job.key_of(number))
     counted = () if stocktake is None else [line.sku for line in stocktake.lines]
-    await backend.run_blocking(partial(job.judge, counted, rehearses=strict))
+    await backend.run_blocking(partial(job.validate, counted, checks_stock=strict))
     parts = job.parts()
     while job.has_preview and (part := await backend.run_blocking(partial(next, parts, None))):
         for keys in _parts(await backend.run_blocking(partial(job.unknown_levels, part))):
-            job.preview.learn(await backend.ask(asks.level_rows(keys)))
-        await backend.run_blocking(partial(job.weigh, part))
+            job.preview.load(await backend.ask(asks.level_rows(keys)))
+        await backend.run_blocking(partial(job.simulate, part))
 
 
 async def _was_used(backend: Backend, key: str) -> bool:
     try:
         return await backend.resolve(key, None) is not None
-    except OutcomeUnknown:  # it is applied in some partitions, or its result is no longer kept
+    except OutcomeUnknown:  # Either only some partitions applied it, or its result has expired.
         return True
 
 
-async def _show_items(backend: Backend, look: Callable[[Sequence[ItemRow]], None]) -> None:
-    """All that there are."""
+async def _scan_items(backend: Backend, callback: Callable[[Sequence[ItemRow]], None]) -> None:
+    """Pass every item in the catalogue to the callback, one page at a time."""
     after: str | None = None
     while True:
         items, after = await backend.ask(asks.item_rows("", after, PAGE_ROWS))
-        await backend.run_blocking(partial(look, items))
+        await backend.run_blocking(partial(callback, items))
         if after is None:
             return
 
 
 async def _send(backend: Backend, job: Import, show: ShowProgress, *, skip: bool) -> None:
     for part in _parts(await backend.run_blocking(job.locations_to_create), 1_000):
-        places = [calls.put_location(name, sellable=None) for name in part]
-        await backend.send(calls.execute(places), None)
-    under_way: deque[tuple[Batch, Any]] = deque()
-    most = 1 if job.again else UNDER_WAY  # where another file turns up, nothing more may be sent
+        locations = [calls.put_location(name, sellable=None) for name in part]
+        await backend.send(calls.execute(locations), None)
+    in_flight: deque[tuple[Batch, Any]] = deque()
+    limit = 1 if job.is_rerun else IN_FLIGHT_MAX  # A rerun must stop at the first mismatched batch.
     has_begun = False
     parts = job.parts()
     ready: deque[Batch] = deque()
     while ready or (ready := deque(await backend.run_blocking(partial(next, parts, ())))):
         batch = ready.popleft()
-        if len(under_way) == most:
-            await _settle(backend, job, *under_way.popleft(), skip=skip)
+        if len(in_flight) == limit:
+            await _complete_batch(backend, job, *in_flight.popleft(), skip=skip)
             show(job.tally.settled, job.first_pass.lines)
-        if job.is_other or (job.tally.refused and not skip):
+        if job.has_id_conflict or (job.tally.rejected and not skip):
             break
         if not has_begun and batch.number > 1:
-            await _use_up(backend, job, 0)
+            await _consume_key(backend, job, 0)
         has_begun = True
         if not batch.rows:
-            await _use_up(backend, job, batch.number)
+            await _consume_key(backend, job, batch.number)
             continue
         if new := job.new_items(batch):
             await backend.send(calls.execute([calls.put_item(sku) for sku in new]), None)
-        under_way.append((batch, await backend.begin(job.command(batch), None)))
-    while under_way:
-        await _settle(backend, job, *under_way.popleft(), skip=skip)
+        in_flight.append((batch, await backend.begin(job.command(batch), None)))
+    while in_flight:
+        await _complete_batch(backend, job, *in_flight.popleft(), skip=skip)
         show(job.tally.settled, job.first_pass.lines)
 
 
-async def _use_up(backend: Backend, job: Import, number: int) -> None:
-    """See `Import.placeholder`."""
+async def _consume_key(backend: Backend, job: Import, number: int) -> None:
+    """Consume the idempotency key of a batch. See `Import.placeholder`."""
     call = job.placeholder(number)
     if call is not None:
         with suppress(IdempotencyKeyReused):
             await backend.end(await backend.begin(call, None))
 
 
-async def _settle(backend: Backend, job: Import, batch: Batch, begun: Any, *, skip: bool) -> None:
-    """See a batch through: until it is applied, or what is wrong with it is known."""
-    tries = 1
+async def _complete_batch(
+    backend: Backend, job: Import, batch: Batch, begun: Any, *, skip: bool
+) -> None:
+    """Wait for a batch, retrying until it is applied or its rejected lines are known."""
+    attempts = 1
     rest: Batch | None = batch
     while rest is not None:
         try:
-            job.done(rest, await backend.end(begun))
+            job.record_applied(rest, await backend.end(begun))
             return
-        except (Unavailable, OutcomeUnknown):  # its key makes it safe to send it again
-            if tries == TRIES:
+        except (Unavailable, OutcomeUnknown):  # The idempotency key makes a retry safe.
+            if attempts == ATTEMPTS_MAX:
                 raise
-            tries += 1
+            attempts += 1
         except IdempotencyKeyReused as used:
             if backend.is_partitioned:
                 raise
             (row,) = (await backend.ask(asks.command_at(used.original_seq))).rows
-            job.settled(batch, effects_of(row))
+            job.reconcile(batch, effects_of(row))
             return
-        except (Rejected, NotFound, InvalidRequest) as refusal:
-            # Without a seq, a server has refused the command as a whole, such as for its size.
-            whole = type(refusal) is InvalidRequest and refusal.seq is None
-            too_large = whole or isinstance(refusal, TooManyLines)
+        except (Rejected, NotFound, InvalidRequest) as rejection:
+            # A rejection without a seq applies to the whole command, which may be too large.
+            whole = type(rejection) is InvalidRequest and rejection.seq is None
+            too_large = whole or isinstance(rejection, TooManyLines)
             if too_large and job.kind.name == "items" and rest.rows[1:]:
                 for half in rest.halves():
-                    if skip or not job.tally.refused:
+                    if skip or not job.tally.rejected:
                         begun = await backend.begin(job.command(half), None)
-                        await _settle(backend, job, half, begun, skip=skip)
+                        await _complete_batch(backend, job, half, begun, skip=skip)
                 return
             if whole and rest.rows[1:]:
-                raise  # no row is to blame, so none may be skipped
-            if isinstance(refusal, NotFound | ItemDiscontinued):
+                raise  # No particular row is at fault, so none may be skipped.
+            if isinstance(rejection, NotFound | ItemDiscontinued):
                 skus = list({row.sku: None for row in rest.rows})
-                places = list({row.location: None for row in rest.rows})
-                job.refuse_unknown(await backend.ask(asks.unknown(skus, places)), rest.rows)
-            rest = job.without_refused(rest, refusal)
+                locations = list({row.location: None for row in rest.rows})
+                job.reject_unknown(await backend.ask(asks.unknown(skus, locations)), rest.rows)
+            rest = job.without_rejected(rest, rejection)
             if not skip:
                 return
             if rest is None and (job.tally.keeps_problems or batch.number == 1):
-                await _use_up(backend, job, batch.number if job.tally.keeps_problems else 0)
+                await _consume_key(backend, job, batch.number if job.tally.keeps_problems else 0)
         if rest is not None:
             begun = await backend.begin(job.command(rest), None)
 
 
-def _parts(names: Sequence[T], most: int = LIMITS.lines_per_command) -> Iterator[Sequence[T]]:
-    for first in range(0, len(names), most):
-        yield names[first : first + most]
+def _parts(names: Sequence[T], limit: int = LIMITS.lines_per_command) -> Iterator[Sequence[T]]:
+    for first in range(0, len(names), limit):
+        yield names[first : first + limit]
 
 
 async def read_into(export: ConsistentExport, backend: Backend) -> int:
-    """Add one consistent cut of an inventory; returns its seq."""
+    """Add a consistent snapshot of the inventory to `export`, and return the snapshot's seq."""
     export.first_seq = None
-    if export.needs_items:  # first, so that the history brings them to the same moment
+    if export.needs_items:  # Read items first, so the history replay also updates them.
         await _read_pages(backend, asks.list_items, export.describe)
     listing = asks.list_levels if export.what == "levels" else asks.list_items
     last = await _read_pages(backend, listing, export.add)
-    place = export.first_seq or 0, 0
-    while place[0] < last:
-        history = await backend.ask(asks.history(place, PAGE_ROWS))
-        export.correct(row for row in history.rows if row.seq <= last)
-        place = history.end
+    position = export.first_seq or 0, 0
+    while position[0] < last:
+        history = await backend.ask(asks.history(position, PAGE_ROWS))
+        export.replay(row for row in history.rows if row.seq <= last)
+        position = history.end
     return last
 
 
 async def _read_pages(
     backend: Backend, listing: Callable[..., asks.Ask[Any]], add: Callable[[Any, int], None]
 ) -> int:
-    """Call `add` with each page and its seq; returns the last seq."""
+    """Call `add` with each page and its seq, and return the last seq."""
     after = None
     while True:
         page: Page[Any] = await backend.ask(listing(after=after, limit=PAGE_ROWS))

@@ -1,9 +1,9 @@
-"""One consistent cut of an inventory that goes on changing, put together from pages.
+"""Assemble a consistent export from the pages of an inventory that keeps changing.
 
-Pages of a list are each of one moment, but not of the same. Everything that happened since the
-first page is applied to all of them: the history says what each change left behind, so the result
-is the state at the seq where the history ends. The rows wait in a temporary database, not in
-memory.
+Each page of a listing is consistent in itself, but different pages are read at different times. The
+export therefore replays all changes made since the first page. History entries record resulting
+values, so the replay yields the exact state at the last replayed seq. Rows are buffered in a
+temporary database rather than in memory.
 """
 
 from __future__ import annotations
@@ -40,13 +40,15 @@ COLUMNS: dict[ExportKind, tuple[str, ...]] = {
     "levels": ("sku", "location", "on_hand"),
     "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
 }
-"""What is written: nothing that differs from one cluster to another with the same goods."""
-FOR_PEOPLE = ("sku", "name", "location", "on_hand", "unit")
-"""Of levels, for a spreadsheet: what is weighed is in its unit."""
+"""Exported columns. They exclude anything that could differ between clusters with the same
+stock.
+"""
+SPREADSHEET_COLUMNS = ("sku", "name", "location", "on_hand", "unit")
+"""Columns of a levels export for spreadsheets, where quantities are given in the item's unit."""
 
 
 class ConsistentExport:
-    """What was seen so far. To be closed."""
+    """The rows collected so far for an export. The caller must close it."""
 
     def __init__(
         self,
@@ -57,20 +59,20 @@ class ConsistentExport:
         for_excel: bool = False,
         separator: str | None = None,
     ) -> None:
-        """Raises InvalidRequest."""
+        """Raise InvalidRequest if an argument is invalid."""
         if format not in ("csv", "jsonl", "xlsx"):
-            raise InvalidRequest(f"The format must be csv, jsonl or xlsx, not {format!r:.60}.")
+            raise InvalidRequest(f"format must be csv, jsonl or xlsx, not {format!r:.60}")
         check_separator(separator)
         if format == "jsonl" and (for_excel or separator is not None):
-            raise InvalidRequest("A spreadsheet reads csv: JSON has no separator.")
-        if what not in COLUMNS:
             raise InvalidRequest(
-                f"What to export must be {' or '.join(COLUMNS)}; not {what!r:.60}."
+                "for_excel and separator cannot be used with jsonl; use csv instead"
             )
+        if what not in COLUMNS:
+            raise InvalidRequest(f"what must be {' or '.join(COLUMNS)}, not {what!r:.60}")
         self.what: ExportKind = "levels" if what == "levels" else "items"
         self._path = Path(path)
         if not self._path.name:
-            raise InvalidRequest(f"{os.fspath(path)!r} names no file to write.")
+            raise InvalidRequest(f"the export path {os.fspath(path)!r} must include a file name")
         self._format = cast(WrittenFormat, format)
         self._for_excel = for_excel or format == "xlsx"
         self._separator = separator or ","
@@ -88,13 +90,13 @@ class ConsistentExport:
             self._rows.close()
             raise
         self.first_seq: int | None = None
-        """At which the first page was read."""
+        """The seq at which the first page was read."""
 
     def close(self) -> None:
         self._rows.close()
 
     def add(self, page: Iterable[Level | Item], as_of: int) -> None:
-        """A page of the list."""
+        """Add one page of levels or items."""
         if self.first_seq is None:
             self.first_seq = as_of
         self._put(
@@ -106,8 +108,8 @@ class ConsistentExport:
             ]
         )
 
-    def correct(self, history: Iterable[HistoryRow]) -> None:
-        """What happened since the first page, in order."""
+    def replay(self, history: Iterable[HistoryRow]) -> None:
+        """Replay, in order, the changes made since the first page was read."""
         for entry in history:
             for effect in effects_of(entry):
                 if effect.item is not None and self.needs_items:
@@ -115,14 +117,16 @@ class ConsistentExport:
                 if self.what == "levels":
                     self._put([(line.sku, line.location, line.on_hand) for line in effect.lines])
                 elif effect.item is not None:
-                    gone = effect.kind == Kind.DELETE_ITEM
-                    self._put([(effect.item.sku, "", None if gone else _text_of(effect.item))])
+                    deleted = effect.kind == Kind.DELETE_ITEM
+                    self._put([(effect.item.sku, "", None if deleted else _text_of(effect.item))])
 
-    def leave_out(self, sku: str) -> None:
+    def exclude(self, sku: str) -> None:
         self._rows.execute("DELETE FROM rows WHERE sku = ?", (sku,))
 
     def _put(self, rows: Iterable[tuple[str, str, int | str | None]]) -> None:
-        """Units on hand, or an item's columns as JSON; None for an item that is deleted."""
+        """Store rows. A value is an on-hand quantity, an item as JSON, or None for a deleted
+        item.
+        """
         self._rows.executemany("REPLACE INTO rows VALUES (?, ?, ?)", rows)
 
     @property
@@ -130,37 +134,37 @@ class ConsistentExport:
         return self._for_excel and self.what == "levels"
 
     def describe(self, items: Iterable[ItemRow | Item], as_of: int) -> None:
-        """Record names, units and scales. Like the levels, they are corrected by the history."""
+        """Record the names, units and scales of items. The history replay keeps them up to date."""
         if self.first_seq is None:
             self.first_seq = as_of
         rows = [(item.sku, item.name, item.unit, item.scale) for item in items]
         self._rows.executemany("REPLACE INTO items VALUES (?, ?, ?, ?)", rows)
 
     def write(self, seq: int) -> ExportReport:
-        """Write the file, and a small one beside it with seq and digest.
+        """Write the export, and a JSON summary next to it with the seq and the digest.
 
-        Raises StorageError, and InvalidRequest for data that the format cannot hold.
+        Raises StorageError if writing fails, or InvalidRequest if the format cannot hold the data.
         """
-        columns = FOR_PEOPLE if self.needs_items else COLUMNS[self.what]
+        columns = SPREADSHEET_COLUMNS if self.needs_items else COLUMNS[self.what]
         rows = self._described() if self.needs_items else self._sorted()
         if self._for_excel:
             rows = spreadsheet_rows(columns, rows, is_csv=self._format == "csv")
-        beside = self._path.with_name(f"{self._path.name}.json")
+        summary_path = self._path.with_name(f"{self._path.name}.json")
         try:
-            with replacing(beside) as summary, replacing(self._path) as part:
+            with replacing(summary_path) as summary, replacing(self._path) as part:
                 count = write_rows(
                     *(part, self._format, columns, rows),
                     separator=self._separator,
-                    mark=self._for_excel,
+                    bom=self._for_excel,
                 )
                 digest = digest_of(self._stock()) if self.what == "levels" else ""
-                told = {"what": self.what, "rows": count, "seq": seq, "digest": digest}
-                summary.write_text(json.dumps(told) + "\n", "utf-8")
+                metadata = {"what": self.what, "rows": count, "seq": seq, "digest": digest}
+                summary.write_text(json.dumps(metadata) + "\n", "utf-8")
                 # A crash between the two renames must not leave the old summary with new rows.
-                beside.unlink(missing_ok=True)
+                summary_path.unlink(missing_ok=True)
         except OSError as error:
             raise StorageError(
-                f"Cannot write {self._path} and {beside.name}: {error.strerror}."
+                f"cannot write {self._path} and {summary_path.name}: {error.strerror}"
             ) from None
         return ExportReport(os.fspath(self._path), count, seq, digest)
 
@@ -170,8 +174,8 @@ class ConsistentExport:
             " ORDER BY sku, location"
         )
         return (
-            (sku, *json.loads(row)) if self.what == "items" else (sku, place, row)
-            for sku, place, row in rows
+            (sku, *json.loads(row)) if self.what == "items" else (sku, location, row)
+            for sku, location, row in rows
         )
 
     def _described(self) -> Iterator[Sequence[Any]]:
@@ -179,11 +183,13 @@ class ConsistentExport:
             "SELECT sku, name, location, row, unit, scale FROM rows LEFT JOIN items USING (sku)"
             " WHERE row <> 0 ORDER BY sku, location"
         )
-        for sku, name, place, on_hand, unit, scale in rows:
-            yield sku, name, place, self._in_units(on_hand, scale), unit
+        for sku, name, location, on_hand, unit, scale in rows:
+            yield sku, name, location, self._in_units(on_hand, scale), unit
 
     def _in_units(self, on_hand: int, scale: int) -> int | float | str:
-        """`1.25`, with the mark that goes with the separator: where ; is used, it is the comma."""
+        """Format a quantity in the item's unit, such as `1.25`, or `1,25` if the separator is
+        `;`.
+        """
         if not scale:
             return on_hand
         if self._format == "xlsx" and on_hand < EXACT_IN_A_CELL:
@@ -191,7 +197,7 @@ class ConsistentExport:
         whole, part = divmod(on_hand, 10**scale)
         decimals = f"{part:0{scale}}".rstrip("0")
         if len(decimals) == 3:
-            decimals += "0"  # 1.125 might be a thousand and more
+            decimals += "0"  # Otherwise 1.125 could be read as 1125.
         mark = "," if self._separator == ";" else "."
         return Numeral(f"{whole}{mark}{decimals}") if decimals else whole
 
@@ -201,7 +207,9 @@ class ConsistentExport:
 
 
 def _text_of(item: Item | ItemRow) -> str:
-    """The columns behind the sku. What is as usual is left empty."""
+    """Encode an item's columns other than the SKU as JSON. Unset attributes and flags become
+    null.
+    """
     return json.dumps(
         [item.name, item.unit, item.scale, dict(item.attributes) or None, item.discontinued or None]
     )

@@ -1,4 +1,4 @@
-"""The rows of a file that is imported: what each kind of file may hold, and what it becomes."""
+"""The kinds of import: the columns each accepts, and how its rows become operations."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from attrs import frozen
 from distinv.api import calls
 from distinv.api.arguments import about_of, filled
 from distinv.errors import InvalidQuantity, InvalidRequest
+from distinv.files.cell_formats import exact, is_blank
 from distinv.files.columns import Wanted, heading_of
-from distinv.files.notation import exact, is_nothing
 from distinv.files.table import Row
 from distinv.files.words import CANCELLED, NO, UNDECIDED, YES
 from distinv.inventory.protocol import commands
@@ -48,80 +48,85 @@ _ABOUT = ("reason", "reference", "note")
 
 
 class ImportRow(ArrayStruct, frozen=True, gc=False):
-    """One row, checked as far as that can be done without looking at the stock."""
+    """One parsed row, validated as far as possible without reading the inventory."""
 
     line: int
-    """Where it begins in the file, from 1."""
+    """Number of the row's first line in the file, from 1."""
     sku: str
     location: str = ""
-    """Empty for an item."""
+    """Location name, or empty in an import of items."""
     quantity: int = 0
-    """Signed for `adjust`, what is to be there for `set`."""
+    """The quantity: a signed change for `adjust`, or the target level for `set`."""
     written: str = ""
-    """The quantity, when it has yet to be found out what that means."""
+    """The quantity as written in the file, if it still has to be interpreted."""
     unit: str = ""
-    """In which it is said to be."""
+    """Unit of the quantity, as stated in the file."""
     about: About = NOTHING
     item: PutItem | None = None
 
     @property
     def size_bytes(self) -> int:
-        """About as much as it adds to a command."""
+        """Approximate number of bytes that the row adds to a command."""
         if self.item is not None:
             return len(_encode(self.item))
         about = self.about
-        said = len(about.reason) + len(about.reference) + len(about.note)
-        return 20 + 2 * (len(self.sku) + len(self.location) + said)
+        size = len(about.reason) + len(about.reference) + len(about.note)
+        return 20 + 2 * (len(self.sku) + len(self.location) + size)
 
 
 class NothingToDo(Exception):
-    """A row that asks for nothing. The text says why, behind "lines "."""
+    """Raised for a row that has no effect. The message completes the phrase "ignored 3 lines …"."""
 
 
-# --- what stands in a cell --------------------------------------------------------------------
+# --- cell values ------------------------------------------------------------------------------
 
 
 def _amount(row: Row, column: str) -> tuple[int, str]:
-    """A number of units, or what is written there. Raises InvalidQuantity."""
+    """Return `(quantity, "")` for an integer, or `(0, text)` for a value to be interpreted later.
+
+    Raises InvalidQuantity if the cell cannot be a number.
+    """
     value = row.values.get(column)
     if type(value) is int:
         return value, ""
     if type(value) is str and _WHOLE.fullmatch(digits := value.removeprefix("=")):
         return int(digits), ""
-    if type(value) is str and value.startswith("="):  # only `exact` may produce this prefix
+    if type(value) is str and value.startswith("="):  # Only `exact` may produce this prefix.
         raise InvalidQuantity(
-            f"{column} is a formula, {value!r:.60}, and formulas are not evaluated: enter its "
-            "result."
+            f"{column} is a formula ({value!r:.60}), and formulas are not evaluated; enter the "
+            "result instead"
         )
     if type(value) is str and _is_unicode(value):
         return 0, value
     if type(value) is float and abs(value) < 1e15:
         return 0, exact(value)
-    raise InvalidQuantity(f"{column} is a number, not {value!r:.60}.")
+    raise InvalidQuantity(f"{column} must be a number, not {value!r:.60}")
 
 
 def _text(row: Row, column: str) -> str | None:
     value = row.values.get(column)
     if isinstance(value, str) and not _is_unicode(value):
-        raise InvalidRequest(f"{column} is not valid Unicode: {value!r:.60}.")
+        raise InvalidRequest(f"{column} is not valid Unicode: {value!r:.60}")
     if value is None or isinstance(value, str):
         return value
     if type(value) is int or (column != "sku" and type(value) is float):
         return str(value)
     raise InvalidRequest(
-        f"{column} is text, not {value!r:.60}. In a spreadsheet, format the column as text."
+        f"{column} must be text, not {value!r:.60}; in a spreadsheet, format the column as text"
     )
 
 
 def _is_unicode(text: str) -> bool:
-    """JSON can contain lone surrogates, which cannot be encoded."""
+    """Return whether `text` is free of lone surrogates, which JSON allows but UTF-8 cannot
+    encode.
+    """
     return text.isascii() or _SURROGATE.search(text) is None
 
 
 def _sku(row: Row) -> str:
     sku = _text(row, "sku")
     if not sku:
-        raise InvalidRequest("sku is missing.")
+        raise InvalidRequest("the SKU is missing; enter it or delete the line")
     return sku
 
 
@@ -129,10 +134,10 @@ def _bool(row: Row, column: str) -> bool | None:
     value = row.values.get(column)
     if value is None or isinstance(value, bool):
         return value
-    said = str(value).strip().casefold()
-    if said in YES | NO:
-        return said in YES
-    raise InvalidRequest(f"{column} is true or false, not {value!r:.60}.")
+    word = str(value).strip().casefold()
+    if word in YES | NO:
+        return word in YES
+    raise InvalidRequest(f"{column} must be true or false, not {value!r:.60}")
 
 
 def _scale(row: Row) -> int | None:
@@ -141,7 +146,7 @@ def _scale(row: Row) -> int | None:
         return value
     if isinstance(value, str) and _WHOLE.fullmatch(value):
         return int(value)
-    raise InvalidQuantity(f"scale is a whole number, not {value!r:.60}.")
+    raise InvalidQuantity(f"scale must be a whole number, not {value!r:.60}")
 
 
 def _attributes(row: Row) -> Any:
@@ -151,17 +156,17 @@ def _attributes(row: Row) -> Any:
     try:
         return json.loads(value)
     except (ValueError, RecursionError):
-        raise InvalidRequest(f"attributes are a JSON object, not {value!r:.60}.") from None
+        raise InvalidRequest(f"attributes must be a JSON object, not {value!r:.60}") from None
 
 
 # --- rows -------------------------------------------------------------------------------------
 
 
 def _about(row: Row) -> About:
-    said = {name: _text(row, name) for name in _ABOUT if name in row.values}
-    if not said:
+    fields = {name: _text(row, name) for name in _ABOUT if name in row.values}
+    if not fields:
         return NOTHING
-    about = about_of(said)
+    about = about_of(fields)
     check_about(about)
     return about
 
@@ -184,66 +189,74 @@ def _read_item(row: Row) -> ImportRow:
 def _reader_of(
     column: str, *, location: str = MAIN, only: bool = False, needed: bool = False
 ) -> Callable[[Row], ImportRow]:
-    """Of rows that say how many there are of something. `location`: when none is named, or the
-    `only` one. `needed`: a row without a quantity is wrong.
+    """Return a parser for rows that have a quantity in `column`.
+
+    `location` is the default location and, if `only` is true, the only one allowed. If `needed` is
+    true, a row without a quantity is rejected rather than ignored.
     """
 
     def read(row: Row) -> ImportRow:
-        if is_nothing(row.values.get(column)):
+        if is_blank(row.values.get(column)):
             if needed:
-                raise InvalidRequest(f"{column} is missing.")
+                raise InvalidRequest(f"{column} is missing; enter a number or delete the line")
             raise NothingToDo("without a quantity")
         sku = _sku(row)
         quantity, written = _amount(row, column)
-        place = _text(row, "location") or location
-        if only and place != location:
-            raise InvalidRequest(f"the stocktake is of {location!r}, and this is at {place!r:.60}.")
+        row_location = _text(row, "location") or location
+        if only and row_location != location:
+            raise InvalidRequest(
+                f"this line is for location {row_location!r:.60}, but the stocktake covers only "
+                f"{location!r}; correct the location or delete the line"
+            )
         check_sku(sku)
-        check_location(place)
+        check_location(row_location)
         unit = _text(row, "unit") or ""
-        return ImportRow(row.line, sku, place, quantity, written, unit, _about(row))
+        return ImportRow(row.line, sku, row_location, quantity, written, unit, _about(row))
 
     return read
 
 
 def is_cancelled(row: Row) -> bool:
-    """Whether an order's row says that it was called off: by its status, or with a date.
+    """Return whether the row's status or cancellation date marks its order as cancelled.
 
-    Raises InvalidRequest when nobody can see whether it was sold.
+    Raises InvalidRequest if the status leaves it unclear whether the order was a sale.
     """
     status = heading_of(str(row.values.get("status", "")).casefold().removeprefix("wc-"))
     if status.startswith(tuple(UNDECIDED)):
-        raise InvalidRequest(f"its status is {row.values['status']!r:.60}: was it sold, or not?")
-    return status.startswith(tuple(CANCELLED)) or not is_nothing(row.values.get("cancelled"))
+        raise InvalidRequest(
+            f"the status {row.values['status']!r:.60} does not show whether this order was a "
+            "sale; clear the status to import the order, or change it to 'cancelled'"
+        )
+    return status.startswith(tuple(CANCELLED)) or not is_blank(row.values.get("cancelled"))
 
 
 # --- operations -------------------------------------------------------------------------------
 
 Op: TypeAlias = tuple[Operation, Sequence[ImportRow]]
-"""An operation, and the rows that it stands for."""
+"""An operation and the rows that it was built from."""
 MakeOps: TypeAlias = Callable[[Sequence[ImportRow], About], list[Op]]
-"""What rows become together; what is said of all of them counts where a row says nothing."""
+"""A function that converts rows to operations, given default metadata for all of them."""
 
 
-def _said(about: About, common: About) -> About:
+def _with_defaults(about: About, common: About) -> About:
     return common if about == NOTHING else filled(about, common)
 
 
 def _merger_of(
     build: Callable[[tuple[LineRow, ...], str, About], Operation],
 ) -> MakeOps:
-    """Neighbours of which the same is said become lines of one operation."""
+    """Return a function that merges adjacent rows with the same metadata into one operation."""
 
     def merge(rows: Sequence[ImportRow], common: About) -> list[Op]:
         ops: list[Op] = []
         for about, group in groupby(rows, attrgetter("about")):
-            said = list(group)
-            home = said[0].location
-            if all(row.location == home for row in said):
-                lines = tuple([LineRow(row.sku, row.quantity) for row in said])
+            group_rows = list(group)
+            location = group_rows[0].location
+            if all(row.location == location for row in group_rows):
+                lines = tuple([LineRow(row.sku, row.quantity) for row in group_rows])
             else:
-                lines = tuple([LineRow(row.sku, row.quantity, row.location) for row in said])
-            ops.append((build(lines, home, _said(about, common)), said))
+                lines = tuple([LineRow(row.sku, row.quantity, row.location) for row in group_rows])
+            ops.append((build(lines, location, _with_defaults(about, common)), group_rows))
         return ops
 
     return merge
@@ -266,7 +279,7 @@ def _levels(rows: Sequence[ImportRow], common: About) -> list[Op]:
             commands.SetOnHand(
                 *(row.sku, row.quantity, row.location),
                 force=True,
-                about=_said(row.about, common),
+                about=_with_defaults(row.about, common),
             ),
             (row,),
         )
@@ -275,7 +288,7 @@ def _levels(rows: Sequence[ImportRow], common: About) -> list[Op]:
 
 
 def _counted(count: int, rows: Sequence[ImportRow], common: About) -> list[Op]:
-    """All rows at once, since a later command takes the place of what an earlier one said."""
+    """Build one operation from all rows, because a later command would overwrite earlier counts."""
     counted: dict[str, int] = {}
     for row in rows:
         counted[row.sku] = counted.get(row.sku, 0) + row.quantity
@@ -286,7 +299,7 @@ def _counted(count: int, rows: Sequence[ImportRow], common: About) -> list[Op]:
 def _not_zero(check: Callable[[int], None]) -> Callable[[int], None]:
     def check_or_pass(quantity: int) -> None:
         if quantity == 0:
-            raise NothingToDo("of 0")
+            raise NothingToDo("with a quantity of 0")
         check(quantity)
 
     return check_or_pass
@@ -294,36 +307,39 @@ def _not_zero(check: Callable[[int], None]) -> Callable[[int], None]:
 
 def _check_received(quantity: int) -> None:
     if quantity < 0:
-        raise InvalidQuantity(f"{quantity}: what goes back is no delivery, but kind='adjust'.")
+        raise InvalidQuantity(
+            f"a received quantity cannot be negative ({quantity}); import returns to a supplier "
+            "with kind='adjust' (--kind adjust)"
+        )
     check_quantity(quantity)
 
 
 def _check_on_hand(quantity: int) -> None:
     if quantity < 0:
         raise InvalidQuantity(
-            f"{quantity} on hand: there is never less than nothing. Some systems show so what was "
-            "sold before it came: count it, or write 0."
+            f"the on-hand quantity cannot be negative ({quantity}). Some systems use negative "
+            "stock for backorders; recount the item or enter 0."
         )
     check_level(quantity)
 
 
 @frozen
 class FileKind:
-    """What a kind of file needs, may have, and means."""
+    """One kind of import: its columns, its validation and the operations that it produces."""
 
     name: ImportKind
     right: str
-    """What a credential needs to import it."""
+    """The right that a credential needs for this kind of import."""
     wanted: Wanted
     read: Callable[[Row], ImportRow]
-    """Raises NothingToDo, InvalidRequest and its subclasses."""
+    """Parses a row. Raises NothingToDo or InvalidRequest."""
     check: Callable[[int], None]
-    """What a quantity may be. Raises the same."""
+    """Validates a quantity. Raises NothingToDo or InvalidRequest."""
     ops: MakeOps
-    says_once: bool = False
-    """Two lines about one thing contradict each other."""
+    unique_rows: bool = False
+    """Whether a second line for the same item or level is an error."""
     count: int | None = None
-    """The stocktake for which the rows are."""
+    """Id of the stocktake that the rows belong to."""
 
 
 _CHANGE = ("location", "unit", *_ABOUT)
@@ -336,7 +352,7 @@ FILE_KINDS = (
         _read_item,
         check_level,
         _items,
-        says_once=True,
+        unique_rows=True,
     ),
     FileKind(
         "receive",
@@ -361,7 +377,7 @@ FILE_KINDS = (
         _reader_of("on_hand"),
         _check_on_hand,
         _levels,
-        says_once=True,
+        unique_rows=True,
     ),
     FileKind(
         "orders",
@@ -379,9 +395,11 @@ FILE_KINDS = (
 
 
 def kind_of(name: str, count: Count | None) -> FileKind:
-    """Raises InvalidRequest."""
+    """Return the kind of import called `name`, or raise InvalidRequest."""
     if (name == "count") != (count is not None):
-        raise InvalidRequest("kind='count' and count=, the stocktake, go together.")
+        raise InvalidRequest(
+            "kind='count' and the count argument (the stocktake) must be used together"
+        )
     if count is not None:
         return FileKind(
             "count",
@@ -396,4 +414,4 @@ def kind_of(name: str, count: Count | None) -> FileKind:
         if kind.name == name:
             return kind
     names = ", ".join([kind.name for kind in FILE_KINDS])
-    raise InvalidRequest(f"What to import must be {names} or count; not {name!r:.60}.")
+    raise InvalidRequest(f"kind must be {names} or count, not {name!r:.60}")

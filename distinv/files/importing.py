@@ -1,10 +1,10 @@
-"""An import: a file as batches, and what became of them.
+"""State of an import: the batches of a file and their outcomes.
 
-The file is read once, and its rows wait until it is known what is wrong with them. Batch `n` always
-holds the same rows and bears the key `import_id:n`, so what was applied before an import was killed
-is not applied again (but for `set` without an id). When rows of a batch are refused and the others
-go on without them, they do so under the same key: then the batch is settled, and what was left out
-stays left out.
+The file is read once, and its rows are spooled until they have been validated. Batch `n` always
+contains the same rows and uses the idempotency key `import_id:n`, so rerunning an interrupted
+import does not apply a batch twice. (A `set` import without an id uses no keys.) If some rows of a
+batch are rejected, the remaining rows are sent under the same key. That completes the batch, so a
+rerun does not apply the rejected rows either.
 """
 
 from __future__ import annotations
@@ -31,12 +31,12 @@ from distinv.errors import (
     UnknownItem,
     UnknownLocation,
 )
+from distinv.files.cell_formats import is_total
 from distinv.files.first_pass import FirstPass
 from distinv.files.import_rows import FileKind, ImportRow, NothingToDo
 from distinv.files.names import Names, Problem
-from distinv.files.notation import is_total
 from distinv.files.preview import Key, Preview, key_of
-from distinv.files.refused_file import write_refused
+from distinv.files.rejected_lines import write_rejected
 from distinv.files.spool import Spool
 from distinv.files.table import Table
 from distinv.files.tally import ERRORS_KEPT, Tally
@@ -50,22 +50,25 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import ImportReport, LevelChange, Location, Shortage
 
 BATCH_ROWS = 500
-"""A command of so many lines holds the loop of every server for some four milliseconds."""
+"""Rows per batch. A command of this size blocks each server's loop for about 4 ms."""
 BATCH_BYTES = 256 << 10
-"""Far below what a command may have."""
+"""Approximate size limit of a batch, well below the maximum size of a command."""
 PART_ROWS = 5_000
-"""Rows that are looked at before others may have their turn."""
+"""Number of rows to process before yielding to other tasks."""
 
 
 @frozen
 class Batch:
-    """Rows that are one command."""
+    """The rows that are sent as one command."""
 
     number: int
     rows: Sequence[ImportRow]
     part: str = ""
-    """Which one, when all of them were too much for one command. That is so of items only, and no
-    harm is done when they are put again: by a later run, for which they may be not too much."""
+    """Suffix of the idempotency key for a part of a batch that was too large for one command.
+
+    Only batches of items are split. A rerun may split them differently and apply them again, which
+    is harmless.
+    """
 
     def halves(self) -> tuple[Batch, Batch]:
         middle = len(self.rows) // 2
@@ -77,7 +80,7 @@ class Batch:
 
 
 class Import:
-    """One file, and what has become of it so far. To be closed."""
+    """The import of one file and its progress. The caller must close it."""
 
     def __init__(
         self,
@@ -89,12 +92,14 @@ class Import:
         keeps_problems: bool,
         claims: Claims | None,
     ) -> None:
-        """`keeps_problems`: see `Tally`. `claims`: of the credential by which it is sent."""
+        """See `Tally` for `keeps_problems`. `claims` belong to the caller's credential, if any."""
         self._claims = claims
         self.kind = kind
-        # A count is true whenever it is taken; a delivery must not come twice.
+        # Setting a level again is harmless, but a delivery must not be recorded twice.
         self.has_keys = import_id is not None or kind.name != "set"
-        """Each batch takes effect once; else it may be sent again, and says the same."""
+        """Whether batches carry idempotency keys. Without keys, a rerun sets the same levels
+        again.
+        """
         self.import_id = import_id or (table.digest if self.has_keys else token_hex(8))
         self.tally = Tally(keeps_problems=keeps_problems)
         self._table = table
@@ -104,75 +109,84 @@ class Import:
         self._names: Names
         """Set by `names`."""
         self._units: Units
-        """Set by `judge`."""
-        self.preview = Preview(kind.name, rehearses=False)
+        """Set by `validate`."""
+        self.preview = Preview(kind.name, checks_stock=False)
         self.has_preview = False
-        self.again = False
-        """An earlier run has applied a part, maybe of what is gone since."""
-        self.is_other = False
-        """An earlier run under this id had other rows: nothing more is sent."""
+        self.is_rerun = False
+        """Whether an earlier run applied part of this import, possibly for items since deleted."""
+        self.has_id_conflict = False
+        """Whether an earlier run with this id sent different rows. If so, nothing more is sent."""
         self._seq = 0
 
     def close(self) -> None:
         self._spool.close()
 
-    # --- judging --------------------------------------------------------------------------------
+    # --- validation -----------------------------------------------------------------------------
 
     def names(self, existing: Sequence[Location]) -> Names:
-        """The items and locations that it names, to be compared with what there is."""
+        """Return the items and locations that the file mentions, to be checked against the
+        inventory.
+        """
         skus = dict.fromkeys(sku for lines in self.first_pass.named.values() for sku in lines)
-        places = [name for name in self.first_pass.named if name]
-        self.first_pass.named.clear()  # it may be large
+        locations = [name for name in self.first_pass.named if name]
+        self.first_pass.named.clear()  # This can be large.
         creates = self.kind.name in ("items", "set")
         self._names = Names(
-            skus, places, existing, creates=creates, create=self._table.options.create
+            skus, locations, existing, creates=creates, create=self._table.options.create
         )
         return self._names
 
-    def judge(self, counted: Container[str], *, rehearses: bool) -> None:
-        """Note which lines have names or numbers that are wrong; only the numbers when it runs
-        `again`. `counted`: the items that their stocktake has already.
+    def validate(self, counted: Container[str], *, checks_stock: bool) -> None:
+        """Reject the lines that have an invalid SKU, location or quantity.
+
+        A rerun does not check whether items and locations exist. `counted` holds the SKUs already
+        recorded in the stocktake.
         """
         table, names = self._table, self._names
-        self._units = Units(table.marks, names.items, self._in_units, is_plain=table.is_plain)
-        self._units.look(self._spool)
-        self.has_preview = self.kind.name not in ("items", "count") and not self.again
-        self.preview = Preview(self.kind.name, rehearses=rehearses)
-        items, places = names.judge(table, receives=self.kind.name == "receive")
+        self._units = Units(
+            table.number_format, names.items, self._in_units, is_plain=table.is_plain
+        )
+        self._units.infer_unit(self._spool)
+        self.has_preview = self.kind.name not in ("items", "count") and not self.is_rerun
+        self.preview = Preview(self.kind.name, checks_stock=checks_stock)
+        items, locations = names.validate(table, receives=self.kind.name == "receive")
         for sku in names.items:
             if sku in counted:
-                text = f"{sku!r} was counted already: put all that was counted of it in one file."
+                text = (
+                    f"{sku!r} was counted already in this stocktake; put all counts for an item "
+                    "in one file"
+                )
                 items.setdefault(sku, (InvalidRequest.code, text))
-        if self.again:
-            items, places = {sku: text for sku, text in items.items() if is_total(sku)}, {}
+        if self.is_rerun:
+            items, locations = {sku: text for sku, text in items.items() if is_total(sku)}, {}
         if self._claims is not None:
-            more_items, more_places = names.forbidden(self._claims)
-            items, places = {**items, **more_items}, {**places, **more_places}
-        if items or places:
-            self._judge_names(items, places)
+            more_items, more_locations = names.forbidden(self._claims)
+            items, locations = {**items, **more_items}, {**locations, **more_locations}
+        if items or locations:
+            self._reject_names(items, locations)
         if self.kind.count is not None and len(names.items) > LIMITS.lines_per_command:
             raise InvalidRequest(
-                f"A stocktake has at most {LIMITS.lines_per_command} items, and these are "
-                f"{len(names.items)}: take several."
+                f"the file has {len(names.items)} items, but a stocktake can have at most "
+                f"{LIMITS.lines_per_command}; split it into several stocktakes"
             )
 
-    def _judge_names(self, items: Mapping[str, Problem], places: Mapping[str, Problem]) -> None:
+    def _reject_names(self, items: Mapping[str, Problem], locations: Mapping[str, Problem]) -> None:
         total = since_total = 0
         for row in self._rows():
-            if self.tally.is_left_out(row.line):
+            if self.tally.is_excluded(row.line):
                 continue
             if is_total(row.sku) and row.sku in items and row.quantity in (total, since_total):
-                self.tally.pass_over(row.line, "with the total of others")
+                self.tally.ignore(row.line, "with a total")
                 since_total = 0
                 continue
-            problem = items.get(row.sku) or places.get(row.location)
+            problem = items.get(row.sku) or locations.get(row.location)
             if problem is not None:
-                self.tally.refuse(row.line, *problem)
+                self.tally.reject(row.line, *problem)
             total += row.quantity
             since_total += row.quantity
 
     def parts(self) -> Iterator[list[Batch]]:
-        """Yield all batches, some at a time, so that a worker thread can prepare them."""
+        """Yield the batches in groups, so that a worker thread can prepare one group at a time."""
         part: list[Batch] = []
         rows = 0
         for batch in self.batches():
@@ -185,83 +199,95 @@ class Import:
             yield part
 
     def unknown_levels(self, part: Iterable[Batch]) -> list[Key]:
-        """What `preview` has to learn before these are weighed; what is new has no level yet."""
-        places = self._names.new_locations
+        """Return the levels that the preview needs for these batches, omitting new items and
+        locations.
+        """
+        locations = self._names.new_locations
         keys = self.preview.unknown([row for batch in part for row in batch.rows])
-        if not places and not self._names.has_new:
+        if not locations and not self._names.has_new:
             return keys
         return [
-            (sku, place)
-            for sku, place in keys
-            if not self._names.is_new(sku) and place not in places
+            (sku, location)
+            for sku, location in keys
+            if not self._names.is_new(sku) and location not in locations
         ]
 
-    def weigh(self, part: Iterable[Batch]) -> None:
-        """Note what the stock would refuse now, if nobody else changed it."""
-        closed = self._names.closed if self.kind.name == "orders" else ()
+    def simulate(self, part: Iterable[Batch]) -> None:
+        """Reject the rows that would fail against the current stock, assuming no concurrent
+        changes.
+        """
+        unsellable = self._names.unsellable if self.kind.name == "orders" else ()
         for batch in part:
-            unsold = [row for row in batch.rows if row.location in closed] if closed else []
+            unsold = [row for row in batch.rows if row.location in unsellable] if unsellable else []
             for row in unsold:
-                message = f"Nothing is sold from {row.location!r}."
-                self.tally.refuse(row.line, InvalidLocation.code, message)
+                message = (
+                    f"location {row.location!r} is not sellable; choose another location for "
+                    "this order"
+                )
+                self.tally.reject(row.line, InvalidLocation.code, message)
             if unsold:
-                self._refuse_rest(batch.rows)
+                self._reject_rest_of_order(batch.rows)
                 continue
-            alone = self.kind.name == "set"  # then what stands beside a row does not matter
+            independent = self.kind.name == "set"  # The rows of a `set` import are independent.
             for rows in (
-                [batch.rows] if alone else [rows for _, rows in self.kind.ops(batch.rows, NOTHING)]
+                [batch.rows]
+                if independent
+                else [rows for _, rows in self.kind.ops(batch.rows, NOTHING)]
             ):
-                if shortages := self.preview.weigh(rows):
-                    self._refuse_short(batch.rows, shortages)
+                if shortages := self.preview.simulate(rows):
+                    self._reject_shortages(batch.rows, shortages)
 
     # --- batches --------------------------------------------------------------------------------
 
     def batches(self) -> Iterator[Batch]:
-        """What is to be sent, in the order of the file. An order is a batch, and all or nothing."""
+        """Yield the batches in file order. Each order is one batch, applied entirely or not at
+        all.
+        """
         orders = self.kind.name == "orders"
         parts = _orders(self._rows()) if orders else _chunks(self._rows(), self.kind)
         for number, part in enumerate(parts, 1):
-            meant = [row for row in part if row.line not in self.tally.idle]
-            kept = [row for row in meant if row.line not in self.tally.refused]
-            if orders and (too_long := self._is_too_long(Batch(number, meant))):
+            active = [row for row in part if row.line not in self.tally.ignored]
+            kept = [row for row in active if row.line not in self.tally.rejected]
+            if orders and (too_long := self._size_error(Batch(number, active))):
                 for row in kept:
-                    self.tally.refuse(row.line, TooManyLines.code, too_long)
+                    self.tally.reject(row.line, TooManyLines.code, too_long)
             elif orders and (
-                len(kept) < len(meant) or part[0].about.reference in self.tally.broken_orders
+                len(kept) < len(active) or part[0].about.reference in self.tally.invalid_orders
             ):
-                self._refuse_rest(kept)
+                self._reject_rest_of_order(kept)
             elif kept:
                 yield Batch(number, kept)
                 continue
-            if meant and self.tally.keeps_problems:
-                yield Batch(number, ())  # its key has to be used up: see `placeholder`
+            if active and self.tally.keeps_problems:
+                yield Batch(number, ())  # Its key must be consumed. See `placeholder`.
 
     def new_items(self, batch: Batch) -> list[str]:
-        """What has to be created before a batch of levels."""
+        """Return the SKUs that must be created before this batch of levels is sent."""
         if self.kind.name != "set" or not self._names.has_new:
             return []
         skus = dict.fromkeys(row.sku for row in batch.rows)
         return [sku for sku in skus if self._names.is_new(sku)]
 
     def locations_to_create(self) -> list[str]:
-        """Before anything else is applied."""
+        """Return the locations that must be created before the first batch is sent."""
         if self.kind.name != "set" or not self._names.new_locations:
             return []
         used = {row.location for batch in self.batches() for row in batch.rows}
         return [name for name in self._names.new_locations if name in used]
 
     def command(self, batch: Batch) -> Call[Accepted]:
-        """The batch as one command, to be sent as often as one likes."""
+        """Build the command for a batch. The command is safe to retry."""
         note = About(note=f"import {self.import_id}")
         operations = [operation for operation, _ in self.kind.ops(batch.rows, note)]
         key = f"{self.key_of(batch.number)}{batch.part}" if self.has_keys else None
         return calls.together(operations, key)
 
     def placeholder(self, number: int) -> Call[Accepted] | None:
-        """A command that changes nothing and uses up the key of a batch that was left out: its rows
-        are in a file of their own, and a later run must not apply them as well.
+        """Return a no-op command that consumes the idempotency key of a skipped batch.
 
-        Number 0 says that the import has begun. None: there is nothing that it could have applied.
+        The batch's rows go to the file of rejected lines, so a rerun must not apply them as well.
+        Batch number 0 marks the import as started. Returns None if the import uses no keys, imports
+        items, or mentions no existing item.
         """
         known = next((sku for sku, item in self._names.items.items() if item is not None), None)
         if known is None or self.kind.name == "items" or not self.has_keys:
@@ -270,45 +296,52 @@ class Import:
         return calls.together([PutItem(known, about=about)], self.key_of(number))
 
     def key_of(self, number: int) -> str:
-        """The idempotency key of a batch."""
+        """Return the idempotency key of a batch."""
         return f"{self.import_id}:{number}"
 
-    def _is_too_long(self, order: Batch) -> str:
-        """Why an order does not fit a command; empty when it does."""
+    def _size_error(self, order: Batch) -> str:
+        """Return an error message if the order is too large for one command, or else an empty
+        string.
+        """
         if len(order.rows) > LIMITS.lines_per_command:
-            return f"an order has at most {LIMITS.lines_per_command} lines."
-        if sum([row.size_bytes for row in order.rows]) > BATCH_BYTES:  # else it is far from that
+            return (
+                f"an order can have at most {LIMITS.lines_per_command} lines; split it into "
+                "several orders"
+            )
+        if sum([row.size_bytes for row in order.rows]) > BATCH_BYTES:  # Smaller orders always fit.
             try:
                 self.command(order).encode()
             except TooManyLines:
-                return f"an order has at most {LIMITS.batch_bytes} bytes: shorten its notes."
+                return (
+                    f"this order exceeds the limit of {LIMITS.batch_bytes} bytes; shorten its notes"
+                )
         return ""
 
     def _rows(self) -> Iterator[ImportRow]:
-        """All rows, with their quantities in smallest units. Notes which quantities are wrong.
+        """Yield all rows with their quantities converted to smallest units, rejecting invalid ones.
 
-        Rows that are left out keep their place: a later run may know more of them, and the batches
-        behind them have to be the same.
+        Rejected rows are yielded too. A rerun may accept them, and the batch boundaries must not
+        shift.
         """
-        units, same = self._units, self._names.same
+        units, same = self._units, self._names.aliases
         for row in self._spool:
             if row.sku in same:
                 row = _renamed(row, same[row.sku])
-            if row.written or row.unit or row.sku in units.weighed:
+            if row.written or row.unit or row.sku in units.scaled_items:
                 try:
-                    row = units.settled(row)
+                    row = units.convert(row)
                     self.kind.check(row.quantity)
                 except NothingToDo as nothing:
-                    self.tally.pass_over(row.line, str(nothing))
+                    self.tally.ignore(row.line, str(nothing))
                 except InvalidRequest as error:
-                    self.tally.refuse(row.line, error.code, str(error))
-                    self.tally.broken_orders.add(row.about.reference)
+                    self.tally.reject(row.line, error.code, str(error))
+                    self.tally.invalid_orders.add(row.about.reference)
             yield row
 
-    # --- what became of them --------------------------------------------------------------------
+    # --- outcomes -------------------------------------------------------------------------------
 
-    def done(self, batch: Batch, outcome: Accepted) -> None:
-        """It is applied, now or in an earlier run."""
+    def record_applied(self, batch: Batch, outcome: Accepted) -> None:
+        """Record that a batch was applied, in this run or an earlier one."""
         self._seq = max(self._seq, outcome.seq)
         lines = self.tally.count({row.line for row in batch.rows})
         if outcome.replayed:
@@ -316,56 +349,68 @@ class Import:
         else:
             self.tally.applied += lines
 
-    def refuse_unknown(self, unknown: Unknown, rows: Iterable[ImportRow]) -> None:
-        """Somebody has removed or ended what these rows name."""
-        skus, places = frozenset(unknown.skus), frozenset(unknown.locations)
-        ended = frozenset(unknown.discontinued if self.kind.name == "receive" else ())
+    def reject_unknown(self, unknown: Unknown, rows: Iterable[ImportRow]) -> None:
+        """Reject the rows whose item or location was deleted or discontinued during the import."""
+        skus, locations = frozenset(unknown.skus), frozenset(unknown.locations)
+        discontinued = frozenset(unknown.discontinued if self.kind.name == "receive" else ())
         for row in rows:
             if row.sku in skus:
-                self.tally.refuse(
-                    row.line, UnknownItem.code, f"there is no item {row.sku!r} any more."
+                self.tally.reject(
+                    row.line,
+                    UnknownItem.code,
+                    f"item {row.sku!r} no longer exists; create it again or delete the line",
                 )
-            elif row.location in places:
-                message = f"there is no location {row.location!r} any more."
-                self.tally.refuse(row.line, UnknownLocation.code, message)
-            elif row.sku in ended:
-                self.tally.refuse(row.line, ItemDiscontinued.code, f"{row.sku!r} is discontinued.")
+            elif row.location in locations:
+                message = (
+                    f"location {row.location!r} no longer exists; create it again or delete the "
+                    "line"
+                )
+                self.tally.reject(row.line, UnknownLocation.code, message)
+            elif row.sku in discontinued:
+                self.tally.reject(
+                    row.line,
+                    ItemDiscontinued.code,
+                    f"item {row.sku!r} is discontinued; reactivate it or delete the line",
+                )
 
-    def without_refused(self, batch: Batch, error: DistinvError) -> Batch | None:
-        """Note which rows a refusal is about; the others, if they can go on without them."""
+    def without_rejected(self, batch: Batch, error: DistinvError) -> Batch | None:
+        """Reject the rows that caused `error`, and return the rest of the batch, if any can be
+        sent.
+        """
         _, rows = self.kind.ops(batch.rows, NOTHING)[error.operation]
         if isinstance(error, InsufficientStock):
-            self._refuse_short(batch.rows, error.shortages)
-        elif self.tally.refused.keys().isdisjoint([row.line for row in batch.rows]):
-            keys = {key_of(row) for row in rows if repr(row.sku) in str(error)}  # errors name it
+            self._reject_shortages(batch.rows, error.shortages)
+        elif self.tally.rejected.keys().isdisjoint([row.line for row in batch.rows]):
+            # Errors quote the SKU.
+            keys = {key_of(row) for row in rows if repr(row.sku) in str(error)}
             for row in [row for row in batch.rows if key_of(row) in keys] or rows:
-                self.tally.refuse(row.line, error.code, str(error))
+                self.tally.reject(row.line, error.code, str(error))
         if self.kind.name == "orders":
-            self._refuse_rest(batch.rows)
-        rest = [row for row in batch.rows if row.line not in self.tally.refused]
+            self._reject_rest_of_order(batch.rows)
+        rest = [row for row in batch.rows if row.line not in self.tally.rejected]
         return evolve(batch, rows=rest) if rest else None
 
-    def settled(self, batch: Batch, effects: Sequence[Effect]) -> None:
-        """An earlier run has sent the batch without some of its rows: note which."""
-        had = _had(effects)
-        sent = [row for row in batch.rows if key_of(row) in had]
+    def reconcile(self, batch: Batch, effects: Sequence[Effect]) -> None:
+        """Record the outcome of a batch whose key an earlier run used with different rows."""
+        affected = _affected_keys(effects)
+        sent = [row for row in batch.rows if key_of(row) in affected]
         (use,) = [each.subject for each in effects if isinstance(each.subject, KeyUse)]
         same = bool(sent) and use.hash == payload_hash(
             Command(self.command(evolve(batch, rows=sent)).operations)
         )
-        left_out = self.kind.name != "items" and not any(place for _, place in had)
-        self.is_other = not same and not left_out
+        left_out = self.kind.name != "items" and not any(location for _, location in affected)
+        self.has_id_conflict = not same and not left_out
         for row in batch.rows:
-            if self.is_other:
+            if self.has_id_conflict:
                 message = (
-                    f"other rows were applied as {self.import_id!r}: of another file, or of this "
-                    "one with other options or by an older version. See the ledger for what is "
-                    "missing."
+                    f"import id {self.import_id!r} was already used for different rows (from "
+                    "another file, other options or an older version of distinv); check the "
+                    "ledger to see which lines are missing"
                 )
-                self.tally.refuse(row.line, IdempotencyKeyReused.code, message)
-            elif not same or key_of(row) not in had:
-                message = "it was left out in an earlier run: import it in a file of its own."
-                self.tally.refuse(row.line, InvalidRequest.code, message)
+                self.tally.reject(row.line, IdempotencyKeyReused.code, message)
+            elif not same or key_of(row) not in affected:
+                message = "this line was skipped in an earlier run; import it from a separate file"
+                self.tally.reject(row.line, InvalidRequest.code, message)
         if same:
             self.tally.replayed += self.tally.count({row.line for row in sent})
 
@@ -376,12 +421,12 @@ class Import:
             self.first_pass.lines,
             self.tally.applied,
             self.tally.replayed,
-            self.tally.count(self.tally.refused),
+            self.tally.count(self.tally.rejected),
             self.tally.errors,
             self._seq,
             dry_run,
-            without_effect=self.tally.count(self.tally.idle),
-            notes=tuple(self._told()),
+            without_effect=self.tally.count(self.tally.ignored),
+            notes=tuple(self._notes()),
             unused_columns=self._table.unused,
             new_item_count=len(new),
             new_items=tuple(new[:ERRORS_KEPT]),
@@ -391,39 +436,45 @@ class Import:
         )
 
     def _new(self) -> list[str]:
-        """The items that it creates."""
+        """Return the SKUs of the items that the import creates."""
         if self.kind.name not in ("items", "set") or not self._names.has_new:
             return []
         used = {row.sku for batch in self.batches() for row in batch.rows}
         return [sku for sku in self._names.new if sku in used]
 
-    def _told(self) -> Iterator[str]:
+    def _notes(self) -> Iterator[str]:
         yield from self._table.notes
         yield from self.first_pass.notes
         if self._units.note:
             yield self._units.note
         yield from self.tally.notes()
 
-    def write_refused(self, path: Path) -> None:
-        """The lines that were left out, as a file to correct and to import. Raises StorageError."""
-        write_refused(path, self._table, self.tally.refused, in_units=self._units.in_units is True)
+    def write_rejected(self, path: Path) -> None:
+        """Write the rejected lines to a file that can be corrected and imported. Raises
+        StorageError.
+        """
+        write_rejected(
+            path, self._table, self.tally.rejected, in_units=self._units.in_units is True
+        )
 
-    def _refuse_short(self, rows: Sequence[ImportRow], shortages: Iterable[Shortage]) -> None:
+    def _reject_shortages(self, rows: Sequence[ImportRow], shortages: Iterable[Shortage]) -> None:
         short = {(each.sku, each.location): each for each in shortages}
         for row in rows:
             if (each := short.get(key_of(row))) is not None:
                 message = (
-                    f"{each.requested} of {each.sku!r} wanted at {each.location!r}, "
-                    f"{each.available} available."
+                    f"not enough stock of {each.sku!r} at {each.location!r}: {each.requested} "
+                    f"requested, {each.available} available"
                 )
-                self.tally.refuse(row.line, InsufficientStock.code, message)
+                self.tally.reject(row.line, InsufficientStock.code, message)
         if short and self.kind.name == "orders":
-            self._refuse_rest(rows)
+            self._reject_rest_of_order(rows)
 
-    def _refuse_rest(self, rows: Iterable[ImportRow]) -> None:
+    def _reject_rest_of_order(self, rows: Iterable[ImportRow]) -> None:
         for row in rows:
-            self.tally.refuse(
-                row.line, InvalidRequest.code, "another line of its order cannot be met."
+            self.tally.reject(
+                row.line,
+                InvalidRequest.code,
+                "another line of this order was rejected; correct that line first",
             )
 
 
@@ -433,7 +484,7 @@ def _renamed(row: ImportRow, sku: str) -> ImportRow:
 
 
 def _chunks(rows: Iterator[ImportRow], kind: FileKind) -> Iterator[list[ImportRow]]:
-    """So many rows, or so many bytes: by what they hold alone, and so the same every time."""
+    """Split rows into batches by count and size. The same rows always give the same batches."""
     chunk: list[ImportRow] = []
     size = 0
     for row in rows:
@@ -448,15 +499,15 @@ def _chunks(rows: Iterator[ImportRow], kind: FileKind) -> Iterator[list[ImportRo
 
 
 def _orders(rows: Iterator[ImportRow]) -> Iterator[list[ImportRow]]:
-    """Neighbours with the same reference."""
+    """Group adjacent rows that have the same order reference."""
     return (list(order) for _, order in groupby(rows, lambda row: row.about.reference))
 
 
-def _had(effects: Iterable[Effect]) -> set[Key]:
-    """What a command was about."""
-    had = {(each.item.sku, "") for each in effects if each.item is not None}
+def _affected_keys(effects: Iterable[Effect]) -> set[Key]:
+    """Return the (SKU, location) pairs that a command affected."""
+    affected = {(each.item.sku, "") for each in effects if each.item is not None}
     for each in effects:
-        had |= {(line.sku, line.location) for line in each.lines}
+        affected |= {(line.sku, line.location) for line in each.lines}
         if isinstance(each.subject, CountRow):
-            had |= {(line.sku, each.subject.location) for line in each.subject.lines}
-    return had
+            affected |= {(line.sku, each.subject.location) for line in each.subject.lines}
+    return affected

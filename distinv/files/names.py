@@ -1,4 +1,4 @@
-"""The items and locations that a file names: known, new, or a slip for something known."""
+"""Classify the items and locations in a file as known, new or probably mistyped."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from distinv.errors import (
     UnknownItem,
     UnknownLocation,
 )
-from distinv.files.notation import clean, damage_of, folded, is_nothing, is_total
+from distinv.files.cell_formats import clean, describe_damage, folded, is_blank, is_total
 from distinv.files.table import Table
 from distinv.files.words import NO, YES
 from distinv.inventory.protocol.outcomes import ItemRow
 from distinv.model import Location
 
 Problem = tuple[str, str]
-"""The code of an error, and its text."""
+"""An error code and its message."""
 
 
 class Names:
-    """What the inventory knows of them."""
+    """The SKUs and locations that a file mentions, matched against the inventory."""
 
     def __init__(
         self,
@@ -35,50 +35,58 @@ class Names:
         creates: bool,
         create: bool | None,
     ) -> None:
-        """`creates`: whether the import makes items and locations that there are not. `create`:
-        whether it may; None: when they look new, and not like a slip.
+        """Start with every SKU marked as unknown.
+
+        `creates` says whether this kind of import can create missing items and locations. `create`
+        is the user's choice: True allows it, False forbids it, and None allows it unless a name
+        looks like a typo.
         """
         self._creates = creates
         self._create = create
         self.items: dict[str, ItemRow | None] = dict.fromkeys(skus)
-        """By sku; None: there is no such item, as far as it was looked for. Its unit, scale and end
-        are told; the rest may be another item's."""
-        self._ordinary: dict[str, ItemRow] = {}
+        """The item for each SKU, or None if it has not been found.
+
+        Only `unit`, `scale` and `discontinued` are reliable, because similar items share one row.
+        """
+        self._shared_rows: dict[str, ItemRow] = {}
         self._found = 0
         self._has_others = False
-        """There are items that the file does not name."""
-        self.same: dict[str, str] = {}
-        """Codes that differ from known ones only in the spaces around them or in how their accents
-        are encoded, and these."""
-        self._alike: dict[str, str | None] = {}
-        """By what people take for one another, of the codes that are new: a code that there is."""
-        places = {place.name: place for place in existing}
-        self._places = {folded(name): name for name in places}
-        self.closed = frozenset(name for name, place in places.items() if not place.sellable)
+        """Whether the inventory has items that the file does not mention."""
+        self.aliases: dict[str, str] = {}
+        """Maps a SKU in the file to an existing SKU that differs only in padding or Unicode
+        normalization.
+        """
+        self._similar: dict[str, str | None] = {}
+        """Maps the folded form of each new SKU to a similar existing SKU, if there is one."""
+        by_name = {location.name: location for location in existing}
+        self._folded_locations = {folded(name): name for name in by_name}
+        self.unsellable = frozenset(
+            name for name, location in by_name.items() if not location.sellable
+        )
         self.locations = tuple(locations)
-        self.new_locations = [name for name in locations if name not in places]
+        self.new_locations = [name for name in locations if name not in by_name]
 
     def note_known(self, items: Iterable[ItemRow]) -> None:
-        """Some that there are."""
+        """Record which of these existing items the file mentions."""
         known = self.items
         for item in items:
             sku = item.sku
             if sku in known:
                 self._found += known[sku] is None
-                # Most differ in nothing that matters here: one stands for all, to save memory.
+                # Most items are alike in the fields used here, so they share a row to save memory.
                 special = item.scale or item.discontinued
-                known[sku] = item if special else self._ordinary.setdefault(item.unit, item)
+                known[sku] = item if special else self._shared_rows.setdefault(item.unit, item)
 
-    def note_alike(self, items: Iterable[ItemRow]) -> None:
-        """Some that there are, once `new` is known."""
-        alike = self._alike
-        if not alike:
-            alike.update((folded(sku), None) for sku in self.new)
+    def note_similar(self, items: Iterable[ItemRow]) -> None:
+        """Record which of these existing items resemble a new SKU. Call this after `note_known`."""
+        similar = self._similar
+        if not similar:
+            similar.update((folded(sku), None) for sku in self.new)
         for item in items:
             self._has_others = self._has_others or item.sku not in self.items
             key = folded(item.sku)
-            if key in alike:
-                alike[key] = item.sku
+            if key in similar:
+                similar[key] = item.sku
 
     @property
     def has_new(self) -> bool:
@@ -86,7 +94,7 @@ class Names:
 
     @property
     def new(self) -> list[str]:
-        """Codes of which there is no item, as far as it was looked for."""
+        """The SKUs for which no item has been found."""
         if not self.has_new:
             return []
         return [sku for sku, item in self.items.items() if item is None]
@@ -94,103 +102,121 @@ class Names:
     def is_new(self, sku: str) -> bool:
         return sku in self.items and self.items[sku] is None
 
-    # --- what is wrong with them ----------------------------------------------------------------
+    # --- validation -----------------------------------------------------------------------------
 
-    def judge(
+    def validate(
         self, table: Table, *, receives: bool
     ) -> tuple[dict[str, Problem], dict[str, Problem]]:
-        """What is wrong with items and with locations, by name.
+        """Return the problems with items and the problems with locations, each keyed by name.
 
-        Raises InvalidRequest when another column may hold the codes.
+        Raises InvalidRequest if no SKU is known and another column may hold the real SKUs.
         """
-        if table.is_own and self._create is None:
+        if table.is_export and self._create is None:
             self._create = True
         codes = table.columns.other_codes
         if codes and self._has_others and not self._found and self._create is None:
             raise InvalidRequest(
-                f"There is no item with any of these codes. Are the right ones in {codes!r:.60}? "
-                f"Say which column it is, columns={{{codes!r}: 'sku'}} (--map {codes + '=sku'!r})."
+                "none of the SKUs in the file matches an existing item. If the SKUs are in "
+                f"column {codes!r:.60}, select it with columns={{{codes!r}: 'sku'}} (--map "
+                f"{codes + '=sku'!r})."
             )
         wrong: dict[str, Problem] = {}
-        sentences = self._sentences()
+        sentences = self._prose_skus()
         for sku, item in self.items.items():
             if item is None:
-                problem = self._judge_new(sku, is_sentence=sku in sentences)
+                problem = self._check_new_item(sku, is_sentence=sku in sentences)
                 if problem is not None:
                     wrong[sku] = problem
             elif receives and item.discontinued:
-                wrong[sku] = ItemDiscontinued.code, f"{sku!r} is discontinued."
-        self._alike.clear()  # it may be large
+                wrong[sku] = (
+                    ItemDiscontinued.code,
+                    f"item {sku!r} is discontinued; reactivate it or delete the line",
+                )
+        self._similar.clear()  # This can be large.
         guesses = table.columns.guesses_locations and self._found > 0
-        places = {name: self._judge_location(name, guesses) for name in self.new_locations}
-        return wrong, {name: problem for name, problem in places.items() if problem is not None}
+        locations = {name: self._check_location(name, guesses) for name in self.new_locations}
+        return wrong, {name: problem for name, problem in locations.items() if problem is not None}
 
     def forbidden(self, claims: Claims) -> tuple[dict[str, Problem], dict[str, Problem]]:
-        """Like `judge`, for what a credential may not do.
+        """Return the items and locations that the credential may not create or change.
 
-        The servers check it as well, but then a part of the file would already be applied.
+        The servers check permissions too, but by then part of the file would already have been
+        applied.
         """
         items: dict[str, Problem] = {}
-        places: dict[str, Problem] = {}
+        locations: dict[str, Problem] = {}
         if self._creates and not claims.may("catalogue"):
-            lacks = PermissionDenied.code, f"it is new. {claims.lacks('catalogue')}"
-            items, places = dict.fromkeys(self.new, lacks), dict.fromkeys(self.new_locations, lacks)
-        for place in self.locations if claims.locations else ():
-            if place not in claims.locations:
-                may = f"{claims.name} may change stock at {', '.join(claims.locations)} only"
-                places[place] = PermissionDenied.code, f"{may}, and not at {place}."
-        return items, places
+            lacks = (
+                PermissionDenied.code,
+                f"this line would create an item or location: {claims.lacks('catalogue')}",
+            )
+            items, locations = (
+                dict.fromkeys(self.new, lacks),
+                dict.fromkeys(self.new_locations, lacks),
+            )
+        for location in self.locations if claims.locations else ():
+            if location not in claims.locations:
+                may = f"{claims.name} may change stock only at {', '.join(claims.locations)}"
+                locations[location] = PermissionDenied.code, f"{may}, not at {location}"
+        return items, locations
 
-    def _sentences(self) -> frozenset[str]:
-        """What has several words, or a colon behind it, where other codes have not."""
+    def _prose_skus(self) -> frozenset[str]:
+        """Return the new SKUs that look like prose, unless such SKUs are normal for this file."""
         found = [sku for sku in self.items if sku.count(" ") > 1 or sku.endswith(":")]
         is_usual = 3 * len(found) > len(self.items) or not all(map(self.is_new, found))
         return frozenset(() if is_usual else found)
 
-    def _judge_new(self, sku: str, *, is_sentence: bool) -> Problem | None:
-        alike = self._alike.get(folded(sku))
-        if alike is not None and _plain(sku) == _plain(alike):
-            self.same[sku] = alike
+    def _check_new_item(self, sku: str, *, is_sentence: bool) -> Problem | None:
+        similar = self._similar.get(folded(sku))
+        if similar is not None and _plain(sku) == _plain(similar):
+            self.aliases[sku] = similar
             return None
         if self._creates and self._create:
             return None
-        if alike is None and self._creates:
-            # Two codes of the file itself may be one, too: the first stands for both.
-            self._alike[folded(sku)] = sku
-        if alike is not None:
-            text = _alike(repr(sku), alike, creates=self._creates)
-        elif damage := damage_of(sku):
-            text = f"there is no item {sku!r}: {damage}"
+        if similar is None and self._creates:
+            # Two new SKUs in the file may also be variants of each other. The first one wins.
+            self._similar[folded(sku)] = sku
+        if similar is not None:
+            text = _similar(repr(sku), similar, creates=self._creates)
+        elif damage := describe_damage(sku):
+            text = f"unknown item {sku!r}: {damage}"
         elif is_total(sku):
-            text = f"there is no item {sku!r}: is this the total of a list?"
+            text = f"unknown item {sku!r}; if this line is a total, delete it"
         elif (
-            is_nothing(sku)
+            is_blank(sku)
             or (is_sentence and self._creates)
-            or not any(map(str.isalnum, sku))  # a line of dashes, or what stands around a table
+            or not any(map(str.isalnum, sku))  # This is a row of dashes or a table border.
         ):
-            text = f"there is no item {sku!r}, and it does not look like a code."
+            text = f"{sku!r} does not look like a SKU; correct it or delete the line"
         elif not self._creates:
-            text = f"there is no item {sku!r}: import the items first."
+            text = f"unknown item {sku!r}; correct the SKU, or import the items first"
         elif self._create is False:
-            text = f"there is no item {sku!r}, and none is to be created."
+            text = (
+                f"unknown item {sku!r}, and creating items is turned off; correct the SKU or "
+                "create the item first"
+            )
         else:
             return None
         return UnknownItem.code, text
 
-    def _judge_location(self, name: str, guessed: bool) -> Problem | None:
+    def _check_location(self, name: str, guessed: bool) -> Problem | None:
         if self._creates and self._create:
             return None
-        alike = self._places.get(folded(name))
-        if alike is not None:
-            text = _alike(f"the location {name!r}", alike, creates=self._creates)
+        similar = self._folded_locations.get(folded(name))
+        if similar is not None:
+            text = _similar(f"location {name!r}", similar, creates=self._creates)
         elif not self._creates:
-            text = f"there is no location {name!r}: create it first."
+            text = f"unknown location {name!r}; correct the name or create the location first"
         elif self._create is False:
-            text = f"there is no location {name!r}, and none is to be created."
-        elif guessed or is_nothing(name) or (name.casefold() in YES | NO and not name.isdigit()):
             text = (
-                f"there is no location {name!r}. If it is one, create it first; if this is a shelf "
-                "or something else, pass its column over (--map 'HEADING=')."
+                f"unknown location {name!r}, and creating locations is turned off; correct the "
+                "name or create the location first"
+            )
+        elif guessed or is_blank(name) or (name.casefold() in YES | NO and not name.isdigit()):
+            text = (
+                f"unknown location {name!r}. If it is a location, create it first. If this "
+                "column holds shelves or something else, ignore the column with --map "
+                "'HEADING='."
             )
         else:
             return None
@@ -201,6 +227,6 @@ def _plain(code: str) -> str:
     return normalize("NFC", clean(code))
 
 
-def _alike(new: str, known: str, *, creates: bool) -> str:
-    way = "accept all that is new, create=True (--create)" if creates else "create it first"
-    return f"{new} is new; there is {known!r}. Correct it, or {way}."
+def _similar(new: str, known: str, *, creates: bool) -> str:
+    way = "accept all new names with create=True (--create)" if creates else "create it first"
+    return f"{new} does not exist; did you mean {known!r}? Correct it, or {way}."

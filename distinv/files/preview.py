@@ -1,4 +1,4 @@
-"""What an import would change, and what the stock would refuse, if nobody else changed it."""
+"""Predict the level changes and shortages of an import, assuming no concurrent changes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from distinv.model import LevelChange, Shortage
 Key: TypeAlias = tuple[str, str]
 
 LARGEST = 10
-"""Changes that are told."""
+"""Number of level changes listed in the report."""
 
 
 def key_of(row: ImportRow) -> Key:
@@ -23,23 +23,25 @@ def key_of(row: ImportRow) -> Key:
 
 
 class Preview:
-    """`rehearses`: whether shortages matter. Then the levels have to be learnt before."""
+    """Simulates an import against the current levels. Shortages are checked if `checks_stock` is
+    true.
+    """
 
-    def __init__(self, kind: ImportKind, *, rehearses: bool) -> None:
+    def __init__(self, kind: ImportKind, *, checks_stock: bool) -> None:
         self._kind = kind
         self._sign = -1 if kind == "orders" else 1
-        self.needs_levels = kind == "set" or (rehearses and kind in ("adjust", "orders"))
-        self._rehearses = rehearses
+        self.needs_levels = kind == "set" or (checks_stock and kind in ("adjust", "orders"))
+        self._checks_stock = checks_stock
         self._levels: dict[Key, tuple[int, int]] = {}
-        """What is on hand, and what of it is free; of `set` only for the rows at hand."""
+        """On-hand and available quantities by level. For `set`, only the current rows are kept."""
         self._moved: defaultdict[str, dict[str, int]] = defaultdict(dict)
-        """What the rows come to, by location and sku; but for `set`, where each stands alone."""
+        """Net change by location and SKU. Not used for `set`, whose rows are independent."""
         self._set: list[tuple[int, str, str, int, int]] = []
-        """The largest changes of `set`: how much, of what, where, from what, to what."""
+        """The largest changes of a `set` import, as (size, SKU, location, before, after)."""
         self._changed = 0
 
     def unknown(self, rows: Iterable[ImportRow]) -> list[Key]:
-        """The levels that have to be learnt before these rows are weighed."""
+        """Return the levels that must be loaded before these rows can be simulated."""
         if not self.needs_levels:
             return []
         if self._kind == "set":
@@ -47,19 +49,21 @@ class Preview:
         keys = dict.fromkeys(map(key_of, rows))
         return [key for key in keys if key not in self._levels]
 
-    def learn(self, levels: Iterable[LevelRow]) -> None:
+    def load(self, levels: Iterable[LevelRow]) -> None:
         for each in levels:
             free = each.on_hand - each.reserved - each.committed
             self._levels[each.sku, each.location] = each.on_hand, free
 
     # --- rows -----------------------------------------------------------------------------------
 
-    def weigh(self, rows: Sequence[ImportRow]) -> list[Shortage]:
-        """The rows of one operation, in their turn. Returns what is short: an order does not take
-        effect then, and of others what is not short.
+    def simulate(self, rows: Sequence[ImportRow]) -> list[Shortage]:
+        """Simulate the rows of one operation, and return the shortages.
+
+        A shortage cancels a whole order. For other kinds of import, the remaining rows still take
+        effect.
         """
         if self._kind == "set":
-            return self._weigh_levels(rows)
+            return self._simulate_set(rows)
         taken: dict[Key, int] = {}
         for row in rows:
             key = row.sku, row.location
@@ -82,13 +86,13 @@ class Preview:
                 self._levels[key] = on_hand, free + change
         return short
 
-    def _weigh_levels(self, rows: Sequence[ImportRow]) -> list[Shortage]:
+    def _simulate_set(self, rows: Sequence[ImportRow]) -> list[Shortage]:
         short, largest = [], self._set
         least = largest[-1][0] if len(largest) == LARGEST else 0
         for row in rows:
             on_hand, free = self._levels.get((row.sku, row.location), (0, 0))
             change = row.quantity - on_hand
-            if self._rehearses and -change > free:
+            if self._checks_stock and -change > free:
                 short.append(Shortage(row.sku, row.location, -change, free))
             elif change:
                 self._changed += 1
@@ -97,22 +101,22 @@ class Preview:
         self._set = nlargest(LARGEST, largest, key=itemgetter(0))
         return short
 
-    # --- what it comes to -----------------------------------------------------------------------
+    # --- results --------------------------------------------------------------------------------
 
     @property
     def changed(self) -> int:
-        """How many levels change."""
+        """Number of levels that change."""
         return self._changed or sum(
             [change != 0 for moved in self._moved.values() for change in moved.values()]
         )
 
     def largest(self) -> list[Key]:
-        """The levels that change the most, and have to be learnt to tell it."""
+        """Return the levels that change the most. The caller must load them for `changes`."""
         keys = ((sku, location) for location, moved in self._moved.items() for sku in moved)
         return nlargest(LARGEST, keys, key=lambda key: abs(self._moved[key[1]][key[0]]))
 
     def changes(self, levels: Iterable[LevelRow]) -> tuple[LevelChange, ...]:
-        """The largest, from what to what; `levels` are those of `largest`, as they are now."""
+        """Return the largest changes, given the current values of the levels named by `largest`."""
         if self._kind == "set":
             return tuple([LevelChange(*change[1:]) for change in self._set])
         found = [

@@ -1,4 +1,4 @@
-"""Rows that wait in a temporary database, not in memory."""
+"""Buffer the rows of an import in a temporary database rather than in memory."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ import msgspec
 from distinv.files.import_rows import ImportRow
 
 _ROWS = 500
-"""Rows that are kept as one value."""
+"""Maximum number of rows stored in one database value."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decode = msgspec.msgpack.Decoder(list[ImportRow]).decode
 
 
 class Spool:
-    """To be closed."""
+    """Temporary storage for import rows. The caller must close it."""
 
     def __init__(self) -> None:
         self._database = sqlite3.connect("", isolation_level=None, check_same_thread=False)
@@ -31,7 +31,7 @@ class Spool:
         self._database.close()
 
     def add(self, row: ImportRow, part: int) -> None:
-        """Rows are read again in the order of their parts; those of one part stay as they came."""
+        """Add a row. Rows are read back ordered by `part`, and in insertion order within a part."""
         if part != self._part or len(self._waiting) == _ROWS:
             self.flush()
             self._sorted = self._sorted and part >= self._part

@@ -1,7 +1,7 @@
-"""The exports of shop systems, by their headings.
+"""Export formats of common shop systems, identified by their headings.
 
-A system's export is recognised when all its `signs` are there. Headings are written as
-`columns.heading_of` makes them: small letters and digits only.
+A format is recognized when all the headings in its `signature` are present. Headings are given in
+the normalized form of `columns.heading_of`, with only lowercase letters and digits.
 """
 
 from __future__ import annotations
@@ -20,22 +20,24 @@ def _headings(columns: Mapping[str, str]) -> Mapping[str, Sequence[str]]:
 
 @frozen
 class System:
-    """How one kind of export says what distinv wants to know."""
+    """The export format of one shop system, mapped to distinv's columns."""
 
     name: str
-    """Behind "read as"."""
-    signs: frozenset[str] = field(converter=words_of)
+    """Description of the format, which completes the phrase "read as …"."""
+    signature: frozenset[str] = field(converter=words_of)
     columns: Mapping[str, Sequence[str]] = field(converter=_headings)
-    """Which headings stand for a column of ours; the first that has a value counts."""
-    says: Literal["stock", "orders"] = "stock"
+    """Candidate headings for each distinv column. The first non-empty cell is used."""
+    subject: Literal["stock", "orders"] = "stock"
     by_location: Sequence[str] = ()
-    """A heading that begins like this names a location behind it; the first with a value counts."""
+    """Heading prefixes that are followed by a location name. The first non-empty cell is used."""
     code_in: Literal["cell", "brackets", "bar"] = "cell"
-    """`[CODE] Name`, or `CODE | name`."""
+    """Format of the SKU cell: just the SKU (`cell`), `[SKU] Name` (`brackets`) or `SKU | Name`
+    (`bar`).
+    """
     has_lots: bool = False
-    """Several lines may be parts of one level."""
-    left_out: frozenset[str] = frozenset()
-    """Rows of which the column `type` says this have no stock of their own."""
+    """Whether several lines for the same level are added up."""
+    stockless_types: frozenset[str] = frozenset()
+    """Values of the `type` column that mark products without stock of their own."""
 
 
 SYSTEMS: tuple[System, ...] = (
@@ -64,13 +66,13 @@ SYSTEMS: tuple[System, ...] = (
             "status": "financialstatus",
             "cancelled": "cancelledat",
         },
-        says="orders",
+        subject="orders",
     ),
     System(
         "a WooCommerce product export",
         "type sku name instock stock",
         columns={"sku": "sku", "name": "name", "on_hand": "stock"},
-        left_out=frozenset(("variable", "grouped", "external")),
+        stockless_types=frozenset(("variable", "grouped", "external")),
     ),
     System(
         "a Square item export",
@@ -159,7 +161,7 @@ SYSTEMS: tuple[System, ...] = (
         "a Magento product export",
         "sku attributesetcode producttype qty",
         columns={"sku": "sku", "name": "name", "on_hand": "qty"},
-        left_out=frozenset(("configurable", "grouped", "bundle")),
+        stockless_types=frozenset(("configurable", "grouped", "bundle")),
     ),
     System(
         "an Amazon listings report",

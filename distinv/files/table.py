@@ -1,4 +1,4 @@
-"""A file as rows of which it is known what each value means, whatever program wrote it."""
+"""Present a file in any supported format as rows of named values."""
 
 from __future__ import annotations
 
@@ -11,26 +11,30 @@ import msgspec
 from attrs import define, field, frozen
 
 from distinv.errors import InvalidRequest
+from distinv.files.cell_formats import NumberFormat, clean, is_blank, is_total
 from distinv.files.cells import COLUMNS_MAX, CellRow, Rows
 from distinv.files.columns import Columns, Wanted, find_columns
-from distinv.files.notation import Marks, clean, is_nothing, is_total
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN
 
 _SAMPLED_ROWS = 1_000
-"""In which the other columns, too, are looked at for how this file writes numbers."""
+"""Number of rows whose unused columns are checked for decimal separators and location names."""
 _READERS_MAX = 256
-CARRIED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
-"""A value that later rows inherit is cut here: it is still too long, but cheap to reject again."""
+INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
+"""Length to which an inherited value is truncated. It stays too long, but is cheap to reject
+again.
+"""
 
 
 @frozen(kw_only=True)
 class ReadingOptions:
-    """What the user says of a file. What is left out is found out."""
+    """The user's options for reading a file. Omitted options are detected automatically."""
 
     format: str | None = None
     columns: Mapping[str, str] | Sequence[str] | None = None
-    """What its headings mean; or, when there are none, the columns in their order."""
+    """A mapping from headings to column names, or the column names in order if there are no
+    headings.
+    """
     encoding: str | None = None
     separator: str | None = None
     sheet: str | None = None
@@ -39,26 +43,30 @@ class ReadingOptions:
 
 
 class Row(msgspec.Struct, frozen=True, gc=False):
-    """One row of a file; `line` is where it begins, from 1."""
+    """One row of a file. `line` is its first line number, from 1."""
 
     line: int
     values: dict[str, Any]
-    """By column: text, but for JSON and spreadsheets. What is empty or missing is not there."""
+    """Non-empty values by column name. CSV values are always strings."""
     problem: str = ""
-    """Why it cannot be read. What is certain stands in `values` all the same."""
+    """Reason why the row is invalid, or empty. `values` still holds whatever could be parsed."""
 
 
-# --- below some headings ----------------------------------------------------------------------
+# --- reading rows -----------------------------------------------------------------------------
 
 
 class RowReader:
-    """What the cells below some headings say."""
+    """Extracts named values from the rows under one set of headings."""
 
     def __init__(self, headings: Sequence[str], columns: Columns) -> None:
         self.headings = [*headings]
         self.columns = columns
-        self._one = [(name, ats[0]) for name, ats in columns.cells.items() if len(ats) == 1]
-        self._more = [(name, ats) for name, ats in columns.cells.items() if len(ats) > 1]
+        self._one = [
+            (name, positions[0]) for name, positions in columns.cells.items() if len(positions) == 1
+        ]
+        self._more = [
+            (name, positions) for name, positions in columns.cells.items() if len(positions) > 1
+        ]
         self._nameless = [at for at, heading in enumerate(headings) if not heading.strip()]
 
     @property
@@ -74,47 +82,56 @@ class RowReader:
 
     def values(self, cells: Sequence[Any]) -> dict[str, Any]:
         values = {name: cells[at] for name, at in self._one if cells[at] != ""}
-        for name, ats in self._more:
-            values[name] = _first(cells, ats)
+        for name, positions in self._more:
+            values[name] = _first(cells, positions)
         return values
 
     def problem(self, cells: Sequence[Any]) -> str:
-        """What is wrong with so many cells; empty: nothing."""
+        """Return an error message if the row has too many cells, or else an empty string."""
         width = len(self.headings)
-        if len(cells) > width and (any(cells[width:]) or _has_torn_number(cells)):
+        if len(cells) > width and (any(cells[width:]) or _has_split_decimal(cells)):
             return (
-                f"it has {len(cells)} cells, the headings are {width}: a text or a number with a "
-                "separator in it needs quotation marks."
+                f"this line has {len(cells)} cells, but there are only {width} headings; put "
+                "quotation marks around any text or number that contains the separator"
             )
         return ""
 
     def stray(self, cells: Sequence[Any]) -> str:
-        """A text below no heading. Numbers there are those of the rows."""
+        """Return the first text in a column without a heading, ignoring row numbers."""
         texts = [str(cells[at]).strip() for at in self._nameless if at < len(cells)]
         return next((text for text in texts if text and not text.isdigit()), "")
 
     def is_sum(self, values: Mapping[str, Any], cells: Sequence[Any], amount: str) -> bool:
-        """Whether it is the sum below a list, with a word for it, or none, in some column."""
+        """Return whether this is a totals row: a quantity with no SKU and no text except a "Total"
+        label.
+        """
         if values.get("sku") or not amount or amount not in values:
             return False
         others = [cell for at, cell in enumerate(cells) if at not in self.columns.cells[amount]]
         return all(is_total(cell) for cell in others if isinstance(cell, str) and cell.strip())
 
 
-def _first(cells: Sequence[Any], ats: Sequence[int]) -> Any:
-    """The first of several cells that says anything."""
-    return next((cells[at] for at in ats if not is_nothing(cells[at])), "")
+def _first(cells: Sequence[Any], positions: Sequence[int]) -> Any:
+    """Return the first non-empty cell among the given positions."""
+    return next((cells[at] for at in positions if not is_blank(cells[at])), "")
 
 
 def _by_location(row: Row, columns: Columns, cells: Sequence[Any], written: int) -> Iterator[Row]:
-    """Yield a row per location. One row stands for all that lie beyond the `written` cells."""
+    """Yield one row per location column, skipping columns beyond the `written` cells.
+
+    At least one row is always yielded.
+    """
     present = [each for each in columns.by_location.items() if min(each[1]) < written]
-    for place, ats in present or [next(iter(columns.by_location.items()))]:
-        yield Row(row.line, row.values | {"location": place, "on_hand": _first(cells, ats)})
+    for location, positions in present or [next(iter(columns.by_location.items()))]:
+        yield Row(
+            row.line, row.values | {"location": location, "on_hand": _first(cells, positions)}
+        )
 
 
-def _has_torn_number(cells: Sequence[Any]) -> bool:
-    """`4,50` without quotation marks is two cells, where commas separate them."""
+def _has_split_decimal(cells: Sequence[Any]) -> bool:
+    """Return whether an unquoted decimal such as `4,50` appears to have been split into two
+    cells.
+    """
     texts = [str(cell).strip() for cell in cells]
     return any(
         one.isdigit() and len(other) == 2 and other.isdigit()
@@ -122,13 +139,15 @@ def _has_torn_number(cells: Sequence[Any]) -> bool:
     )
 
 
-# --- what a system writes in a way of its own -------------------------------------------------
+# --- quirks of shop systems -------------------------------------------------------------------
 
 _IN_BRACKETS = re.compile(r"\[([^\]]+)\]\s*(.*)", re.DOTALL)
 
 
 def _correct_values(values: dict[str, Any], columns: Columns, name: str) -> str:
-    """Put a system's values right. Returns the product's name, for its variants."""
+    """Normalize the values from a shop system, and return the product name for variants to
+    inherit.
+    """
     system = columns.system
     assert system is not None
     code = str(values.get("sku", ""))
@@ -137,64 +156,64 @@ def _correct_values(values: dict[str, Any], columns: Columns, name: str) -> str:
     elif system.code_in == "bar" and "|" in code:
         parts = [part.strip() for part in code.split("|")]
         values["sku"], values["name"] = parts[0], parts[1]
-    if str(values.pop("type", "")).casefold() in system.left_out:
+    if str(values.pop("type", "")).casefold() in system.stockless_types:
         values.pop("sku", None)
     if "sku" in values and name:
         values.setdefault("name", name)
-    return str(values.get("name", name))[:CARRIED_CHARS]
+    return str(values.get("name", name))[:INHERITED_CHARS]
 
 
-# --- the whole of it --------------------------------------------------------------------------
+# --- tables -----------------------------------------------------------------------------------
 
 
 @define
 class Table:
-    """A file that can be read as often as one likes."""
+    """A file whose format and columns are known. Its rows can be read repeatedly."""
 
     wanted: Wanted
     options: ReadingOptions
     locations: Sequence[str]
     source: Rows
     headings: list[str] = field(factory=list)
-    """Of all its columns, as they are written. Of JSON all names that were there so far."""
+    """All headings as written in the file. For JSON, all keys seen so far."""
     columns: Columns = field(factory=Columns)
-    marks: Marks = field(init=False)
+    number_format: NumberFormat = field(init=False)
     heading_line: int = 0
     sheet: str = ""
-    """Of a spreadsheet: which one."""
-    is_exact: bool = False
-    """A program wrote it, and means every character."""
-    is_own: bool = False
-    """distinv has exported it: all that is new is meant."""
+    """Name of the sheet, if the file is a workbook."""
+    is_literal: bool = False
+    """Whether the file is machine-generated, so that its values are taken literally."""
+    is_export: bool = False
+    """Whether the file is a distinv export, so that new names are not suspected of being typos."""
     is_json: bool = False
     is_listed: bool = False
-    """There are no headings: the user has said what the columns are."""
+    """Whether the user listed the columns because the file has no headings."""
     has_scans: bool = False
-    """Each row is a code, and means one unit."""
+    """Whether each row is a barcode scan that stands for one unit."""
     notes: list[str] = field(factory=list)
-    """What to tell of how it is read."""
+    """Notes for the import report on how the file was read."""
     digest: str = ""
     _readers: dict[tuple[str, ...], RowReader] = field(factory=dict)
-    """For JSON, where each object may have other keys: the recent readers, by keys."""
+    """Cache of readers by key set, since each JSON object may have different keys."""
     _unused_keys: dict[str, None] = field(factory=dict)
     _has_plain_keys: bool = True
 
     def __attrs_post_init__(self) -> None:
-        self.marks = Marks(self.options.decimal)
+        self.number_format = NumberFormat(self.options.decimal)
 
     @property
     def is_plain(self) -> bool:
-        """What it says is headed by distinv's own words."""
+        """Whether every column in use is headed by distinv's own column name."""
         return self._has_plain_keys if self.is_json else self._reader.is_plain
 
     @property
     def unused(self) -> tuple[str, ...]:
-        """Headings of what is not needed."""
+        """Headings of the columns that the import ignores."""
         names = self._unused_keys if self.is_json else self._reader.unused
         return tuple(dict.fromkeys(name for name in names if name.strip()))
 
     def cell_rows(self) -> Iterator[CellRow]:
-        """The rows as they stand in the file, each cell below its heading."""
+        """Yield the raw rows, with their cells aligned to `headings`."""
         for row in self.source(self.heading_line, len(self.headings)):
             if self.is_json:
                 values = [row.cells.get(name) for name in self.headings]
@@ -202,46 +221,55 @@ class Table:
             yield row
 
     def rows(self) -> Iterator[Row]:
-        """Raises InvalidRequest for what is no file of rows."""
+        """Yield the rows as named values. Raises InvalidRequest if the file is not a table."""
         reader = self._reader
         width, amount = len(self.headings), self.wanted.amount
-        name = stray = place = ""
-        # The locations that a file has to name.
-        elsewhere = frozenset(self.locations if "location" in self.wanted.all else ()) - {MAIN}
+        name = stray = location = ""
+        # One of these names in an ignored column suggests an unrecognized location column.
+        other_locations = frozenset(self.locations if "location" in self.wanted.all else ()) - {
+            MAIN
+        }
         for number, row in enumerate(self.source(self.heading_line, width)):
             cells, problem = row.cells, row.problem
             if not row.quoted:
-                self.is_own = False  # a spreadsheet has saved it again, and taken codes for numbers
+                self.is_export = False  # A spreadsheet resaved the file and may have mangled SKUs.
             if self.is_json:
                 reader = self._reader_of(tuple(cells))
                 width = len(reader.headings)
                 cells = ["" if cell is None else cell for cell in cells.values()]
             if cells and cells == reader.headings:
-                continue  # they stand there once more, on the next page
+                continue  # The headings are repeated on each printed page.
             problem = problem or reader.problem(cells)
-            if self.is_json and not problem and not reader.columns.serves(self.wanted):
+            if self.is_json and not problem and not reader.columns.satisfies(self.wanted):
                 missing = [name for name in self.wanted.needed if name not in reader.columns.cells]
-                problem = f"it says no {missing[0]}; there are {', '.join(reader.headings)!r:.200}."
+                problem = (
+                    f"this object has no {missing[0]}; its keys are "
+                    f"{', '.join(reader.headings)!r:.200}"
+                )
             if not stray and (stray := reader.stray(cells)):
                 self.notes.append(
-                    f"what stands below no heading is not read: {stray!r:.60} in line {row.line}"
+                    f"ignored text in a column without a heading, such as {stray!r:.60} in line "
+                    f"{row.line}"
                 )
             if len(cells) < width:
                 if self.is_listed and not problem:
-                    problem = f"it has {len(cells)} cells, and {width} columns were said."
+                    problem = (
+                        f"this line has only {len(cells)} cells, but {width} columns were "
+                        "listed; add the missing cells"
+                    )
                 cells = [*cells, *[""] * (width - len(cells))]
             columns = reader.columns
             values = reader.values(cells)
             if not self.is_json and number < _SAMPLED_ROWS:
-                self._look_at_unused(columns, cells, elsewhere)
-            if not self.is_exact:
+                self._check_unused(columns, cells, other_locations)
+            if not self.is_literal:
                 self._clean(values)
                 if reader.is_sum(values, cells, amount):
                     values["sku"] = "Total"
-                place, last = values.get("location", ""), place
-                if columns.guesses_locations and last and not place:
-                    place = last
-                    problem = problem or "it names no location: write one into each line."
+                location, last = values.get("location", ""), location
+                if columns.guesses_locations and last and not location:
+                    location = last
+                    problem = problem or "the location is missing; enter a location in every line"
             if self.sheet in self.locations and "location" in self.wanted.all:
                 values.setdefault("location", self.sheet)
             if columns.system is not None:
@@ -254,32 +282,38 @@ class Table:
                 yield Row(row.line, values, problem)
 
     def _clean(self, values: dict[str, Any]) -> None:
-        """Take off what is around texts; what stands for no location is none."""
+        """Strip padding and wrappers from text values, and drop a placeholder location such as
+        `N/A`.
+        """
         for column, value in values.items():
             if type(value) is str and not (column == "location" and value in self.locations):
                 values[column] = clean(value, is_code=column not in ("name", "note", "reason"))
-        place = values.get("location")
-        if place is not None and is_nothing(place) and place not in self.locations:
+        location = values.get("location")
+        if location is not None and is_blank(location) and location not in self.locations:
             del values["location"]
 
-    def _look_at_unused(
-        self, columns: Columns, cells: Sequence[Any], elsewhere: frozenset[str]
+    def _check_unused(
+        self, columns: Columns, cells: Sequence[Any], other_locations: frozenset[str]
     ) -> None:
-        """They show how this file writes numbers. Raises InvalidRequest for one with locations."""
+        """Check the ignored columns for decimal separators.
+
+        Raises InvalidRequest if an ignored column contains a location name.
+        """
         for at in columns.unused:
             if type(cells[at]) is not str or not cells[at]:
                 continue
-            self.marks.note_price(cells[at])
-            if cells[at] in elsewhere and columns.system is None:
+            self.number_format.note_price(cells[at])
+            if cells[at] in other_locations and columns.system is None:
                 heading = self.headings[at]
                 raise InvalidRequest(
-                    f"{heading!r:.60} holds locations, such as {cells[at]!r}. Are they there? "
-                    f"Say columns={{{heading!r}: 'location'}} (--map {heading + '=location'!r}), "
-                    f"or {{{heading!r}: ''}} (--map {heading + '='!r}) to pass it over."
+                    f"column {heading!r:.60} contains location names, such as {cells[at]!r}. Use "
+                    f"it as the location with columns={{{heading!r}: 'location'}} (--map "
+                    f"{heading + '=location'!r}), or ignore it with columns={{{heading!r}: ''}} "
+                    f"(--map {heading + '='!r})."
                 )
 
     def find_columns(self, headings: Sequence[str]) -> Columns:
-        """Raises InvalidRequest."""
+        """Identify the columns from `headings`. Raises InvalidRequest if they are ambiguous."""
         given = self.options.columns if isinstance(self.options.columns, Mapping) else {}
         create = self.options.create is True
         return find_columns(headings, self.wanted, given, self.locations, create=create)
@@ -296,8 +330,8 @@ class Table:
             self.headings = [*dict.fromkeys([*self.headings, *headings])]
             if len(self.headings) > COLUMNS_MAX:
                 raise InvalidRequest(
-                    f"The objects have more than {COLUMNS_MAX:,} different keys: remove those that "
-                    "are not needed."
+                    f"the JSON objects have more than {COLUMNS_MAX:,} different keys; remove the "
+                    "keys that you do not need"
                 )
             if len(self._readers) == _READERS_MAX:
                 self._readers.clear()

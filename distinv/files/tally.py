@@ -1,4 +1,4 @@
-"""What became of the lines of a file: applied, left out, or nothing was asked."""
+"""Track which lines of a file were applied, rejected or ignored."""
 
 from __future__ import annotations
 
@@ -12,51 +12,51 @@ ERRORS_KEPT = 1_000
 
 class Tally:
     def __init__(self, *, keeps_problems: bool) -> None:
-        """`keeps_problems`: also of those lines that the report has no room for."""
+        """If `keeps_problems` is true, keep every error message, even beyond the report's limit."""
         self.keeps_problems = keeps_problems
-        self.refused: dict[int, str] = {}
-        """Lines that are left out, and why."""
-        self.idle: dict[int, str] = {}
-        """Lines that ask for nothing, and why."""
-        self.broken_orders: set[str] = set()
-        """Those of which a line cannot be read."""
+        self.rejected: dict[int, str] = {}
+        """Error messages of the rejected lines, by line number."""
+        self.ignored: dict[int, str] = {}
+        """Reasons why lines were ignored as having no effect, by line number."""
+        self.invalid_orders: set[str] = set()
+        """References of the orders that have an invalid line."""
         self.scans: dict[int, int] = {}
-        """For how many lines a row stands, when it is not one."""
+        """Number of file lines merged into a row, by the row's line number. The default is 1."""
         self.applied = 0
         self.replayed = 0
         self._errors: list[LineError] = []
 
-    def refuse(self, line: int, code: str, message: str) -> None:
-        if line not in self.refused:
-            self.idle.pop(line, None)
-            self.refused[line] = message if self.keeps_problems else ""
+    def reject(self, line: int, code: str, message: str) -> None:
+        if line not in self.rejected:
+            self.ignored.pop(line, None)
+            self.rejected[line] = message if self.keeps_problems else ""
             if len(self._errors) < ERRORS_KEPT:
                 self._errors.append(LineError(line, code, message))
 
-    def pass_over(self, line: int, reason: str) -> None:
-        """`reason` is told behind "lines "."""
-        if line not in self.refused:
-            self.idle[line] = reason
+    def ignore(self, line: int, reason: str) -> None:
+        """Mark a line as ignored. `reason` completes the phrase "ignored 3 lines …"."""
+        if line not in self.rejected:
+            self.ignored[line] = reason
 
-    def is_left_out(self, line: int) -> bool:
-        return line in self.refused or line in self.idle
+    def is_excluded(self, line: int) -> bool:
+        return line in self.rejected or line in self.ignored
 
     def count(self, lines: Collection[int]) -> int:
-        """Lines of the file, of which a row may stand for several."""
+        """Return the number of file lines that these rows represent, including merged lines."""
         return sum([self.scans.get(line, 1) for line in lines]) if self.scans else len(lines)
 
     @property
     def settled(self) -> int:
-        """How many lines nothing more will happen to."""
-        return self.applied + self.replayed + self.count(self.refused) + self.count(self.idle)
+        """Number of lines whose outcome is final."""
+        return self.applied + self.replayed + self.count(self.rejected) + self.count(self.ignored)
 
     @property
     def errors(self) -> tuple[LineError, ...]:
-        """The first thousand, in the order of the file."""
+        """The first `ERRORS_KEPT` errors found, sorted by line number."""
         return tuple(sorted(self._errors, key=lambda error: error.line))
 
     def notes(self) -> Iterator[str]:
-        """Why lines ask for nothing."""
-        for reason, many in Counter(self.idle.values()).items():
-            first = next(line for line, each in self.idle.items() if each == reason)
-            yield f"{many} {'line' if many == 1 else 'lines'} {reason}, such as line {first}"
+        """Yield one note for each reason why lines were ignored."""
+        for reason, count in Counter(self.ignored.values()).items():
+            first = next(line for line, each in self.ignored.items() if each == reason)
+            yield f"ignored {count} {'line' if count == 1 else 'lines'} {reason} (see line {first})"

@@ -1,4 +1,4 @@
-"""What a written quantity is in an item's smallest unit: never a thousand times too much."""
+"""Convert quantities to an item's smallest unit without confusing, say, kilograms and grams."""
 
 from __future__ import annotations
 
@@ -7,108 +7,120 @@ from collections.abc import Iterable, Mapping
 import msgspec
 
 from distinv.errors import InvalidQuantity
+from distinv.files.cell_formats import NumberFormat, ParsedNumber
 from distinv.files.import_rows import ImportRow
-from distinv.files.notation import Marks, Written
 from distinv.files.words import PACKS, PIECES
 from distinv.inventory.protocol.outcomes import ItemRow
 
 
 class Units:
-    """For the rows of one file. Items without decimals are counted in pieces, and seldom matter."""
+    """Converts the quantities in one file. Items without decimals rarely need any conversion."""
 
     def __init__(
         self,
-        marks: Marks,
+        number_format: NumberFormat,
         items: Mapping[str, ItemRow | None],
         in_units: bool | None,
         *,
         is_plain: bool,
     ) -> None:
-        """`in_units`: whether 25 of an item in kg is 25 kg; None: as the file shows.
+        """Set up the conversion for one file.
 
-        `is_plain`: its headings are distinv's own words, and so its numbers are smallest units.
+        `in_units` says whether 25 means 25 kg for an item measured in kg; None infers this from the
+        file. `is_plain` says that the file uses distinv's own headings, so that its numbers default
+        to smallest units.
         """
-        self._marks = marks
+        self._number_format = number_format
         self._items = items
-        self.weighed = {sku: item for sku, item in items.items() if item is not None and item.scale}
+        self.scaled_items = {
+            sku: item for sku, item in items.items() if item is not None and item.scale
+        }
         self.in_units = in_units
         self._is_plain = is_plain
         self.note = ""
-        """What to tell of what was taken for granted."""
+        """Note for the import report if a unit was assumed."""
 
-    def look(self, rows: Iterable[ImportRow]) -> None:
-        """Find out whether the numbers of weighed items are in units: some have a fraction then."""
-        if self.in_units is not None or not self.weighed:
+    def infer_unit(self, rows: Iterable[ImportRow]) -> None:
+        """Infer `in_units`, which is true if any item with decimals has a fractional quantity."""
+        if self.in_units is not None or not self.scaled_items:
             return
         for row in rows:
-            if row.written and row.sku in self.weighed:
+            if row.written and row.sku in self.scaled_items:
                 try:
-                    written = self._marks.read(row.written)
+                    written = self._number_format.read(row.written)
                 except InvalidQuantity:
                     continue
                 if not written.is_whole:
                     self.in_units = True
                     return
 
-    def settled(self, row: ImportRow) -> ImportRow:
-        """The row with its quantity in the item's smallest unit. Raises InvalidQuantity."""
-        item = self.weighed.get(row.sku)
+    def convert(self, row: ImportRow) -> ImportRow:
+        """Return the row with its quantity in the item's smallest unit. Raises InvalidQuantity."""
+        item = self.scaled_items.get(row.sku)
         if item is None and not row.written and not row.unit:
             return row
-        written = self._marks.read(row.written) if row.written else Written(row.quantity, 0)
+        written = (
+            self._number_format.read(row.written) if row.written else ParsedNumber(row.quantity, 0)
+        )
         if item is None:
             quantity = written.times(0)
             known = self._items.get(row.sku)
             unit = written.unit or row.unit
             if unit and not _counts_pieces(unit, known):
-                said = row.written or f"{row.quantity} {unit}"
+                stated = row.written or f"{row.quantity} {unit}"
                 raise InvalidQuantity(
-                    f"{said!r:.60}: how many of {row.sku!r} are that? Give their number; or, when "
-                    "the unit does not matter, pass its column over (--map 'HEADING=')."
+                    f"cannot convert {stated!r:.60} to a quantity of {row.sku!r}. Enter the number "
+                    "of individual units, or ignore the unit column with --map 'HEADING=' if it "
+                    "does not matter."
                 )
             if quantity is None:
                 raise InvalidQuantity(
-                    f"{row.written!r:.60} of {row.sku!r} is not a whole number, and the item has "
-                    "no decimals: its scale, which is fixed while there is stock."
+                    f"{row.written!r:.60} is not a whole number, but {row.sku!r} does not allow "
+                    "decimals. Enter a whole number, or change the item's scale while it has no "
+                    "stock."
                 )
         else:
-            quantity = self._weigh(row, written, item)
+            quantity = self._scale_quantity(row, written, item)
         return msgspec.structs.replace(row, quantity=quantity, written="")
 
-    def _weigh(self, row: ImportRow, written: Written, item: ItemRow) -> int:
-        said = written.unit or row.unit
+    def _scale_quantity(self, row: ImportRow, written: ParsedNumber, item: ItemRow) -> int:
+        stated = written.unit or row.unit
         in_units = self.in_units
-        if said and not _is_same(said, item.unit):
+        if stated and not _is_same(stated, item.unit):
             raise InvalidQuantity(
-                f"{row.sku!r} is kept in {item.unit!r}, and this is in {said!r:.60}: convert it."
+                f"{row.sku!r} is measured in {item.unit!r}, but this line uses {stated!r:.60}; "
+                "convert the quantity"
             )
-        if said:
+        if stated:
             in_units = True
         if in_units is None and written.digits:
             if not self._is_plain or written.places:
                 raise InvalidQuantity(
-                    f"{row.written or row.quantity} of {row.sku!r}: are these {item.unit}, or "
-                    f"thousandths and their like ({item.scale} decimals)? Say in_units=True "
-                    "(--in-units), or in_units=False (--no-in-units)."
+                    f"the quantity {row.written or row.quantity} of {row.sku!r} could be in "
+                    f"{item.unit} or in the item's smallest unit ({item.scale} decimal places); "
+                    f"use in_units=True (--in-units) for {item.unit}, or in_units=False "
+                    "(--no-in-units) for the smallest unit"
                 )
             self.note = (
-                f"quantities of weighed items are in their smallest unit: 1 of {row.sku!r} is "
-                f"{10**-item.scale:.{item.scale}f} {item.unit} (--in-units: 1 {item.unit})"
+                "quantities of items with decimals were read in the smallest unit, so 1 of "
+                f"{row.sku!r} is {10**-item.scale:.{item.scale}f} {item.unit}; use --in-units to "
+                f"read it as 1 {item.unit}"
             )
         quantity = written.times(item.scale if in_units else 0)
         if quantity is None:
             raise InvalidQuantity(
-                f"{row.written!r:.60} of {row.sku!r} has more decimals than the item: {item.scale}."
+                f"{row.written!r:.60} has too many decimal places for {row.sku!r}, which allows "
+                f"{item.scale}; round the quantity"
             )
         return quantity
 
 
 def _counts_pieces(unit: str, item: ItemRow | None) -> bool:
-    """Whether a quantity in this unit is a number of the item's own units."""
-    small = unit.casefold()
+    """Return whether a quantity in `unit` can be used for the item without conversion."""
+    folded = unit.casefold()
     if item is None:
-        return small not in PACKS
-    return _is_same(unit, item.unit) or (small in PIECES and item.unit.casefold() in PIECES)
+        return folded not in PACKS
+    return _is_same(unit, item.unit) or (folded in PIECES and item.unit.casefold() in PIECES)
 
 
 def _is_same(one: str, other: str) -> bool:

@@ -1,10 +1,10 @@
-"""Words that files hold, in the languages of their writers."""
+"""Words in several languages that are recognized in imported files."""
 
 from __future__ import annotations
 
 
 def words_of(text: str) -> frozenset[str]:
-    """Words with white space between them."""
+    """Split `text` at whitespace into a set of words."""
     return frozenset(text.split())
 
 
@@ -12,31 +12,32 @@ MONTHS = words_of(
     """jan janv feb févr fév mar mär mrz mars apr avr abr may mai mag jun juin giu jul juil lug aug
     août ago sep sept set oct okt ott nov dec dez déc dic gen ene"""
 )
-"""As spreadsheets shorten them."""
+"""Month names as spreadsheets abbreviate them."""
 
 YES = words_of("yes true ja wahr oui vrai si sí sì verdadero vero 1")
 NO = words_of("no false nein falsch non faux falso 0")
 
-WEIGHED = words_of(
+FRACTIONAL_UNITS = words_of(
     "kg kgs kilogram kilo g gr gram l lt ltr liter litre litro m meter metre metro lb lbs"
 )
-"""Units of which there may be a part."""
+"""Units in which fractional quantities are common."""
 
 CANCELLED = words_of("cancel storn annul anul avbr makul zrus geannul void")
+"""Prefixes of order statuses, without accents, that indicate a cancelled order."""
 UNDECIDED = words_of("refund failed draft quote offer angebot entwurf")
-"""How the status of an order begins, without accents, that was called off, or may not be a sale."""
+"""Prefixes of order statuses, without accents, that may or may not indicate a sale."""
 
 PIECES = words_of(
     """pcs pc piece pieces x ea each unit units count nos no c62 stk stck st stück stueck pièces
     pièce pce pz pza ud uds szt stuks styck ks db qty"""
 )
-"""Units that are none."""
+"""Units that simply mean "pieces"."""
 
 PACKS = words_of(
     """box boxes carton cartons ctn case cases pack packs pallet dozen doz pair pairs set bundle
     karton kartons kiste kisten palette paletten packung vpe dutzend paar boîte paquet caja"""
 )
-"""Units of which nobody can see how many pieces they are."""
+"""Packaging units that contain an unknown number of pieces."""
 
 TOTALS = frozenset(
     (

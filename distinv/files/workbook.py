@@ -1,4 +1,4 @@
-"""The sheets of a workbook as rows. A child process loads them: see `workbook_loader`."""
+"""Read the sheets of a workbook as rows, using `workbook_loader` in a child process."""
 
 from __future__ import annotations
 
@@ -21,14 +21,15 @@ from distinv.files.cells import CellRow, Rows
 
 
 def sheets(path: Path, wanted: str | None) -> dict[str, Rows]:
-    """Return the visible sheets by name, or only the `wanted` one.
+    """Return the visible sheets by name, or only the `wanted` sheet.
 
-    Raises InvalidRequest, ConfigError and StorageError.
+    Raises InvalidRequest for an unreadable workbook, ConfigError if the `excel` extra is missing,
+    and StorageError for an I/O error.
     """
     if find_spec("python_calamine") is None:
         raise ConfigError(
-            f"{str(path)!r} is a spreadsheet: pip install 'distinv[excel]', or save it as "
-            "CSV UTF-8."
+            f"{str(path)!r} is a spreadsheet; install support for it with pip install "
+            "'distinv[excel]', or save it as CSV UTF-8"
         )
     python = _interpreter()
     chunks: dict[str, list[bytes]] = {}
@@ -48,9 +49,9 @@ def sheets(path: Path, wanted: str | None) -> dict[str, Rows]:
                     chunks[name].append(value)
                 elif kind == "error":
                     what = f"sheet {name!r:.60} of" if name else "the spreadsheet"
-                    raise InvalidRequest(f"Cannot read {what} {str(path)!r}: {value}.")
+                    raise InvalidRequest(f"cannot read {what} {str(path)!r}: {value}.")
     except OSError as error:
-        raise StorageError(f"Cannot load {str(path)!r}: {error}.") from None
+        raise StorageError(f"cannot load {str(path)!r}: {error}") from None
     return {name: partial(_rows, each, is_export) for name, each in chunks.items()}
 
 
@@ -62,7 +63,9 @@ def _rows(chunks: Sequence[bytes], is_export: bool, heading: int, width: int) ->
 
 
 def _interpreter() -> str | None:
-    """Find Python. Under uWSGI and in frozen programs, `sys.executable` is another program."""
+    """Find a Python interpreter. Under uWSGI and in frozen programs, `sys.executable` is not
+    one.
+    """
     if getattr(sys, "frozen", False):
         return None
     if Path(sys.executable or "").name.lower().startswith(("python", "pypy")):
@@ -72,14 +75,16 @@ def _interpreter() -> str | None:
 
 
 def _load_in_child(python: str, file: IO[bytes], wanted: str | None) -> Iterator[loader.Record]:
-    """Raises OSError if the process cannot be started."""
+    """Run the loader in a child process and yield its records. Raises OSError if it cannot
+    start.
+    """
     # -S starts faster, and keeps `sitecustomize` from writing to the output.
     paths = [*map(str, sys.path), str(Path(__file__).parents[2])]
     sheet = None if wanted is None else str(wanted)[:1_000]
     program = (
         f"import sys; sys.path[:] = {paths!a}; from {loader.__name__} import main; main({sheet!a})"
     )
-    # The child limits its own CPU time. This timeout is for systems that cannot.
+    # The child limits its own CPU time. This timeout covers platforms where it cannot.
     timeout = 10 * loader.cpu_seconds(loader.unpacked_bytes_max(os.fstat(file.fileno()).st_size))
     try:
         child = subprocess.run(
@@ -98,4 +103,7 @@ def _load_in_child(python: str, file: IO[bytes], wanted: str | None) -> Iterator
         yield "error", loader.TOO_LARGE
     else:
         detail = child.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-        yield "error", f"its reader exited with status {child.returncode} {detail:.200}".strip()
+        yield (
+            "error",
+            f"the workbook reader exited with status {child.returncode} {detail:.200}".strip(),
+        )

@@ -1,8 +1,9 @@
-"""Load a workbook within limits on memory and time; the child process of `workbook`.
+"""Load a workbook within memory and time limits. `workbook` runs this module as a child process.
 
-calamine keeps a sheet as a dense rectangle, trusts the counts that a file declares, and aborts the
-process when an allocation fails. A few kilobytes of xlsx, xlsb, xls or ods can ask for terabytes,
-each format in its own ways. Limits enforced by the operating system cover all of them.
+calamine stores a sheet as a dense rectangle, trusts the counts that a file declares, and aborts the
+process when an allocation fails. A few kilobytes of xlsx, xlsb, xls or ods can demand terabytes of
+memory, in ways that differ by format. Limits enforced by the operating system cover all of these
+cases.
 """
 
 from __future__ import annotations
@@ -18,29 +19,32 @@ from typing import IO, Any, Literal, TypeAlias
 from zipfile import BadZipFile, ZipFile
 
 UNPACKED_BYTES_MAX = 1 << 30
-"""The largest export, a full sheet, unpacks to about a third of this."""
+"""Maximum unpacked size of a workbook. The largest export, a full sheet, needs about a third."""
 COMPRESSION_MAX = 200
-"""Real workbooks are compressed 5 to 50 times, zip bombs 1,000 times."""
+"""Maximum compression ratio. Real workbooks have a ratio of 5 to 50, zip bombs about 1,000."""
 SMALL_BYTES = 8 << 20
-"""Up to this unpacked size any compression is accepted."""
+"""Unpacked size up to which any compression ratio is accepted."""
 MEMORY_BYTES_MAX = 2 << 30
 SHEET_ROWS_MAX = 1 << 20
 SHEETS_MAX = 256
 EXPORTED_AT = datetime(2000, 1, 1)
-"""The modification time in every export. A spreadsheet program changes it when it saves."""
+"""The fixed modification time of every export. A spreadsheet program changes it when saving."""
 TOO_LARGE = (
-    "it is far larger than the size of the file suggests. Delete stray cells and repeated rows "
-    "below or beside the table (Ctrl+End finds the last cell), or save the table as CSV UTF-8"
+    "its content is far larger than the file size suggests. Delete stray cells and repeated "
+    "rows below or beside the table (Ctrl+End finds the last cell), or save the table as CSV "
+    "UTF-8"
 )
 
 _CELL_BYTES = 32
-"""calamine's memory for each cell of the rectangle, empty or not."""
+"""Memory that calamine uses for each cell of a sheet's rectangle, even if the cell is empty."""
 _CHUNK_ROWS = 1_000
 
 Record: TypeAlias = tuple[Literal["export", "sheet", "rows", "error", "end"], Any]
-"""`export`: distinv wrote the file. `sheet`: the name of the sheet that is loaded next. `rows`: a
-pickled list of its (line, cells). `error`: the reason why loading stopped. `end`: nothing
-is missing."""
+"""A (kind, value) message from the loader.
+
+`export` says that distinv wrote the file. `sheet` names the next sheet. `rows` carries a pickled
+list of (line, cells) pairs. `error` gives the reason why loading stopped. `end` marks success.
+"""
 
 
 class _Rejected(Exception):
@@ -52,7 +56,7 @@ def unpacked_bytes_max(file_bytes: int) -> int:
 
 
 def cpu_seconds(unpacked_bytes: int) -> int:
-    """Allow about ten times what an ordinary workbook needs."""
+    """Return the CPU time limit, which is about ten times what an ordinary workbook needs."""
     return 5 + (unpacked_bytes >> 20)
 
 
@@ -63,7 +67,10 @@ def _memory_bytes(unpacked_bytes: int) -> int:
 def load_untrusted(
     file: IO[bytes], wanted: str | None, restrict: Callable[[int], None] = lambda size: None
 ) -> Iterator[Record]:
-    """Yield the visible sheets, or the `wanted` one. `restrict` is given the size to allow for."""
+    """Yield the records for the visible sheets, or only for the `wanted` sheet.
+
+    `restrict` is called with the size of the workbook, so that it can set resource limits.
+    """
     try:
         yield from _load(file, wanted, restrict)
         yield "end", None
@@ -73,10 +80,10 @@ def load_untrusted(
         yield "error", str(error)
     except MemoryError:
         yield "error", TOO_LARGE
-    except BaseException as error:  # a Rust panic is not an Exception
+    except BaseException as error:  # A Rust panic is not an Exception.
         advice = (
-            "it is damaged, has a password, or has stray cells far from the table "
-            f"({error!s:.200}). Open it in a spreadsheet program, and save the table as CSV UTF-8"
+            "it is damaged, is password-protected, or has stray cells far from the table "
+            f"({error!s:.200}). Open it in a spreadsheet program and save the table as CSV UTF-8"
         )
         yield "error", advice
 
@@ -93,22 +100,22 @@ def _load(file: IO[bytes], wanted: str | None, restrict: Callable[[int], None]) 
             f"it unpacks to {size:,} bytes, and the limit for a file of its size is "
             f"{unpacked_bytes_max(file_bytes):,}. Save the table as CSV UTF-8"
         )
-    restrict(size)  # an archive that understates its size runs into these limits
+    restrict(size)  # An archive that understates its size runs into these limits.
     if is_export:
         yield "export", None
     file.seek(0)
     book = CalamineWorkbook.from_filelike(file)
     if wanted is not None and wanted not in book.sheet_names:
         names = ", ".join(map(repr, book.sheet_names))
-        raise _Rejected(f"it has no sheet {wanted!r:.60}: there are {names:.500}")
+        raise _Rejected(f"it has no sheet {wanted!r:.60}; its sheets are {names:.500}")
     visible = [
         each.name
         for each in book.sheets_metadata
         if each.visible == SheetVisibleEnum.Visible and each.typ == SheetTypeEnum.WorkSheet
     ]
     if wanted is None and len(visible) > SHEETS_MAX:
-        raise _Rejected(f"it has more than {SHEETS_MAX} sheets. Name one with sheet= (--sheet)")
-    output_bytes = (2 << 20) + 4 * size  # ods can repeat one row a million times
+        raise _Rejected(f"it has more than {SHEETS_MAX} sheets; choose one with sheet= (--sheet)")
+    output_bytes = (2 << 20) + 4 * size  # An ods file can repeat one row a million times.
     for name in dict.fromkeys(visible) if wanted is None else [wanted]:
         yield "sheet", name
         for chunk in _chunks(book.get_sheet_by_name(name), _memory_bytes(size) // _CELL_BYTES):
@@ -122,7 +129,7 @@ def _inspect_archive(file: IO[bytes]) -> tuple[int, bool]:
     """Return the declared unpacked size, and whether the file is an unchanged export."""
     try:
         archive = ZipFile(file)
-    except BadZipFile:  # xls is not compressed
+    except BadZipFile:  # The xls format is not compressed.
         return 0, False
     properties = b""
     with archive:
@@ -140,7 +147,7 @@ def _chunks(sheet: Any, cells_max: int) -> Iterator[bytes]:
         raise _Rejected(TOO_LARGE)
     rows = (each for each in enumerate(sheet.iter_rows(), 1) if each[1].count("") < len(each[1]))
     while True:
-        texts: dict[str, str] = {}  # pickle stores identical strings once
+        texts: dict[str, str] = {}  # Pickle stores a shared string only once.
         chunk = [
             (line, [texts.setdefault(v, v) if type(v) is str else _cell(v) for v in row])
             for line, row in islice(rows, _CHUNK_ROWS)
@@ -152,7 +159,7 @@ def _chunks(sheet: Any, cells_max: int) -> Iterator[bytes]:
 
 def _cell(value: Any) -> Any:
     if type(value) is float and value.is_integer():
-        return int(value)  # a spreadsheet knows no other numbers
+        return int(value)  # Spreadsheets store all numbers as floats.
     if isinstance(value, datetime) and (value.hour or value.minute):
         return value.isoformat(" ")
     return value.strftime("%Y-%m-%d") if isinstance(value, date) else value
@@ -168,7 +175,7 @@ def main(wanted: str | None) -> None:
         records = load_untrusted(sys.stdin.buffer, wanted, _resource_limiter())
     for record in records:
         pickle.dump(record, sys.stdout.buffer)
-        sys.stdout.buffer.flush()  # after an abort, the parent can still name the sheet
+        sys.stdout.buffer.flush()  # This lets the parent name the sheet after an abort.
 
 
 def _resource_limiter() -> Callable[[int], None]:
@@ -184,7 +191,7 @@ def _resource_limiter() -> Callable[[int], None]:
         limits = used_bytes + _memory_bytes(size), cpu_seconds(size), 0
         for kind, limit, (soft, hard) in zip(kinds, limits, inherited):
             allowed = limit if soft == resource.RLIM_INFINITY else min(limit, soft)
-            with suppress(ValueError, OSError):  # macOS rejects a limit on the address space
+            with suppress(ValueError, OSError):  # macOS rejects address space limits.
                 resource.setrlimit(kind, (allowed, hard))
 
     return restrict

@@ -1,4 +1,4 @@
-"""Writing files of rows: whole or not at all, and so that every text stays text."""
+"""Write tabular files atomically, in a form that stops spreadsheets from reinterpreting text."""
 
 from __future__ import annotations
 
@@ -19,14 +19,16 @@ from distinv.files.workbook_loader import EXPORTED_AT
 WrittenFormat: TypeAlias = Literal["csv", "jsonl", "xlsx"]
 
 EXACT_IN_A_CELL = 10**15
-"""Spreadsheets keep fifteen digits of a number."""
+"""Smallest integer that a spreadsheet may round, since it keeps only 15 significant digits."""
 _SHEET_ROWS_MAX = 1_048_575
 _CELL_CHARS_MAX = 32_767
-"""The length of a spreadsheet cell, in UTF-16 code units."""
+"""Maximum length of a spreadsheet cell, in UTF-16 code units."""
 _ESCAPE = r"_x[0-9A-Fa-f]{4}|[\x00-\x08\x0b-\x1f\ufffe\uffff]"
 _MISENCODED = re.compile(rf"_x[0-9A-Fa-f]{{4}}(?:{_ESCAPE})")
-"""xlsx stores control characters as `_x000D_`. xlsxwriter misencodes overlapping escapes, and every
-escape in rich text."""
+"""Matches overlapping xlsx escapes such as `_x000D_`, which xlsxwriter encodes incorrectly.
+
+xlsxwriter also mishandles every escape in rich text.
+"""
 _SMALL = re.compile(r"0|[1-9]\d{0,8}")
 _MONTHS = frozenset(month[:3] for month in MONTHS)
 _WORD = re.compile(r"[^\W\d_]+")
@@ -41,16 +43,16 @@ class Numeral(str):
 
 
 def as_text(text: str) -> str:
-    """A text as a cell that stays this text in a spreadsheet: `="00417"`, if it would not else.
+    """Wrap `text` as in `="00417"` if a spreadsheet would otherwise reinterpret it.
 
-    A spreadsheet takes what it can for a formula, a number, a date or a truth value.
+    Spreadsheets convert anything that resembles a formula, number, date or boolean.
     """
     if not text or _SMALL.fullmatch(text):
         return text
-    small = text.casefold()
-    is_odd = small in YES | NO or (
+    folded = text.casefold()
+    is_odd = folded in YES | NO or (
         any(char.isdigit() for char in text)
-        and all(word in ("e", "am", "pm") or word[:3] in _MONTHS for word in _WORD.findall(small))
+        and all(word in ("e", "am", "pm") or word[:3] in _MONTHS for word in _WORD.findall(folded))
     )
     if is_odd or text[0] in "=+-@'" or text != text.strip():
         return '="' + text.replace('"', '""') + '"'
@@ -59,12 +61,12 @@ def as_text(text: str) -> str:
 
 @contextmanager
 def replacing(path: Path) -> Iterator[Path]:
-    """Yield a temporary name, and move that file to `path` unless the block raises.
+    """Yield a temporary path, and rename that file to `path` unless the block raises an exception.
 
-    Raises OSError.
+    Raises OSError on failure.
     """
     if path.exists() and not path.is_file():
-        raise OSError(0, "it is not a regular file")  # renaming would replace a device or a pipe
+        raise OSError(0, "it is not a regular file")  # Renaming would replace a device or pipe.
     # The name is unique, so that concurrent writers cannot mix their rows in one file.
     part = path.with_name(f".distinv-{token_hex(8)}.part")
     try:
@@ -83,17 +85,18 @@ def write_rows(
     rows: Iterable[Sequence[Any]],
     *,
     separator: str = ",",
-    mark: bool = False,
+    bom: bool = False,
 ) -> int:
-    """Write the rows and return their number. The same rows always make the same bytes.
+    """Write the rows and return their number. The same rows always produce the same bytes.
 
-    `mark`: with a byte-order mark, by which spreadsheets know UTF-8. Raises OSError, and
-    InvalidRequest for rows that the format cannot hold. Use `replacing` to leave no partial file.
+    `bom` adds a byte-order mark, which spreadsheets need to recognize UTF-8. Raises OSError if
+    writing fails, or InvalidRequest if the format cannot hold the rows. Use `replacing` to avoid
+    leaving a partial file.
     """
     if format == "xlsx":
         return _write_workbook(path, columns, rows)
-    encoding = "utf-8-sig" if mark else "utf-8"
-    # Only refused JSON lines can contain lone surrogates; stored text never does.
+    encoding = "utf-8-sig" if bom else "utf-8"
+    # Only rejected JSON lines can contain lone surrogates. Stored text never does.
     with path.open("w", encoding=encoding, errors="backslashreplace", newline="") as file:
         return _write(file, format, columns, rows, separator)
 
@@ -101,7 +104,7 @@ def write_rows(
 def spreadsheet_rows(
     columns: Sequence[str], rows: Iterable[Sequence[Any]], *, is_csv: bool
 ) -> Iterator[list[Any]]:
-    """Convert rows, each starting with its sku, to cells that a spreadsheet keeps unchanged.
+    """Convert rows, each starting with its SKU, to cells that a spreadsheet keeps unchanged.
 
     Raises InvalidRequest for a value that no cell can hold.
     """
@@ -110,14 +113,14 @@ def spreadsheet_rows(
         for column, cell in zip(columns, cells):
             if isinstance(cell, str) and (problem := _cell_problem(cell, is_csv=is_csv)):
                 raise InvalidRequest(
-                    f"Cannot export the {column} of {row[0]!r} for a spreadsheet: {problem}. "
+                    f"cannot export the {column} of {row[0]!r} for a spreadsheet: {problem}. "
                     "Export plain csv or jsonl instead."
                 )
         yield cells
 
 
 def _spreadsheet_cell(value: Any, *, is_csv: bool) -> Any:
-    if isinstance(value, dict):  # \u escapes would make the text up to six times as long
+    if isinstance(value, dict):  # ASCII escapes would make the text up to six times as long.
         return json.dumps(value, sort_keys=True, ensure_ascii=False)
     if isinstance(value, int) and value >= EXACT_IN_A_CELL:
         value = str(value)
@@ -128,14 +131,14 @@ def _spreadsheet_cell(value: Any, *, is_csv: bool) -> Any:
 
 def _cell_problem(text: str, *, is_csv: bool) -> str:
     if len(text.encode("utf-16-le")) > 2 * _CELL_CHARS_MAX:
-        return f"the text exceeds the {_CELL_CHARS_MAX:,} characters of a cell"
+        return f"the text exceeds the limit of {_CELL_CHARS_MAX:,} characters per cell"
     if not is_csv and (_MISENCODED.search(text) or (_is_xml(text) and re.search(_ESCAPE, text))):
         return "xlsx would alter its control characters or _xHHHH_ sequences"
     return ""
 
 
 def _is_xml(text: str) -> bool:
-    """Whether `write_string` would take the text for the XML of rich text."""
+    """Return whether `write_string` would mistake the text for rich-text XML."""
     return text.startswith("<r>") and text.endswith("</r>")
 
 
@@ -147,7 +150,7 @@ def _write(
     separator: str,
 ) -> int:
     count = 0
-    # Text is quoted whatever it holds: a lone carriage return would end a row for some readers.
+    # All text is quoted, because some readers would end a row at a bare carriage return.
     table = csv.writer(file, delimiter=separator, lineterminator="\n", quoting=csv.QUOTE_NONNUMERIC)
     if format == "csv":
         table.writerow(columns)
@@ -162,16 +165,18 @@ def _write(
 
 
 def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[Any]]) -> int:
-    """Raises InvalidRequest and OSError."""
+    """Write the rows as an xlsx workbook and return their number."""
     try:
         import xlsxwriter  # type: ignore[import-untyped,unused-ignore]
     except ImportError:
-        raise InvalidRequest("To write xlsx: pip install 'distinv[excel]'. Or take csv.") from None
+        raise InvalidRequest(
+            "writing xlsx requires pip install 'distinv[excel]'; install it, or export as csv"
+        ) from None
     count = 0
     options = {"constant_memory": True, "use_zip64": True}
     try:
         with path.open("wb") as file, xlsxwriter.Workbook(file, options) as book:
-            book.set_properties({"created": EXPORTED_AT})  # equal rows, equal bytes
+            book.set_properties({"created": EXPORTED_AT})  # This keeps the output reproducible.
             sheet, text = book.add_worksheet(), book.add_format({"num_format": "@"})
             sheet.set_column(0, 1, 30)
             sheet.freeze_panes(1, 0)
@@ -179,7 +184,8 @@ def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[
             for count, row in enumerate(rows, 1):
                 if count > _SHEET_ROWS_MAX:
                     raise InvalidRequest(
-                        f"The export exceeds the {_SHEET_ROWS_MAX:,} rows of a sheet: use csv."
+                        f"the export exceeds the limit of {_SHEET_ROWS_MAX:,} rows per sheet; "
+                        "export as csv instead"
                     )
                 for column, value in enumerate(map(_cell, row)):
                     if value in (None, ""):
@@ -190,9 +196,10 @@ def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[
                         status = sheet.write_rich_string(count, column, "<", "r", value[2:], text)
                     else:
                         status = sheet.write_string(count, column, value, text)
-                    if status:  # xlsxwriter truncates or skips a cell instead of raising
+                    if status:  # xlsxwriter truncates or skips a cell instead of raising.
                         raise InvalidRequest(
-                            f"The {columns[column]} of {row[0]!r} does not fit a cell: use csv."
+                            f"the {columns[column]} of {row[0]!r} does not fit in a cell; export "
+                            "as csv instead"
                         )
     except xlsxwriter.exceptions.FileCreateError as error:
         raise error.args[0] from None
@@ -200,5 +207,5 @@ def _write_workbook(path: Path, columns: Sequence[str], rows: Iterable[Sequence[
 
 
 def _cell(value: Any) -> Any:
-    """A value as CSV has it, and `import` reads it."""
+    """Encode booleans and dicts as JSON, which is how an import expects them in a cell."""
     return json.dumps(value, sort_keys=True) if isinstance(value, bool | dict) else value

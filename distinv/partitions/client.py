@@ -241,7 +241,7 @@ class PartitionedBackend(Backend):
             for client in self._clients:
                 await read_into(export, client)
             await self._check_all()
-            export.leave_out(routing.LAYOUT_SKU)
+            export.exclude(routing.LAYOUT_SKU)
             return await self.run_blocking(lambda: export.write(NO_SEQ))
 
     # --- commands -----------------------------------------------------------------------------

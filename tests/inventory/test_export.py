@@ -1,4 +1,4 @@
-"""Exports: one moment of an inventory that goes on, and the same bytes wherever it is equal."""
+"""Exports are consistent snapshots of a live inventory, and equal inventories give equal bytes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from distinv.errors import InvalidRequest, StorageError
 from distinv.files import writing
 
 
-def test_the_file_holds_what_is_on_hand(shop: CheckedStore, tmp_path: Path) -> None:
+def test_export_writes_on_hand_levels_and_summary(shop: CheckedStore, tmp_path: Path) -> None:
     shop.transfer({"A": 3}, "main", "back")
     shop.reserve({"A": 1})
     path = tmp_path / "stock.csv"
@@ -26,13 +26,13 @@ def test_the_file_holds_what_is_on_hand(shop: CheckedStore, tmp_path: Path) -> N
     )
     digest = shop.digest()
     assert (report.rows, report.seq, report.digest) == (3, digest.seq, digest.value)
-    beside = json.loads((tmp_path / "stock.csv.json").read_text())
-    assert beside == {"what": "levels", "rows": 3, "seq": digest.seq, "digest": digest.value}
+    summary = json.loads((tmp_path / "stock.csv.json").read_text())
+    assert summary == {"what": "levels", "rows": 3, "seq": digest.seq, "digest": digest.value}
     assert sorted(each.name for each in tmp_path.iterdir()) == ["stock.csv", "stock.csv.json"]
 
 
 @pytest.mark.parametrize("format", ["csv", "jsonl"])
-def test_there_and_back_is_the_same_byte_for_byte(tmp_path: Path, format: Any) -> None:
+def test_export_import_round_trip_is_byte_identical(tmp_path: Path, format: Any) -> None:
     one, two = CheckedStore(), CheckedStore()
     one.put_item("ä,b", name='say "yes"', attributes={"b": 1, "a": None}, unit="kg", scale=3)
     one.put_item("#1\r", discontinued=True)
@@ -43,16 +43,18 @@ def test_there_and_back_is_the_same_byte_for_byte(tmp_path: Path, format: Any) -
     one.set_on_hand("=1+1\n", 2**62, force=True)
     for what, kind in (("items", "items"), ("levels", "set")):
         first, second = (tmp_path / f"{number}.{what}" for number in (1, 2))
-        told = one.export(first, what=what, format=format)  # type: ignore[arg-type]
+        exported = one.export(first, what=what, format=format)  # type: ignore[arg-type]
         report = two.import_file(first, kind=kind, format=format)  # type: ignore[arg-type]
-        assert (report.applied, report.errors) == (told.rows, ())
+        assert (report.applied, report.errors) == (exported.rows, ())
         two.export(second, what=what, format=format)  # type: ignore[arg-type]
         assert second.read_bytes() == first.read_bytes()
     assert two.digest().value == one.digest().value
 
 
 class Trading(InventoryStore):
-    """Somebody sells, receives and tidies up between any two pages that are read."""
+    """A store that runs `trades` after each query, to simulate writes between the pages of an
+    export.
+    """
 
     trades: Callable[[int], None] | None = None
     pages = 0
@@ -67,7 +69,7 @@ class Trading(InventoryStore):
         return value
 
 
-def test_it_is_one_moment_though_others_go_on(
+def test_export_is_consistent_during_concurrent_writes(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("distinv.files.exchange.PAGE_ROWS", 2)
@@ -79,7 +81,7 @@ def test_it_is_one_moment_though_others_go_on(
         store.receive(dict.fromkeys(skus, 100))
 
         def trade(page: int) -> None:
-            if page > 9:  # the export follows what happens only as far as its last page
+            if page > 9:  # The export replays changes only up to its last page.
                 return
             store.ship({skus[0]: 1, skus[8]: 1})
             empty = skus[1 + page % 3]
@@ -100,8 +102,8 @@ def test_it_is_one_moment_though_others_go_on(
         assert path.read_text().splitlines()[1:] == expected
 
 
-def test_what_cannot_be_written_leaves_what_was_there(shop: CheckedStore, tmp_path: Path) -> None:
-    with pytest.raises(StorageError, match="Cannot write"):
+def test_failed_export_leaves_no_files(shop: CheckedStore, tmp_path: Path) -> None:
+    with pytest.raises(StorageError, match="cannot write"):
         shop.export(tmp_path / "nowhere" / "stock.csv")
     with pytest.raises(InvalidRequest, match="levels or items"):
         shop.export(tmp_path / "x", what="prices")  # type: ignore[arg-type]
@@ -111,13 +113,13 @@ def test_what_cannot_be_written_leaves_what_was_there(shop: CheckedStore, tmp_pa
 
 
 @pytest.mark.parametrize("path", ["", ".", "/"])
-def test_a_path_that_names_no_file(shop: CheckedStore, path: str) -> None:
-    with pytest.raises(InvalidRequest, match="names no file"):
+def test_export_rejects_path_without_file_name(shop: CheckedStore, path: str) -> None:
+    with pytest.raises(InvalidRequest, match="must include a file name"):
         shop.export(path)
 
 
 @pytest.mark.parametrize("grams", [1_125, 25_000])
-def test_a_workbook_keeps_text_as_text_and_is_read_back(tmp_path: Path, grams: int) -> None:
+def test_xlsx_export_keeps_text_and_can_be_imported(tmp_path: Path, grams: int) -> None:
     codes = ["00417", "1E5", "<r>&</r>", "=1+1", "MAR-12"]
     with InventoryStore() as old, InventoryStore() as new:
         for sku in codes:
@@ -132,7 +134,7 @@ def test_a_workbook_keeps_text_as_text_and_is_read_back(tmp_path: Path, grams: i
         assert new.import_file(tmp_path / "items.xlsx", kind="items").errors == ()
         assert new.import_file(tmp_path / "stock.xlsx", kind="set").errors == ()
         assert new.digest().value == report.digest
-        with pytest.raises(StorageError, match="Cannot write"):
+        with pytest.raises(StorageError, match="cannot write"):
             old.export(tmp_path / "nowhere" / "stock.xlsx", format="xlsx")
 
 
@@ -156,12 +158,12 @@ def test_export_keeps_long_non_ascii_attributes(tmp_path: Path, options: Any) ->
 
 
 @FOR_SPREADSHEETS
-def test_export_rejects_text_longer_than_a_cell_and_keeps_the_old_files(
+def test_export_rejects_oversized_cell_and_keeps_old_files(
     shop: CheckedStore, tmp_path: Path, options: Any
 ) -> None:
     shop.export(tmp_path / "items", what="items", **options)
     before = {path: path.read_bytes() for path in tmp_path.iterdir()}
-    shop.put_item("B", attributes={"raw": "\x01" * 6_000})  # six characters each in JSON
+    shop.put_item("B", attributes={"raw": "\x01" * 6_000})  # Each is six characters in JSON.
     with pytest.raises(InvalidRequest, match=r"attributes of 'B'.*32,767 characters"):
         shop.export(tmp_path / "items", what="items", **options)
     assert {path: path.read_bytes() for path in tmp_path.iterdir()} == before
@@ -180,18 +182,18 @@ def test_export_rejects_more_rows_than_a_sheet_holds(
     shop: CheckedStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(writing, "_SHEET_ROWS_MAX", 1)
-    with pytest.raises(InvalidRequest, match="rows of a sheet"):
+    with pytest.raises(InvalidRequest, match="rows per sheet"):
         shop.export(tmp_path / "stock.xlsx", format="xlsx")
     assert list(tmp_path.iterdir()) == []
 
 
 def test_write_rows_checks_the_status_of_xlsxwriter(tmp_path: Path) -> None:
-    with pytest.raises(InvalidRequest, match="The note of 'A' does not fit a cell"):
+    with pytest.raises(InvalidRequest, match="the note of 'A' does not fit in a cell"):
         writing.write_rows(tmp_path / "t.xlsx", "xlsx", ("sku", "note"), [("A", "x" * 40_000)])
 
 
 @FOR_SPREADSHEETS
-def test_export_keeps_every_digit_and_the_magnitude(tmp_path: Path, options: Any) -> None:
+def test_export_keeps_every_digit_of_large_quantities(tmp_path: Path, options: Any) -> None:
     path = tmp_path / "stock"
     levels = {"A": ("each", 0, 2**62 + 1), "B": ("kg", 3, 10**16 + 1)}
     with InventoryStore() as store:
@@ -199,14 +201,14 @@ def test_export_keeps_every_digit_and_the_magnitude(tmp_path: Path, options: Any
             store.put_item(sku, unit=unit, scale=scale)
             store.set_on_hand(sku, on_hand, force=True)
         store.export(path, **options)
-        if "for_excel" in options:  # a spreadsheet would round a bare number to 15 digits
+        if "for_excel" in options:  # A spreadsheet would round a bare number to 15 digits.
             assert '"=""4611686018427387905"""' in path.read_text("utf-8")
             assert '"=""10000000000000.0010"""' in path.read_text("utf-8")
         report = store.import_file(path, kind="set", dry_run=True)
         assert (report.errors, report.largest_changes) == ((), ())
 
 
-def test_export_uses_the_scale_of_the_exported_moment(tmp_path: Path) -> None:
+def test_export_uses_item_scale_as_of_the_exported_seq(tmp_path: Path) -> None:
     with Trading() as store:
         intercept(store, "ask", store.ask)
         store.put_item("FLOUR", unit="kg", scale=3)
@@ -250,7 +252,7 @@ def test_concurrent_exports_to_one_path_do_not_mix(
     assert path.read_text() == '"sku","location","on_hand"\n"A","main",10\n"B","main",5\n'
 
 
-def test_an_exported_workbook_is_imported_literally(tmp_path: Path) -> None:
+def test_exported_workbook_is_imported_literally(tmp_path: Path) -> None:
     texts = [" A", "A", "a", "'1", '="7"', "N/A", "two\nlines "]
     with InventoryStore() as old, InventoryStore() as new:
         for number, text in enumerate(texts, 1):

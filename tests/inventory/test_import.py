@@ -1,4 +1,4 @@
-"""Importing files: every line once, whatever happens, and every wrong line by its number."""
+"""Imports apply each line exactly once despite failures, and report errors by line number."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ Write = Callable[[str], Path]
 
 @pytest.fixture
 def write(tmp_path: Path) -> Write:
-    """Write a file of these lines, and say where."""
+    """Return a function that writes text to a CSV file and returns its path."""
 
     def write(text: str) -> Path:
         path = tmp_path / "rows.csv"
@@ -32,11 +32,11 @@ def write(tmp_path: Path) -> Write:
 
 @pytest.fixture
 def small_batches(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Two rows to a command."""
+    """Limit each batch to two rows."""
     monkeypatch.setattr(importing, "BATCH_ROWS", 2)
 
 
-def wrong(report: ImportReport) -> dict[int, str]:
+def error_codes(report: ImportReport) -> dict[int, str]:
     return {error.line: error.code for error in report.errors}
 
 
@@ -44,10 +44,10 @@ def on_hand(store: CheckedStore, *skus: str) -> list[int]:
     return [level.on_hand for level in store.levels(skus)]
 
 
-# --- what the kinds do ----------------------------------------------------------------------------
+# --- kinds of import ------------------------------------------------------------------------------
 
 
-def test_items(store: CheckedStore, write: Write) -> None:
+def test_items_import_sets_all_fields(store: CheckedStore, write: Write) -> None:
     path = write(
         "sku,name,unit,scale,discontinued,attributes\n"
         'FLOUR,"Flour, white",kg,3,,"{""organic"": true}"\n'
@@ -61,7 +61,7 @@ def test_items(store: CheckedStore, write: Write) -> None:
     assert (mug.unit, mug.discontinued) == ("each", True)
 
 
-def test_received_and_corrected(shop: CheckedStore, write: Write) -> None:
+def test_receive_and_adjust_imports_change_levels(shop: CheckedStore, write: Write) -> None:
     path = write(
         "sku,quantity,location,reference,reason\nA,3,,PO-7,\nA,2,back,PO-7,\nB,1,,PO-8,returned\n"
     )
@@ -74,7 +74,7 @@ def test_received_and_corrected(shop: CheckedStore, write: Write) -> None:
     assert on_hand(shop, "A", "B") == [0, 7]
 
 
-def test_set_brings_its_items_and_locations(shop: CheckedStore, write: Write) -> None:
+def test_set_import_creates_items_and_locations(shop: CheckedStore, write: Write) -> None:
     path = write("sku,location,on_hand\nA,main,1\nNEW,main,4\nNEW,attic,5\n")
     assert shop.import_file(path, kind="set").applied == 3
     assert on_hand(shop, "A", "B", "NEW") == [1, 5, 4]
@@ -87,7 +87,7 @@ def test_orders_are_all_or_nothing(shop: CheckedStore, write: Write) -> None:
     )
     report = shop.import_file(path, kind="orders", on_error="skip")
     assert (report.applied, report.refused) == (3, 4)
-    assert wrong(report) == {
+    assert error_codes(report) == {
         4: "insufficient_stock",
         5: "insufficient_stock",
         6: "insufficient_stock",
@@ -98,20 +98,20 @@ def test_orders_are_all_or_nothing(shop: CheckedStore, write: Write) -> None:
 
 
 @pytest.mark.parametrize("lost", ["GONE,1,", "A,1000,"])
-def test_every_line_of_an_order_that_cannot_be_met_is_named(
+def test_every_line_of_a_rejected_order_is_reported(
     shop: CheckedStore, write: Write, lost: str
 ) -> None:
     path = write(f"reference,sku,quantity,note\n1,A,1,\n2,A,1,\n2,B,1,a gift\n2,{lost}\n3,B,1,\n")
     report = shop.import_file(path, kind="orders", on_error="skip")
     assert (report.lines, report.applied, report.refused) == (5, 2, 3)
-    assert list(wrong(report)) == [3, 4, 5]
+    assert list(error_codes(report)) == [3, 4, 5]
 
 
-# --- once -----------------------------------------------------------------------------------------
+# --- exactly once ---------------------------------------------------------------------------------
 
 
 @pytest.mark.usefixtures("small_batches")
-def test_the_same_file_again_changes_nothing(shop: CheckedStore, write: Write) -> None:
+def test_importing_the_same_file_again_changes_nothing(shop: CheckedStore, write: Write) -> None:
     path = write("sku,quantity\n" + "A,1\nB,1\nC,1\n" * 3)
     first = shop.import_file(path, kind="receive")
     again = shop.import_file(path, kind="receive")
@@ -123,15 +123,15 @@ def test_the_same_file_again_changes_nothing(shop: CheckedStore, write: Write) -
 
 
 class Killed(BaseException):
-    """What a process that is killed does not even see."""
+    """Simulates a killed process by bypassing `except Exception` handlers."""
 
 
 @pytest.mark.usefixtures("small_batches")
 @pytest.mark.parametrize("lives", range(5))
-def test_one_that_is_killed_is_run_again_whole(lives: int, write: Write) -> None:
-    """After so many commands the process is gone; the last one took effect all the same."""
+def test_killed_import_completes_on_rerun(lives: int, write: Write) -> None:
+    """The process dies after `lives` commands, but the command in flight still takes effect."""
 
-    class Mortal(CheckedStore):
+    class DyingStore(CheckedStore):
         left = lives
 
         def begin(self, begin: Any, call: Call[Any], timeout: float | None) -> Any:
@@ -141,7 +141,7 @@ def test_one_that_is_killed_is_run_again_whole(lives: int, write: Write) -> None
             self.left -= 1
             return begun
 
-    with Mortal() as store:
+    with DyingStore() as store:
         intercept(store, "begin", store.begin)
         store.left = 10
         store.put_item("A")
@@ -157,8 +157,8 @@ def test_one_that_is_killed_is_run_again_whole(lives: int, write: Write) -> None
 
 
 @pytest.mark.usefixtures("small_batches")
-def test_outages_are_outlasted(write: Write) -> None:
-    class Shaky(CheckedStore):
+def test_import_retries_while_cluster_is_unavailable(write: Write) -> None:
+    class FlakyStore(CheckedStore):
         calls = 0
 
         def end(self, end: Any, begun: Any) -> Any:
@@ -168,7 +168,7 @@ def test_outages_are_outlasted(write: Write) -> None:
                 raise Unavailable
             return value
 
-    with Shaky() as store:
+    with FlakyStore() as store:
         intercept(store, "end", store.end)
         store.calls = 1
         store.put_item("A")
@@ -178,31 +178,35 @@ def test_outages_are_outlasted(write: Write) -> None:
 
 
 @pytest.mark.usefixtures("small_batches")
-def test_what_was_left_out_stays_left_out(shop: CheckedStore, write: Write) -> None:
-    """The batch is settled: to send its rest under the same key would apply the others twice."""
+def test_skipped_line_stays_skipped_on_rerun(shop: CheckedStore, write: Write) -> None:
+    """The batch is complete, and resending it with the skipped row would apply the other rows
+    twice.
+    """
     path = write("sku,quantity\nA,1\nnew,1\nB,1\nC,1\n")
     report = shop.import_file(path, kind="receive", on_error="skip")
-    assert (report.applied, wrong(report)) == (3, {3: "unknown_item"})
+    assert (report.applied, error_codes(report)) == (3, {3: "unknown_item"})
     shop.put_item("new")
     again = shop.import_file(path, kind="receive", on_error="skip")
-    assert (again.applied, again.replayed, list(wrong(again))) == (0, 3, [3])
-    assert "left out in an earlier run" in again.errors[0].message
+    assert (again.applied, again.replayed, list(error_codes(again))) == (0, 3, [3])
+    assert "skipped in an earlier run" in again.errors[0].message
     assert on_hand(shop, "A", "B", "C", "new") == [11, 6, 1, 0]
 
 
 @pytest.mark.usefixtures("small_batches")
-def test_another_file_under_the_same_id_is_noticed(shop: CheckedStore, write: Write) -> None:
+def test_import_id_reused_for_another_file_is_rejected(shop: CheckedStore, write: Write) -> None:
     shop.import_file(write("sku,quantity\nA,1\nB,1\n"), kind="receive", import_id="night")
     report = shop.import_file(write("sku,quantity\nA,2\nB,1\n"), kind="receive", import_id="night")
-    assert wrong(report) == dict.fromkeys((2, 3), "idempotency_key_reused")
+    assert error_codes(report) == dict.fromkeys((2, 3), "idempotency_key_reused")
     assert on_hand(shop, "A", "B") == [11, 6]
 
 
-def test_a_corrected_file_under_the_same_id_is_noticed(shop: CheckedStore, write: Write) -> None:
-    """Names and documents count as well as quantities: it was reported as known, and lost."""
+def test_import_id_reused_for_a_corrected_file_is_rejected(
+    shop: CheckedStore, write: Write
+) -> None:
+    """A changed name must be detected like a changed quantity, or the correction would be lost."""
     shop.import_file(write("sku,name\nnew,Muug\n"), kind="items", import_id="catalogue")
     report = shop.import_file(write("sku,name\nnew,Mug\n"), kind="items", import_id="catalogue")
-    assert wrong(report) == {2: "idempotency_key_reused"}
+    assert error_codes(report) == {2: "idempotency_key_reused"}
 
 
 def test_large_rows_make_small_batches(shop: CheckedStore, write: Write) -> None:
@@ -213,21 +217,21 @@ def test_large_rows_make_small_batches(shop: CheckedStore, write: Write) -> None
     assert shop.import_file(path, kind="items").applied == 300
 
 
-def test_an_order_that_is_too_large_is_named(shop: CheckedStore, write: Write) -> None:
+def test_order_with_too_many_lines_is_rejected(shop: CheckedStore, write: Write) -> None:
     path = write("reference,sku,quantity\n" + "o1,A,1\n" * 5_001 + "o2,A,1\n")
     report = shop.import_file(path, kind="orders", on_error="skip")
     assert (report.applied, report.refused) == (1, 5_001)
 
 
-def test_an_order_from_where_nothing_is_sold_is_named_at_first(
+def test_order_from_unsellable_location_is_rejected_before_sending(
     shop: CheckedStore, write: Write
 ) -> None:
     path = write("reference,sku,quantity,location\no1,A,1,quarantine\no2,A,1,\n")
     report = shop.import_file(path, kind="orders")
-    assert (report.applied, wrong(report)) == (0, {2: "invalid_location"})
+    assert (report.applied, error_codes(report)) == (0, {2: "invalid_location"})
 
 
-def test_what_is_gone_since_does_not_stop_a_second_run(shop: CheckedStore, write: Write) -> None:
+def test_rerun_succeeds_after_an_item_was_deleted(shop: CheckedStore, write: Write) -> None:
     path = write("sku,quantity\nC,1\nA,1\n")
     shop.import_file(path, kind="receive")
     shop.ship({"C": 1})
@@ -235,31 +239,29 @@ def test_what_is_gone_since_does_not_stop_a_second_run(shop: CheckedStore, write
     assert shop.import_file(path, kind="receive").replayed == 2
 
 
-# --- what is wrong --------------------------------------------------------------------------------
+# --- invalid lines --------------------------------------------------------------------------------
 
 
 @pytest.mark.usefixtures("small_batches")
-def test_with_a_wrong_line_nothing_is_sent(shop: CheckedStore, write: Write) -> None:
+def test_import_sends_nothing_if_a_line_is_invalid(shop: CheckedStore, write: Write) -> None:
     seq = shop.seq
     path = write('sku,quantity\nA,1\nA,1.5\nB,\n"",3\nB,0\nB,-1\n')
     report = shop.import_file(path, kind="receive")
-    assert wrong(report) == {3: "invalid_quantity", 5: "unknown_item", 7: "invalid_quantity"}
+    assert error_codes(report) == {3: "invalid_quantity", 5: "unknown_item", 7: "invalid_quantity"}
     assert report.without_effect == 2
     report = shop.import_file(
         write("sku,quantity,location\nA,1,\nX,1,\nB,1,attic\n"), kind="receive"
     )
-    assert wrong(report) == {3: "unknown_item", 4: "unknown_location"}
+    assert error_codes(report) == {3: "unknown_item", 4: "unknown_location"}
     assert (report.applied, shop.seq) == (0, seq)
 
 
 @pytest.mark.usefixtures("small_batches")
-def test_nor_is_anything_sent_if_the_stock_would_refuse_a_line(
-    shop: CheckedStore, write: Write
-) -> None:
+def test_import_sends_nothing_if_a_line_exceeds_the_stock(shop: CheckedStore, write: Write) -> None:
     seq = shop.seq
     path = write("sku,quantity\nA,-1\nB,-1\nA,-10\nB,-1\nA,-1\nB,-1\n")
     report = shop.import_file(path, kind="adjust")
-    assert wrong(report) == {4: "insufficient_stock"}
+    assert error_codes(report) == {4: "insufficient_stock"}
     assert (report.applied, shop.seq) == (0, seq)
     report = shop.import_file(path, kind="adjust", on_error="skip")
     assert (report.lines, report.refused) == (6, 1)
@@ -267,9 +269,9 @@ def test_nor_is_anything_sent_if_the_stock_would_refuse_a_line(
 
 
 @pytest.mark.usefixtures("small_batches")
-def test_it_ends_at_what_somebody_else_took_meanwhile(write: Write) -> None:
+def test_import_stops_when_a_concurrent_sale_causes_a_shortage(write: Write) -> None:
     class Sold(CheckedStore):
-        """What is left of A is sold as soon as the import has begun."""
+        """A store that sells all remaining stock of A as soon as the import starts."""
 
         importing = False
 
@@ -287,24 +289,29 @@ def test_it_ends_at_what_somebody_else_took_meanwhile(write: Write) -> None:
         path = write("sku,quantity\nB,-1\nB,-1\nA,-1\nB,-1\n" + "B,-1\n" * 20)
         store.importing = True
         report = store.import_file(path, kind="adjust")
-        assert wrong(report) == {4: "insufficient_stock"}
+        assert error_codes(report) == {4: "insufficient_stock"}
         assert 0 < report.applied < report.lines
         again = store.import_file(path, kind="adjust", on_error="skip")
-        assert (again.applied + again.replayed, list(wrong(again))) == (23, [4])
+        assert (again.applied + again.replayed, list(error_codes(again))) == (23, [4])
         assert on_hand(store, "A", "B") == [0, 27]
 
 
-def test_an_order_that_fits_no_command_is_left_out(shop: CheckedStore, write: Write) -> None:
-    """It ended the import, however often that was begun anew."""
+def test_order_exceeding_the_command_size_is_skipped(shop: CheckedStore, write: Write) -> None:
+    """An oversized order must not abort the import, since every rerun would fail the same way."""
     rows = "".join(f"17,A,1,{number}{'x' * 1_900}\n" for number in range(600))
     path = write(f"reference,sku,quantity,note\n{rows}18,A,1,\n")
     report = shop.import_file(path, kind="orders", on_error="skip")
     assert (report.applied, report.refused) == (1, 600)
-    assert report.errors[0].message == "an order has at most 1048576 bytes: shorten its notes."
+    assert (
+        report.errors[0].message
+        == "this order exceeds the limit of 1048576 bytes; shorten its notes"
+    )
 
 
-def test_units_change_though_there_are_many_locations(write: Write) -> None:
-    """To see that there is no stock of an item takes longer then: a batch was too much."""
+def test_import_changes_units_with_many_locations(write: Write) -> None:
+    """A unit change checks every location for stock, so a full batch is too large and must be
+    split.
+    """
     with InventoryStore() as store:
         store.execute([put_location(f"bin {number}") for number in range(1_000)])
         store.execute([put_item(f"{number}") for number in range(300)])
@@ -314,11 +321,11 @@ def test_units_change_though_there_are_many_locations(write: Write) -> None:
         assert {item.unit for item in store.list_items(limit=1_000)} == {"kg"}
 
 
-def test_who_imports_at_the_same_time_creates_the_rest_together(write: Write) -> None:
-    """One by one it took a minute for some thousands, each a command."""
+def test_new_items_are_created_in_one_command_despite_a_race(write: Write) -> None:
+    """Creating a few thousand items with one command each would take about a minute."""
 
     class Shared(InventoryStore):
-        """Somebody else creates the first half of the items a moment before."""
+        """A store in which another client creates half of the items just before the import does."""
 
         importing = True
 
@@ -332,10 +339,10 @@ def test_who_imports_at_the_same_time_creates_the_rest_together(write: Write) ->
         intercept(store, "begin", store.begin)
         rows = "".join(f"{number},1\n" for number in range(100))
         report = store.import_file(write("sku,on_hand\n" + rows), kind="set")
-        assert (report.applied, store.digest().seq) == (100, 3)  # theirs, all, levels
+        assert (report.applied, store.digest().seq) == (100, 3)  # other client, items, levels
 
 
-def test_a_dry_run_tells_what_would_be_refused(shop: CheckedStore, write: Write) -> None:
+def test_dry_run_reports_lines_that_would_be_rejected(shop: CheckedStore, write: Write) -> None:
     shop.reserve({"B": 3})
     seq = shop.seq
     files: list[tuple[Any, str, dict[int, str]]] = [
@@ -350,26 +357,26 @@ def test_a_dry_run_tells_what_would_be_refused(shop: CheckedStore, write: Write)
     ]
     for kind, text, expected in files:
         report = shop.import_file(write(text), kind=kind, dry_run=True)
-        assert (wrong(report), report.dry_run) == (expected, True), kind
+        assert (error_codes(report), report.dry_run) == (expected, True), kind
     assert shop.seq == seq
 
 
-def test_a_level_stands_once_in_a_file_that_sets_it(shop: CheckedStore, write: Write) -> None:
+def test_import_rejects_duplicate_levels_and_items(shop: CheckedStore, write: Write) -> None:
     report = shop.import_file(write("sku,on_hand\nA,1\nB,1\nA,2\n"), kind="set")
     assert [error.line for error in report.errors] == [2, 4]
-    assert "in line 2 already" in report.errors[1].message
+    assert "already appears in line 2" in report.errors[1].message
     report = shop.import_file(write("sku,name\nA,x\nA,y\n"), kind="items", on_error="skip")
     assert (report.applied, shop.get_item("A").name) == (1, "x")
 
 
-def test_an_item_that_refuses_is_named_by_its_line(shop: CheckedStore, write: Write) -> None:
+def test_rejected_item_change_is_reported_by_line(shop: CheckedStore, write: Write) -> None:
     path = write("sku,name,scale\nC,c,3\nA,a,3\nnew,n,3\n")
     report = shop.import_file(path, kind="items", on_error="skip")
-    assert wrong(report) == {3: "item_not_empty"}
+    assert error_codes(report) == {3: "item_not_empty"}
     assert [item.name for item in shop.list_items()] == ["", "", "c", "n"]
 
 
-def test_progress_is_told(shop: CheckedStore, write: Write) -> None:
+def test_import_reports_progress(shop: CheckedStore, write: Write) -> None:
     seen: list[tuple[int, int]] = []
     path = write("sku,quantity\n" + "A,1\n" * 1_200)
     shop.import_file(path, kind="receive", progress=lambda done, of: seen.append((done, of)))
@@ -381,7 +388,7 @@ def test_progress_is_told(shop: CheckedStore, write: Write) -> None:
     [
         {"kind": "levels"},
         {"kind": "items", "format": "xls"},
-        {"kind": "items", "format": "xlsx"},  # it is text
+        {"kind": "items", "format": "xlsx"},  # The file is CSV.
         {"kind": "count"},
         {"kind": "items", "separator": ",,"},
         {"kind": "items", "decimal": "'"},
@@ -392,15 +399,16 @@ def test_progress_is_told(shop: CheckedStore, write: Write) -> None:
         {"kind": "items", "on_error": "guess"},
         {"kind": "items", "import_id": ""},
         {"kind": "items", "import_id": "x" * 101},
-        {"kind": "items", "import_id": "s0000000000001000"},  # its keys would be a session's
+        # Its keys would look like session keys.
+        {"kind": "items", "import_id": "s0000000000001000"},
     ],
 )
-def test_wrong_options_are_refused(shop: CheckedStore, write: Write, options: Any) -> None:
+def test_import_rejects_invalid_options(shop: CheckedStore, write: Write, options: Any) -> None:
     with pytest.raises(InvalidRequest):
         shop.import_file(write("sku\nA\n"), **options)
 
 
-def test_import_does_not_reopen_a_location_created_meanwhile(
+def test_import_keeps_concurrently_created_location_unsellable(
     shop: CheckedStore, write: Write
 ) -> None:
     def quarantine(done: int, lines: int) -> None:

@@ -1,4 +1,4 @@
-"""Hostile and broken files: each ends in a clear error, without exhausting time or memory."""
+"""Malicious and broken files cause a clear error without exhausting time or memory."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from distinv.api.backend import Backend
 from distinv.api.store import InventoryStore
 from distinv.errors import InvalidRequest
 from distinv.files import workbook
-from distinv.files.notation import Marks
+from distinv.files.cell_formats import NumberFormat
 from distinv.model import ImportReport
 from distinv.testing.fuzzing import files
 from distinv.testing.fuzzing.workbooks import FORMATS, TABLE, ods, packed, xlsx
@@ -39,13 +39,13 @@ BAD_LINES = {
     "run of digits": (HEAD + "MUG," + "1" * 5_000, "is not a number"),
     "sum beyond 64 bits": ("sku,on_hand,lot\n" + f"MUG,{2**63 - 1},a\n" * 3, "A level is"),
     "long JSON number": ('[{"sku": "A", "on_hand": ' + "1" * 5_000 + "}]", "invalid JSON"),
-    "surrogate quantity": (r'{"sku": "A", "on_hand": "\ud800"}', "is a number"),
+    "surrogate quantity": (r'{"sku": "A", "on_hand": "\ud800"}', "must be a number"),
     "surrogate unit": (r'{"sku": "A", "on_hand": 1, "unit": "\ud800"}', "not valid Unicode"),
 }
 
 
 @pytest.mark.parametrize(("data", "message"), BAD_LINES.values(), ids=BAD_LINES)
-def test_import_refuses_a_malformed_line(tmp_path: Path, data: str, message: str) -> None:
+def test_import_rejects_a_malformed_line(tmp_path: Path, data: str, message: str) -> None:
     (error,) = imported(tmp_path, data).errors
     assert message in error.message
 
@@ -54,10 +54,10 @@ BAD_FILES = {
     "wrong encoding": (HEAD + "A,1\nKäse,1", {"encoding": "ascii"}, "'ascii': line 3"),
     "no byte-order mark": (HEAD, {"encoding": "utf-16"}, "not in the encoding 'utf-16'"),
     "truncated UTF-16": (HEAD.encode("utf-16")[:-1], {}, "not in the encoding 'utf-16'"),
-    "quadratic codec": (HEAD, {"encoding": "punycode"}, "no encoding 'punycode'"),
-    "NUL in the encoding": (HEAD, {"encoding": "\0"}, "no encoding"),
-    "quote as separator": (HEAD, {"separator": '"'}, "A separator is one character other"),
-    "only white space": ("\xa0\n", {}, "no heading"),
+    "quadratic codec": (HEAD, {"encoding": "punycode"}, "unsupported encoding 'punycode'"),
+    "NUL in the encoding": (HEAD, {"encoding": "\0"}, "unsupported encoding"),
+    "quote as separator": (HEAD, {"separator": '"'}, "separator must be one character other"),
+    "only white space": ("\xa0\n", {}, "cannot find the required columns"),
     "long heading": (f"handle,sku,supply_price,retail_price,inventory{'_' * LONG}x", {}, "heading"),
     "endless keys": ("".join(f'{{"k{n}": 1}}\n' for n in range(1_001)), {}, "different keys"),
     "nested invalid JSON": ("[" + '{"a":[{},' * 10_000, {}, "not valid JSON"),
@@ -106,7 +106,9 @@ def test_import_reads_every_workbook_format(tmp_path: Path, format: str) -> None
 
 @pytest.mark.parametrize("format", FORMATS)
 @pytest.mark.parametrize("cell", [(65_535, 255), (65_535, 16_383)], ids=["large", "huge"])
-def test_import_rejects_a_far_away_cell(tmp_path: Path, format: str, cell: tuple[int, int]) -> None:
+def test_import_rejects_a_cell_far_outside_the_table(
+    tmp_path: Path, format: str, cell: tuple[int, int]
+) -> None:
     with pytest.raises(InvalidRequest, match="stray cells"):
         imported(tmp_path, packed(FORMATS[format]({**TABLE, cell: "x"})))
 
@@ -160,10 +162,10 @@ def test_import_reads_a_workbook_in_an_embedded_interpreter(
 def test_import_parses_only_in_run_blocking(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The asynchronous client runs the same code, with `_run_blocking` as its worker thread."""
+    """The asynchronous client runs the same code and executes `run_blocking` in a worker thread."""
     in_worker: list[bool] = [False]
     parsed: list[bool] = []
-    read = Marks.read
+    read = NumberFormat.read
 
     async def run_blocking(backend: Backend, work: Any) -> Any:
         in_worker.append(True)
@@ -172,11 +174,11 @@ def test_import_parses_only_in_run_blocking(
         finally:
             in_worker.pop()
 
-    def recorded(marks: Marks, text: str) -> Any:
+    def recorded(number_format: NumberFormat, text: str) -> Any:
         parsed.append(in_worker[-1])
-        return read(marks, text)
+        return read(number_format, text)
 
     monkeypatch.setattr(Backend, "run_blocking", run_blocking)
-    monkeypatch.setattr(Marks, "read", recorded)
+    monkeypatch.setattr(NumberFormat, "read", recorded)
     assert imported(tmp_path, HEAD + "MUG,12.00").applied == 1
     assert set(parsed) == {True}

@@ -1,4 +1,6 @@
-"""The mapping of a retailer's invoices, on a generated sample and, where it is, the real file."""
+"""Converting a retailer's invoices to stock movements, using a sample and the real data if
+present.
+"""
 
 from __future__ import annotations
 
@@ -29,7 +31,9 @@ def line(
 
 
 def replay(todo: list[Movement], opening: dict[str, int]) -> tuple[InventoryStore, Counter[str]]:
-    """Apply all movements in order; what became of them, by kind."""
+    """Apply all movements in order, and return the store and the number of outcomes of each
+    kind.
+    """
     store = InventoryStore()
     skus = sorted({sku for item in todo for sku in item.lines})
     store.execute([calls.put_item(sku) for sku in skus])
@@ -40,11 +44,11 @@ def replay(todo: list[Movement], opening: dict[str, int]) -> tuple[InventoryStor
             getattr(store, item.kind)(item.lines, **item.options)
             counts[item.kind] += 1
         except InsufficientStock:
-            counts[f"{item.kind} refused"] += 1
+            counts[f"{item.kind} rejected"] += 1
     return store, counts
 
 
-def test_a_sale_a_return_and_a_write_off() -> None:
+def test_invoices_map_to_sales_returns_and_write_offs() -> None:
     found = retail_data.movements(
         [
             line("85123A", 6, invoice="536365"),
@@ -68,7 +72,7 @@ def test_a_sale_a_return_and_a_write_off() -> None:
     assert retail_data.opening_stock(found) == {"85123A": 8, "71053": 6, "22633": 5}
 
 
-def test_one_line_with_a_price_or_a_customer_makes_it_a_sale() -> None:
+def test_invoice_with_a_price_or_a_customer_is_a_sale() -> None:
     given = [line("A", 1, free=True, customer=""), line("POST", 1, customer="")]
     (found,) = retail_data.movements(given)
     assert found.kind == "purchase"
@@ -76,7 +80,7 @@ def test_one_line_with_a_price_or_a_customer_makes_it_a_sale() -> None:
     assert found.kind == "adjust"
 
 
-def test_the_sample_is_the_same_for_the_same_seed(tmp_path: Path) -> None:
+def test_generated_sample_depends_only_on_the_seed(tmp_path: Path) -> None:
     for name, seed in (("one.csv", 1), ("two.csv", 1), ("three.csv", 2)):
         retail_data.generate(tmp_path / name, seed=seed)
     assert (tmp_path / "one.csv").read_bytes() == (tmp_path / "two.csv").read_bytes()
@@ -87,9 +91,7 @@ def test_the_sample_is_the_same_for_the_same_seed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("seed", [0, 1])
-def test_opened_at_its_outflow_nothing_is_refused_whatever_the_order(
-    tmp_path: Path, seed: int
-) -> None:
+def test_opening_stock_covers_the_movements_in_any_order(tmp_path: Path, seed: int) -> None:
     retail_data.generate(tmp_path / "sample.csv", seed=seed)
     lines = list(retail_data.read_lines(tmp_path / "sample.csv"))
     todo = retail_data.movements(lines)
@@ -99,22 +101,22 @@ def test_opened_at_its_outflow_nothing_is_refused_whatever_the_order(
     forward, counts = replay(todo, opening)
     backward, _ = replay(todo[::-1], opening)
     assert counts.total() == len(todo)
-    assert not any("refused" in kind for kind in counts)
+    assert not any("rejected" in kind for kind in counts)
     assert forward.digest() == backward.digest()
     assert forward.machine.problems() == backward.machine.problems() == []
     short, counts = replay(todo, dict.fromkeys(opening, 20))
-    assert counts["purchase refused"] > 0
+    assert counts["purchase rejected"] > 0
     assert short.machine.problems() == []
 
 
 @pytest.fixture(scope="module")
 def real() -> list[Movement]:
     if not REAL.exists():
-        pytest.skip("the real data set is not here")
+        pytest.skip("the real data set is not available")
     return retail_data.movements(retail_data.read_lines(REAL))
 
 
-def test_the_real_month_opened_at_its_outflow(real: list[Movement]) -> None:
+def test_real_month_with_sufficient_opening_stock(real: list[Movement]) -> None:
     store, counts = replay(real, retail_data.opening_stock(real))
     assert counts == {"purchase": 1_552, "receive": 301, "adjust": 140}
     assert sum(level.on_hand for level in store.iter_levels()) == 18_814
@@ -122,13 +124,13 @@ def test_the_real_month_opened_at_its_outflow(real: list[Movement]) -> None:
     assert store.machine.problems() == []
 
 
-def test_the_real_month_opened_at_a_hundred_each(real: list[Movement]) -> None:
+def test_real_month_with_opening_stock_of_100_per_item(real: list[Movement]) -> None:
     store, counts = replay(real, dict.fromkeys(retail_data.opening_stock(real), 100))
     assert counts == {
         "purchase": 541,
-        "purchase refused": 1_011,
+        "purchase rejected": 1_011,
         "receive": 301,
         "adjust": 125,
-        "adjust refused": 15,
+        "adjust rejected": 15,
     }
     assert store.digest().value == "55b75ebe3f1213a7"

@@ -1,4 +1,4 @@
-"""Files as people, spreadsheets and other systems write them: one table in many forms."""
+"""Parsing tables in the many formats that people, spreadsheets and other systems produce."""
 
 from __future__ import annotations
 
@@ -39,32 +39,32 @@ FORMS: dict[str, bytes | str] = {
     "bom": PLAIN.encode("utf-8-sig"),
     "utf-16": PLAIN.encode("utf-16"),
     "utf-16-be": "\ufeff".encode("utf-16-be") + PLAIN.encode("utf-16-be"),
-    "utf-16 without a mark": PLAIN.encode("utf-16-le"),
+    "utf-16 without a BOM": PLAIN.encode("utf-16-le"),
     "windows-1252": PLAIN.encode("cp1252"),
     "semicolons": PLAIN.replace(",", ";").replace("Käse;", "Käse,"),
     "tabs": PLAIN.replace(",", "\t").replace("Käse\t", "Käse,"),
     "bars": PLAIN.replace(",", "|").replace("Käse|", "Käse,"),
     "header": PLAIN.replace("sku,quantity", '"SKU", Quantity '),
-    "other words": PLAIN.replace("sku,quantity", "Artikel-Nr.,Menge (Stk.)"),
+    "German headings": PLAIN.replace("sku,quantity", "Artikel-Nr.,Menge (Stk.)"),
     "a heading of two lines": PLAIN.replace("quantity", '"Qty\n(pcs)"', 1),
     "comma": PLAIN.replace("\n", ",\n"),
     "commas": PLAIN.replace("\n", ",,,\n"),
     "no newline": PLAIN.rstrip(),
     "spaces": PLAIN.replace(",", ", ").replace("Käse, ", "Käse,"),
-    "spaces behind": PLAIN.replace("85123A", "85123A ").replace('alt"', 'alt" '),
+    "trailing spaces": PLAIN.replace("85123A", "85123A ").replace('alt"', 'alt" '),
     "empty rows": PLAIN + "\n,,\n\n",
     "headings on each page": PLAIN + "sku,quantity\n",
 }
 
 
 @pytest.mark.parametrize("data", FORMS.values(), ids=FORMS)
-def test_one_table_in_many_forms(tmp_path: Path, data: bytes | str) -> None:
+def test_all_csv_variants_give_the_same_rows(tmp_path: Path, data: bytes | str) -> None:
     found = read(tmp_path / "t.csv", data)
     assert [row.values for row in found] == [row.values for row in ROWS]
     assert problems(found) == {}
 
 
-def test_empty_rows_above_the_header_and_between(tmp_path: Path) -> None:
+def test_empty_rows_are_skipped(tmp_path: Path) -> None:
     assert read(tmp_path / "t.csv", "\n,\nsku,quantity\n\nA,1\n\n\nB,2\n") == [
         Row(5, {"sku": "A", "quantity": "1"}),
         Row(8, {"sku": "B", "quantity": "2"}),
@@ -72,13 +72,13 @@ def test_empty_rows_above_the_header_and_between(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("above", ["Goods received,\n2026-12-18,\n\n", "sep=,\n"])
-def test_what_stands_above_the_header_is_passed_over(tmp_path: Path, above: str) -> None:
+def test_rows_above_the_header_are_skipped(tmp_path: Path, above: str) -> None:
     lines = above.count("\n")
     rows = read(tmp_path / "t.csv", above + PLAIN)
     assert rows == [Row(row.line + lines, row.values) for row in ROWS]
 
 
-def test_a_cell_may_hold_lines_and_the_next_row_knows_where_it_is(tmp_path: Path) -> None:
+def test_multiline_cell_keeps_line_numbers_correct(tmp_path: Path) -> None:
     rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,"one\ntwo\nthree",1\nB,,2\n')
     assert rows == [
         Row(2, {"sku": "A", "note": "one\ntwo\nthree", "quantity": "1"}),
@@ -90,15 +90,15 @@ def test_a_cell_may_hold_lines_and_the_next_row_knows_where_it_is(tmp_path: Path
 
 
 @pytest.mark.parametrize(
-    ("row", "complaint"),
+    ("row", "message"),
     [
-        ("B,1,2,3", "it has 4 cells, the headings are 2"),
-        ('"B,1', "quotation marks do not match"),
+        ("B,1,2,3", "has 4 cells, but there are only 2 headings"),
+        ('"B,1', "quotation marks in this line do not match"),
     ],
 )
-def test_a_bad_row_costs_that_row(tmp_path: Path, row: str, complaint: str) -> None:
+def test_malformed_row_does_not_affect_other_rows(tmp_path: Path, row: str, message: str) -> None:
     rows = read(tmp_path / "t.csv", f"sku,quantity\nA,1\n{row}\nC,3\n" + "D,4\n" * 300)
-    assert complaint in problems(rows)[3]
+    assert message in problems(rows)[3]
     assert [each.line for each in rows if not each.problem] == [2, *range(4, 305)]
 
 
@@ -107,60 +107,65 @@ def test_inch_marks_are_part_of_the_text(tmp_path: Path) -> None:
     assert [row.values["note"] for row in rows] == ['15" screen', '"Retro" mug']
 
 
-def test_rows_between_two_inch_marks_are_no_cell(tmp_path: Path) -> None:
+def test_rows_between_two_inch_marks_are_not_merged(tmp_path: Path) -> None:
     rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,"5 pipe,1\nB,x,2\nC,6" pipe,3\nD,,4\n')
     assert list(problems(rows)) == [2]
     rows = read(tmp_path / "t.csv", 'sku,note,quantity\nA,"5 pipe,1\nB,x,2\nC,6",3\nD,,4\n')
     assert list(problems(rows)) == [2, 3, 4]
-    assert "line 2 and one in line 4" in problems(rows)[3]
+    assert "in lines 2 and 4" in problems(rows)[3]
 
 
-def test_text_below_no_heading_is_told_and_row_numbers_are_not(tmp_path: Path) -> None:
+def test_text_without_heading_is_noted_but_row_numbers_are_not(tmp_path: Path) -> None:
     path = tmp_path / "t.csv"
     path.write_text(",sku,quantity,\n0,A,1,\n1,B,2,van\n")
     table = open_table(path, WANTED, "", ReadingOptions(), ())
     assert [row.values["sku"] for row in table.rows()] == ["A", "B"]
-    assert table.notes == ["what stands below no heading is not read: 'van' in line 3"]
+    assert table.notes == ["ignored text in a column without a heading, such as 'van' in line 3"]
 
 
-# --- what is no table -------------------------------------------------------------------------
+# --- unreadable files -------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
-    ("data", "complaint"),
+    ("data", "message"),
     [
         ("", "is empty"),
-        ("A,1\nB,2\n", "no heading says which column is the sku, quantity; there are 'A', '1'"),
-        ("sku;amount\n", "no heading says .* there are 'sku', 'amount'"),
-        ("sku,quantity,sku\n", "'sku' is there twice"),
-        ("sku,qty,quantity\n", "both 'qty' and 'quantity' may be the quantity: say which one"),
-        ("x" * (cells.ROW_CHARS + 1), "Line 1 is longer than 1 MiB"),
+        ("A,1\nB,2\n", "required columns .sku, quantity. among the headings 'A', '1'"),
+        ("sku;amount\n", "required columns .* among the headings 'sku', 'amount'"),
+        ("sku,quantity,sku\n", "'sku' appears twice"),
+        (
+            "sku,qty,quantity\n",
+            "both 'qty' and 'quantity' could be the quantity column; choose one",
+        ),
+        ("x" * (cells.ROW_CHARS + 1), "line 1 is longer than 1 MiB"),
         ("sku,quantity" + "," * 10_000, "at most 1000 columns"),
-        ("<html><table><tr><td>sku</td></tr></table></html>", "is a web page or XML"),
+        ("<html><table><tr><td>sku</td></tr></table></html>", "contains a web page or XML"),
         ("sku,quantity\nZażółć gęślą jaźń,1\n".encode("cp1250"), "--encoding cp1252"),
         ("sku,quantity\nПривет,1\n".encode("cp1251"), "--encoding cp1252"),
         ("sku,quantity\ncafé,1\n".encode("cp850"), "--encoding cp1252"),
         ("sku,quantity\nKäse,1\n".encode() + "Käse,1".encode("cp1252"), "--encoding cp1252"),
     ],
 )
-def test_what_cannot_be_read_says_why(tmp_path: Path, data: bytes | str, complaint: str) -> None:
-    with pytest.raises(InvalidRequest, match=complaint):
+def test_unreadable_file_raises_a_specific_error(
+    tmp_path: Path, data: bytes | str, message: str
+) -> None:
+    with pytest.raises(InvalidRequest, match=message):
         read(tmp_path / "t.csv", data)
 
 
-def test_an_export_for_something_else_says_for_what(tmp_path: Path) -> None:
+def test_known_export_of_the_wrong_kind_suggests_the_right_kind(tmp_path: Path) -> None:
     headings = "Handle,Option1 Name,SKU,Location,On hand (current)\n"
     with pytest.raises(InvalidRequest, match="import it with kind='set'"):
         read(tmp_path / "t.csv", headings)
 
 
-def test_a_file_that_is_not_there(tmp_path: Path) -> None:
+def test_open_table_rejects_missing_file_and_directory(tmp_path: Path) -> None:
     for path in (tmp_path / "nothing.csv", tmp_path):
-        with pytest.raises(InvalidRequest, match="Cannot read"):
+        with pytest.raises(InvalidRequest, match="cannot read"):
             open_table(path, WANTED, "", ReadingOptions(), ())
 
 
-def test_a_pipe_is_no_file_to_look_through_first() -> None:
+def test_open_table_rejects_a_pipe() -> None:
     reading, writing = os.pipe()
     os.write(writing, b"sku\nA\n")
     os.close(writing)
@@ -172,7 +177,7 @@ def test_a_pipe_is_no_file_to_look_through_first() -> None:
 # --- JSON -------------------------------------------------------------------------------------
 
 
-def test_json_lines(tmp_path: Path) -> None:
+def test_json_lines_are_parsed_and_errors_reported_per_line(tmp_path: Path) -> None:
     path = tmp_path / "t.jsonl"
     data = '\n{"sku": "A", "quantity": 1, "note": null}\n\n{"Qty": "2", "ean": "5", "sku": "B"},\n'
     assert read(path, data) == [
@@ -181,45 +186,48 @@ def test_json_lines(tmp_path: Path) -> None:
     ]
     with pytest.raises(InvalidRequest, match="both 'quantity' and 'Qty'"):
         read(path, '{"sku": "A", "quantity": 1, "Qty": 2}')
-    for line, complaint in (
-        ("{", "invalid JSON."),
-        ("[1]", "not a JSON object."),
-        ('{"sku": "A", "sku": "B"}', "a name stands twice in it: remove one."),
+    for line, message in (
+        ("{", "invalid JSON"),
+        ("[1]", "expected a JSON object"),
+        ('{"sku": "A", "sku": "B"}', "this object has a duplicate key; remove one of them"),
     ):
         rows = read(path, f'{{"sku": "A"}}\n{line}\n{{"sku": "C", "quantity": 2}}\n')
-        assert problems(rows) == {1: "it says no quantity; there are 'sku'.", 2: complaint}
+        assert problems(rows) == {
+            1: "this object has no quantity; its keys are 'sku'",
+            2: message,
+        }
         assert rows[-1].values == {"sku": "C", "quantity": 2}
 
 
-def test_an_array_of_any_size(tmp_path: Path) -> None:
-    """It is never held as a whole, and each of its objects has a number."""
+def test_large_json_array_is_streamed(tmp_path: Path) -> None:
+    """The array is never loaded as a whole, and each object is numbered by its position."""
     objects = [{"sku": f"{number}", "note": "x" * 500, "quantity": 1} for number in range(1_000)]
     rows = read(tmp_path / "t.json", json.dumps(objects, indent=2))
     assert [row.values for row in rows] == objects
     assert rows[-1].line == 1_000
 
 
-def test_what_is_wrong_in_an_array_costs_that_object(tmp_path: Path) -> None:
+def test_invalid_array_element_does_not_affect_the_others(tmp_path: Path) -> None:
     data = '[{"sku": "A"}, {"sku": "B", oops}, {"sku": "C"}, 5, {"sku": "D"}]'
     data = data.replace('"}', '", "quantity": 1}')
     rows = read(tmp_path / "t.json", data)
-    assert problems(rows) == {2: "invalid JSON.", 4: "not a JSON object."}
+    assert problems(rows) == {2: "invalid JSON", 4: "expected a JSON object"}
     assert [row.values.get("sku") for row in rows] == ["A", None, "C", None, "D"]
 
 
-def test_an_array_may_be_the_first_thing_in_an_object(tmp_path: Path) -> None:
+def test_json_array_may_be_wrapped_in_an_object(tmp_path: Path) -> None:
     rows = read(tmp_path / "t.json", '{\n "products": [\n  {"sku": "A", "quantity": 2}\n ]\n}')
     assert rows == [Row(1, {"sku": "A", "quantity": 2})]
 
 
-def test_of_several_lists_one_has_to_be_chosen(tmp_path: Path) -> None:
+def test_json_with_several_lists_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match="several lists"):
         read(tmp_path / "t.json", '{"main": [{"sku": "A", "quantity": 1}], "shop": [{"sku": "B"}]}')
     rows = read(tmp_path / "t.json", '{"errors": [], "data": [{"sku": "A", "quantity": 1}]}')
     assert len(rows) == 1
 
 
-def test_an_object_without_an_end(tmp_path: Path) -> None:
+def test_unterminated_json_object_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match="longer than 1 MiB"):
         read(tmp_path / "t.json", '[{"sku": "' + "x" * (3 << 20))
 
@@ -227,7 +235,7 @@ def test_an_object_without_an_end(tmp_path: Path) -> None:
 # --- spreadsheets -----------------------------------------------------------------------------
 
 
-def test_a_spreadsheet(tmp_path: Path) -> None:
+def test_workbook_sheet_is_detected_or_selected(tmp_path: Path) -> None:
     openpyxl = pytest.importorskip("openpyxl")
     pytest.importorskip("python_calamine")
     book = openpyxl.Workbook()
@@ -245,22 +253,22 @@ def test_a_spreadsheet(tmp_path: Path) -> None:
         Row(7, {"sku": "B", "quantity": "4"}),
     ]
     assert read(path, path.read_bytes(), sheet="Count") == rows
-    with pytest.raises(InvalidRequest, match="there are 'Read me', 'Count'"):
+    with pytest.raises(InvalidRequest, match="its sheets are 'Read me', 'Count'"):
         read(path, path.read_bytes(), sheet="count")
     book.create_sheet("Last year").append(["SKU", "Qty"])
     book.save(path)
-    with pytest.raises(InvalidRequest, match="The sheets 'Count', 'Last year' may all be meant"):
+    with pytest.raises(InvalidRequest, match=r"more than one sheet .*'Count', 'Last year'"):
         read(path, path.read_bytes())
 
 
-# --- there and back ---------------------------------------------------------------------------
+# --- round trips ------------------------------------------------------------------------------
 
 TEXT = st.text(st.characters(exclude_categories=["Cs"], exclude_characters="\0"), max_size=9)
 
 
 @given(st.lists(st.tuples(TEXT.filter(bool), st.integers(-(2**63), 2**63 - 1)), min_size=1))
-def test_what_is_written_is_read_again(rows: list[tuple[str, int]]) -> None:
-    """Any text is a sku: quotation marks, line ends of every kind, what looks like a formula."""
+def test_written_rows_round_trip(rows: list[tuple[str, int]]) -> None:
+    """A SKU can be any text, including quotation marks, line endings and formula-like strings."""
     with TemporaryDirectory() as folder:
         for name in ("csv", "jsonl"):
             path = Path(folder) / f"rows.{name}"
@@ -271,11 +279,11 @@ def test_what_is_written_is_read_again(rows: list[tuple[str, int]]) -> None:
 
 
 @given(st.lists(TEXT.filter(bool), min_size=1))
-def test_what_is_written_for_a_spreadsheet_is_read_again(texts: list[str]) -> None:
+def test_rows_written_for_a_spreadsheet_round_trip(texts: list[str]) -> None:
     with TemporaryDirectory() as folder:
         path = Path(folder) / "rows.csv"
         rows = [(as_text(text), 1, "mug") for text in texts]
-        write_rows(path, "csv", ("Code", "quantity", "comment"), rows, separator=";", mark=True)
+        write_rows(path, "csv", ("Code", "quantity", "comment"), rows, separator=";", bom=True)
         table = open_table(path, WANTED, "", ReadingOptions(), ())
         assert [row.values["sku"] for row in table.rows()] == texts
 
@@ -283,10 +291,10 @@ def test_what_is_written_for_a_spreadsheet_is_read_again(texts: list[str]) -> No
 @pytest.mark.parametrize(
     "text", ["00417", "=1+1", "-5", "+49", "@x", "1E5", "Jan 5", "3/4", "TRUE"]
 )
-def test_no_text_becomes_something_else_in_a_spreadsheet(text: str) -> None:
+def test_as_text_protects_values_that_spreadsheets_convert(text: str) -> None:
     assert as_text(text) == f'="{text}"'
 
 
 @pytest.mark.parametrize("text", ["Mug", "NAIL-40", "417", "Kettle, 1.7 l", ""])
-def test_ordinary_text_is_left_alone(text: str) -> None:
+def test_as_text_leaves_ordinary_text_unchanged(text: str) -> None:
     assert as_text(text) == text

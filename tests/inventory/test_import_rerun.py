@@ -1,4 +1,4 @@
-"""An import that is run again, by whatever version and after whatever happened, doubles nothing."""
+"""Rerunning an import never applies a line twice, even after upgrades or inventory changes."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from distinv.model import ImportReport
 
 
 class Shop:
-    """Some goods, and files for them."""
+    """A store with two items in stock, and a helper that imports text as a file."""
 
     def __init__(self, store: CheckedStore, folder: Path) -> None:
         self.store = store
@@ -42,7 +42,7 @@ def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
         yield Shop(store, tmp_path)
 
 
-def test_what_could_not_be_read_keeps_its_place(shop: Shop) -> None:
+def test_rejected_row_keeps_its_batch_number_on_rerun(shop: Shop) -> None:
     text = "reference,sku,quantity\n1,FLOUR,1.5\n2,A,1\n3,B,4\n"
     shop.apply(text, "orders")
     shop.store.put_item("FLOUR", unit="kg", scale=3)
@@ -52,7 +52,7 @@ def test_what_could_not_be_read_keeps_its_place(shop: Shop) -> None:
 
 
 @pytest.mark.parametrize("options", [{"in_units": True}, {"decimal": "."}])
-def test_nor_do_other_options_move_the_others(shop: Shop, options: Any) -> None:
+def test_rerun_with_other_options_keeps_batch_boundaries(shop: Shop, options: Any) -> None:
     shop.store.put_item("FLOUR", unit="kg", scale=3)
     text = 'Code,Qty\nFLOUR,25\nA,"1,000"\nA,1\nB,1\nB,1\n'
     shop.apply(text, "receive")
@@ -62,14 +62,14 @@ def test_nor_do_other_options_move_the_others(shop: Shop, options: Any) -> None:
     assert shop.on_hand("A", "B")[1] == before[1]
 
 
-def test_after_other_rows_nothing_more_is_applied(shop: Shop) -> None:
-    """An older version may have left out what is read now."""
+def test_rerun_stops_at_a_batch_with_different_rows(shop: Shop) -> None:
+    """An older version may have skipped a row that this version accepts, shifting the batches."""
     shop.store.receive({"A": 1, "B": 1}, idempotency_key="night:1")
     shop.store.receive({"B": 1}, idempotency_key="night:2")
     text = "sku,quantity\nA,12.00\nA,1\nB,1\nB,1\nB,1\n"
     report = shop.apply(text, "receive", import_id="night")
     assert report.applied == 0
-    assert "See the ledger" in report.errors[0].message
+    assert "check the ledger" in report.errors[0].message
     assert shop.on_hand("A", "B") == [11, 12]
 
 
@@ -80,7 +80,9 @@ def test_after_other_rows_nothing_more_is_applied(shop: Shop) -> None:
         ("receive", "sku,quantity\nnew,15\nnew,1\nB,-1\nB,1\n".replace("B,-1\n", "")),
     ],
 )
-def test_who_imports_the_rest_and_then_all_of_it(shop: Shop, kind: str, text: str) -> None:
+def test_rerun_skips_lines_imported_from_the_rejected_lines_file(
+    shop: Shop, kind: str, text: str
+) -> None:
     rest = shop.folder / "rest.csv"
     shop.apply(text, kind, refused_to=rest)
     shop.store.put_item("new")
@@ -89,11 +91,11 @@ def test_who_imports_the_rest_and_then_all_of_it(shop: Shop, kind: str, text: st
     once = shop.on_hand("A", "B", "new")
     report = shop.apply(text, kind, refused_to=rest)
     assert shop.on_hand("A", "B", "new") == once
-    assert "left out in an earlier run" in report.errors[0].message
+    assert "skipped in an earlier run" in report.errors[0].message
 
 
-def test_an_order_that_was_sold_is_not_refused_later(shop: Shop) -> None:
-    """The first one was short, and so had left no key."""
+def test_rerun_does_not_reject_an_order_already_applied(shop: Shop) -> None:
+    """The first order was rejected for lack of stock, so its key cannot reveal the earlier run."""
     text = "reference,sku,quantity\n1,A,100\n2,B,10\n"
     assert shop.apply(text, "orders").applied == 1
     shop.store.receive({"A": 100})
@@ -102,7 +104,7 @@ def test_an_order_that_was_sold_is_not_refused_later(shop: Shop) -> None:
     assert shop.on_hand("A", "B") == [10, 0]
 
 
-def test_orders_that_0_1_took_for_several(shop: Shop) -> None:
+def test_rerun_does_not_repeat_orders_that_version_0_1_split(shop: Shop) -> None:
     for number, sku in enumerate("ABA", 1):
         shop.store.ship({sku: 1}, idempotency_key=f"day:{number}")
     text = "reference,sku,quantity\n1,A,1\n2,B,1\n1,A,1\n3,B,1\n"
@@ -110,10 +112,10 @@ def test_orders_that_0_1_took_for_several(shop: Shop) -> None:
     assert shop.on_hand("A", "B") == [8, 9]
 
 
-# --- the file with what was left out ----------------------------------------------------------
+# --- the file of rejected lines ---------------------------------------------------------------
 
 
-def test_what_other_lines_said_is_written_into_it(shop: Shop) -> None:
+def test_rejected_lines_file_includes_inherited_values(shop: Shop) -> None:
     rest = shop.folder / "rest.csv"
     shop.apply("reference,sku,quantity\n1,nope,1\n2,A,1\n,nope,1\n", "orders", refused_to=rest)
     rows = list(csv.reader(rest.read_text("utf-8-sig").splitlines()))
@@ -126,17 +128,17 @@ def test_what_other_lines_said_is_written_into_it(shop: Shop) -> None:
     shop.apply("sku,quantity\nFLOUR,1.5\nRICE,2\n", "receive", refused_to=rest)
     shop.store.put_item("RICE", unit="kg", scale=3)
     report = shop.store.import_file(rest, kind="receive")
-    assert "are these kg" in report.errors[0].message
+    assert "could be in kg" in report.errors[0].message
 
 
-def test_it_is_there_also_when_nothing_was_left_out(shop: Shop) -> None:
+def test_rejected_lines_file_is_written_even_if_empty(shop: Shop) -> None:
     rest = shop.folder / "rest.csv"
     rest.write_text("of yesterday")
     shop.apply("sku,quantity\nA,1\n", "receive", refused_to=rest)
     assert shop.store.import_file(rest, kind="receive").lines == 0
 
 
-def test_where_it_is_to_be_written_is_checked_before(shop: Shop) -> None:
+def test_rejected_lines_path_is_checked_before_sending(shop: Shop) -> None:
     seq = shop.store.seq
     for path in (shop.folder / "file.csv", shop.folder, shop.folder / "no" / "rest.csv"):
         with pytest.raises(InvalidRequest):
@@ -144,10 +146,10 @@ def test_where_it_is_to_be_written_is_checked_before(shop: Shop) -> None:
     assert shop.store.seq == seq
 
 
-# --- its own files ----------------------------------------------------------------------------
+# --- files exported by distinv ----------------------------------------------------------------
 
 
-def test_what_was_exported_is_meant(shop: Shop, tmp_path: Path) -> None:
+def test_import_of_an_export_accepts_unusual_skus(shop: Shop, tmp_path: Path) -> None:
     for sku in ("a", "Total", "2024-01-02", "00417", "417"):
         shop.store.put_item(sku)
         shop.store.receive({sku: 20})
@@ -162,7 +164,7 @@ def test_what_was_exported_is_meant(shop: Shop, tmp_path: Path) -> None:
             assert copy.digest().value == shop.store.digest().value
 
 
-def test_an_export_that_a_spreadsheet_saved_again_is_asked_about(shop: Shop) -> None:
+def test_export_resaved_by_a_spreadsheet_is_checked_for_typos(shop: Shop) -> None:
     shop.store.put_item("00417")
     shop.store.receive({"00417": 20})
     report = shop.apply(
@@ -170,4 +172,4 @@ def test_an_export_that_a_spreadsheet_saved_again_is_asked_about(shop: Shop) -> 
         "set",
     )
     assert [error.line for error in report.errors] == [3, 4]
-    assert "there is '00417'" in report.errors[0].message
+    assert "did you mean '00417'" in report.errors[0].message

@@ -1,7 +1,7 @@
-"""Numbers and codes as people and spreadsheets write them.
+"""Parse numbers and SKUs as people and spreadsheets write them.
 
-What is certain is read; what may mean two things is refused with both. `1,250` is such a number
-until another of its column shows which mark stands before the decimals.
+An ambiguous value is rejected with a message that shows both readings. For example, `1,250` is
+ambiguous unless another number in the file reveals the decimal separator.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _AS_TEXT = re.compile(r"'[\d=+\-@.]")
 
 
 def clean(text: str, *, is_code: bool = True) -> str:
-    """A text without what is around it: spaces, `="…"`, and the ' that keeps a code text."""
+    """Strip padding, a `="…"` wrapper, and the apostrophe that marks a spreadsheet cell as text."""
     text = text.strip()
     if not text or (text[0] not in "='" and text.isascii()):
         return text
@@ -36,19 +36,19 @@ def clean(text: str, *, is_code: bool = True) -> str:
     return text[1:] if is_code and _AS_TEXT.match(text) else text
 
 
-NOTHING = frozenset(
+BLANKS = frozenset(
     (
         *("", "-", "--", "–", "—", "?", "n/a", "#n/a", "n.a.", "na", "nan", "null", "none", r"\n"),
         "not stocked",
     )
 )
-"""Cells without a value, in small letters."""
+"""Lowercase cell contents that mean "no value"."""
 
 
-def is_nothing(value: Any) -> bool:
+def is_blank(value: Any) -> bool:
     if isinstance(value, str):
-        return clean(value).casefold() in NOTHING
-    return value is None or value != value  # that is how a missing number is passed on
+        return clean(value).casefold() in BLANKS
+    return value is None or value != value  # NaN also represents a missing number.
 
 
 # --- codes ------------------------------------------------------------------------------------
@@ -60,28 +60,28 @@ _DATE = re.compile(
     r"|\d{4}-\d\d-\d\d( 00:00:00)?|\d{1,2}\.(0?\d|1[012])\.(\d\d){1,2}"
     r"|(\d{1,2}/(0?\d|1[012])|(0?\d|1[012])/\d{1,2})/(\d\d){1,2}"
 )
-"""Months as spreadsheets write them: `SET-100` is a code."""
+"""Matches dates. Month names must be lowercase or capitalized, so `SET-10` remains a valid SKU."""
 
 
 _NUMBERED = re.compile(r"\d{5,}\.0")
 _ERROR = re.compile(r"#[A-Z/0]+[!?]?")
 
 
-def damage_of(code: str) -> str:
-    """What a spreadsheet has made of a code, and what to do; empty when it looks like one."""
+def describe_damage(code: str) -> str:
+    """Return advice if a spreadsheet appears to have mangled this SKU, or else an empty string."""
     if _SHORTENED.fullmatch(code):
-        damage = "has shortened this code"
+        damage = "shortened this SKU to scientific notation"
     elif _DATE.fullmatch(code):
-        damage = "has made a date of this code"
+        damage = "converted this SKU to a date"
     elif _NUMBERED.fullmatch(code):
-        damage = "has made a number of this code"
+        damage = "converted this SKU to a number"
     elif _ERROR.fullmatch(code):
-        damage = "has written an error in the place of this code"
+        damage = "replaced this SKU with an error value"
     else:
         return ""
     return (
-        f"a spreadsheet {damage}: format the column as text there, put in the codes anew, and save "
-        "it again."
+        f"the spreadsheet program {damage}. Format the column as text, enter the SKUs again, and "
+        "save the file."
     )
 
 
@@ -90,7 +90,7 @@ _DASHES = str.maketrans("‐‑‒–—−", "------")
 
 
 def folded(code: str) -> str:
-    """Equal for codes and names that people take for one another."""
+    """Return a normalized form that is equal for SKUs or names that are easily confused."""
     if code.isascii():
         text = code.casefold()
     else:
@@ -105,7 +105,7 @@ def folded(code: str) -> str:
 
 
 def is_total(code: str) -> bool:
-    """Whether a row with this for a code is probably what stands under a list."""
+    """Return whether this SKU cell is probably the label of a totals row."""
     words = code.casefold().strip(" :=").split(" ")
     return " ".join(words) in TOTALS or (len(words) > 1 and words[0].strip(":") in TOTALS)
 
@@ -121,8 +121,8 @@ _NUMBER = re.compile(
 _PRICE = re.compile(r"\d{1,6}([.,])\d\d")
 
 
-class Written(msgspec.Struct, frozen=True):
-    """A number as it was written: `1.25 kg` is 125, 2 and `kg`."""
+class ParsedNumber(msgspec.Struct, frozen=True):
+    """A parsed number. For `1.25 kg`, `digits` is 125, `places` is 2 and `unit` is `kg`."""
 
     digits: int
     places: int
@@ -133,27 +133,36 @@ class Written(msgspec.Struct, frozen=True):
         return not self.digits % int(10**self.places)
 
     def times(self, power: int) -> int | None:
-        """It times 10**power, if that is a whole number."""
+        """Return the number multiplied by 10**power, or None if the result is not an integer."""
         digits, rest = divmod(self.digits * 10**power, 10**self.places)
         return None if rest else digits
 
 
 def exact(number: float) -> str:
-    """A number that was no text, as one: there is no doubt about its marks."""
+    """Format a numeric cell as text, with a `=` prefix that marks its decimal point as
+    unambiguous.
+    """
     return f"={Decimal(repr(number)):f}"
 
 
-def total_of(parts: Sequence[Written]) -> str:
-    """Their sum, as `exact` writes it, in the unit of the first."""
+def total_of(parts: Sequence[ParsedNumber]) -> str:
+    """Return the sum of `parts` in the format of `exact`. Raises InvalidQuantity if their units
+    differ.
+    """
     numbers = [Decimal(part.digits).scaleb(-part.places) for part in parts]
     units = {part.unit for part in parts}
     if len(units) > 1:
-        raise InvalidQuantity(f"{' and '.join(sorted(units))!r:.60} cannot be added up.")
+        raise InvalidQuantity(
+            f"cannot add up quantities in different units ({' and '.join(sorted(units))!r:.60}); "
+            "use the same unit in every line for this item"
+        )
     return f"={sum(numbers, Decimal()):f}"
 
 
-def mark_of(body: str) -> str | None:
-    """The mark before the decimals of a number: `.` or `,`; none; or None: it may be either."""
+def decimal_separator_of(body: str) -> str | None:
+    """Return a number's decimal separator: `.` or `,`, empty if it has none, or None if
+    ambiguous.
+    """
     points, commas = body.count("."), body.count(",")
     if points and commas:
         return "." if body.rindex(".") > body.rindex(",") else ","
@@ -168,8 +177,8 @@ def mark_of(body: str) -> str | None:
     return None
 
 
-class Marks:
-    """What the numbers of a file show about the mark before their decimals."""
+class NumberFormat:
+    """Infers the decimal separator from the numbers in a file."""
 
     def __init__(self, given: str | None) -> None:
         self.given = given
@@ -177,21 +186,24 @@ class Marks:
         self._elsewhere: set[str] = set()
 
     def note(self, text: str) -> None:
-        """A cell of the column itself."""
+        """Record the decimal separator used by a cell in the quantity column."""
         found = _NUMBER.fullmatch(text.strip())
-        mark = None if found is None else mark_of(found["body"])
+        mark = None if found is None else decimal_separator_of(found["body"])
         if mark:
             self._seen.add(mark)
 
     def note_price(self, text: str) -> None:
-        """A cell of another one: what has two decimals is a price, and no size, shelf or date."""
+        """Record the decimal separator used by a cell in another column, if it looks like a price.
+
+        Requiring two decimal places rules out sizes, shelf numbers and dates.
+        """
         found = _PRICE.fullmatch(text.strip())
         if found is not None:
             self._elsewhere.add(found[1])
 
     @property
     def decimal(self) -> str:
-        """Empty when it is not known."""
+        """The decimal separator, or empty if it is unknown."""
         for marks in (self._seen, self._elsewhere):
             if len(marks) == 1:
                 (mark,) = marks
@@ -200,47 +212,49 @@ class Marks:
                 break
         return self.given or ""
 
-    def read(self, text: str) -> Written:
-        """Raises InvalidQuantity, with what to do."""
-        if text[:1] == "=":  # see `exact`
+    def read(self, text: str) -> ParsedNumber:
+        """Parse a number. Raises InvalidQuantity if it is malformed or ambiguous."""
+        if text[:1] == "=":  # See `exact`.
             whole, _, part = text[1:].partition(".")
-            return Written(int(whole + part), len(part))
+            return ParsedNumber(int(whole + part), len(part))
         found = _NUMBER.fullmatch(text.strip())
         if found is None:
-            raise InvalidQuantity(f"{text!r:.60} is not a number.")
+            raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
         body, unit = found["body"], (found["unit"] or "").strip(".")
-        mark = mark_of(body)
+        mark = decimal_separator_of(body)
         if mark is None or self.given:
             mark = self.decimal
             if not mark:
                 at = max(body.rfind("."), body.rfind(","))
                 raise InvalidQuantity(
-                    f"{text!r:.60} may be {body[:at]}{body[at + 1 :]}, or {body[:at]} and "
-                    f"{body[at + 1 :]} thousandths: say which mark stands before decimals, "
-                    "decimal='.' or decimal=',' (--decimal)."
+                    f"the quantity {text!r:.60} could mean {body[:at]}{body[at + 1 :]}, or "
+                    f"{body[:at]} and {body[at + 1 :]} thousandths; specify the decimal "
+                    "separator with decimal='.' or decimal=',' (--decimal)"
                 )
         whole, _, part = body.partition(mark) if mark else (body, "", "")
         digits = _without_groups(whole, text) + part
         if not digits.isdecimal():
-            raise InvalidQuantity(f"{text!r:.60} is not a number.")
+            raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
         exponent = int(found["exponent"] or 0)
         if exponent > len(part):
             raise InvalidQuantity(
-                f"{text!r:.60} was shortened by a spreadsheet: make the column wider there, and "
-                "save it again."
+                f"the spreadsheet program shortened the quantity to {text!r:.60}; widen the "
+                "column and save the file again"
             )
         negative = found["sign"] in ("-", "−", "(") or found["after"] in ("-", "−")
         if (found["sign"] == "(") != (found["after"] == ")"):
-            raise InvalidQuantity(f"{text!r:.60} is not a number.")
+            raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
         value = -int(digits) if negative else int(digits)
-        return Written(value, len(part) - exponent, "" if unit.casefold() in PIECES else unit)
+        return ParsedNumber(value, len(part) - exponent, "" if unit.casefold() in PIECES else unit)
 
 
 def _without_groups(whole: str, text: str) -> str:
-    """`1 250`, `1'250`, `1.250` and `1,25,000` without what is between their groups."""
+    """Remove the thousands separators from numbers such as `1 250`, `1'250`, `1.250` and
+    `1,25,000`.
+    """
     groups = re.split(r"[.,'’\s]", whole)
     if len(groups) > 1 and (
         len(groups[-1]) != 3 or not all(1 <= len(each) <= 3 for each in groups)
     ):
-        raise InvalidQuantity(f"{text!r:.60} is not a number.")
+        raise InvalidQuantity(f"the quantity {text!r:.60} is not a number")
     return "".join(groups)

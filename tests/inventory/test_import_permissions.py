@@ -1,4 +1,4 @@
-"""Imports by who has a credential: what is not allowed is found before anything is applied."""
+"""An import with a credential detects permission errors before it applies anything."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from distinv.credentials import make_claims
 
 @pytest.fixture
 def store() -> Iterator[InventoryStore]:
-    """With an item and two places."""
+    """A store with one item and two extra locations."""
     with InventoryStore(":memory:") as store:
         store.put_item("MUG")
         store.put_location("north")
@@ -28,7 +28,9 @@ def write(folder: Path, *lines: str) -> Path:
     return path
 
 
-def test_one_line_for_another_place_stops_all(store: InventoryStore, tmp_path: Path) -> None:
+def test_one_forbidden_location_stops_the_whole_import(
+    store: InventoryStore, tmp_path: Path
+) -> None:
     backend_of(store).claims = make_claims("kim", "warehouse", locations=["south"])
     lines = ["sku,quantity,location", *["MUG,1,south"] * 1_200, "MUG,1,north"]
     path = write(tmp_path, *lines)
@@ -38,13 +40,13 @@ def test_one_line_for_another_place_stops_all(store: InventoryStore, tmp_path: P
     ):
         (error,) = report.errors
         assert (report.applied, error.line, error.code) == (0, 1_202, "permission_denied")
-        assert error.message == "kim may change stock at south only, and not at north."
+        assert error.message == "kim may change stock only at south, not at north"
     assert store.available("MUG") == 0
     assert store.import_file(path, kind="receive", on_error="skip").applied == 1_200
     assert store.level("MUG", "south").on_hand == 1_200
 
 
-def test_who_may_not_change_the_catalogue_creates_nothing(
+def test_import_without_catalogue_right_creates_nothing(
     store: InventoryStore, tmp_path: Path
 ) -> None:
     backend_of(store).claims = make_claims("kim", "warehouse")
@@ -56,7 +58,7 @@ def test_who_may_not_change_the_catalogue_creates_nothing(
 
 
 @pytest.mark.parametrize("kind", ["items", "receive", "adjust", "set", "orders"])
-def test_without_the_right_nothing_is_looked_at(
+def test_import_checks_the_right_before_opening_the_file(
     store: InventoryStore, kind: str, tmp_path: Path
 ) -> None:
     backend_of(store).claims = make_claims("kim", "read")

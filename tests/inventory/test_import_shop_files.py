@@ -1,4 +1,4 @@
-"""Files as shops have them: what is read, what is asked, and what does nothing."""
+"""Importing real-world shop files: lines that are accepted, rejected as ambiguous, or ignored."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from distinv.model import LevelChange
 
 @pytest.fixture
 def goods(tmp_path: Path) -> Any:
-    """Some goods in stock."""
+    """A store with a few items in stock."""
     with CheckedStore() as store:
         for sku in ("MUG", "PLATE", "00417", "4006381333931"):
             store.put_item(sku)
@@ -32,20 +32,22 @@ def imported(store: CheckedStore, folder: Path, text: str, kind: Any, **options:
 
 
 def stock(store: CheckedStore) -> dict[str, int]:
-    """What is on hand, by sku, with the location where that is not main."""
+    """Return the on-hand quantities, keyed by `SKU` for the main location and `SKU@location`
+    otherwise.
+    """
     return {
         level.sku if level.location == "main" else f"{level.sku}@{level.location}": level.on_hand
         for level in store.iter_levels()
     }
 
 
-# --- as a clean file --------------------------------------------------------------------------
+# --- accepted files ---------------------------------------------------------------------------
 
-READ: dict[str, tuple[str, str, dict[str, int]]] = {
-    "a space behind the code": ("set", "sku,on_hand\nMUG ,12\n", {"MUG": 12}),
-    "how reports keep zeros": ("set", 'sku,on_hand\n="00417",12\n', {"00417": 12}),
-    "how Shopify keeps zeros": ("set", "sku,on_hand\n'00417,12\n", {"00417": 12}),
-    "a total": ("set", "sku,on_hand\nMUG,12\nPLATE,3\nTotal,15\n", {"MUG": 12, "PLATE": 3}),
+ACCEPTED: dict[str, tuple[str, str, dict[str, int]]] = {
+    "trailing space in SKU": ("set", "sku,on_hand\nMUG ,12\n", {"MUG": 12}),
+    "leading zeros in a formula": ("set", 'sku,on_hand\n="00417",12\n', {"00417": 12}),
+    "leading zeros after an apostrophe": ("set", "sku,on_hand\n'00417,12\n", {"00417": 12}),
+    "totals row": ("set", "sku,on_hand\nMUG,12\nPLATE,3\nTotal,15\n", {"MUG": 12, "PLATE": 3}),
     "decimals": ("receive", "sku,quantity\nMUG,12.00\n", {"MUG": 22}),
     "decimals with a comma": ("receive", "sku;quantity\nMUG;12,0\n", {"MUG": 22}),
     "a delivery note": (
@@ -53,59 +55,67 @@ READ: dict[str, tuple[str, str, dict[str, int]]] = {
         'sku,name,ordered,quantity,price\nMUG,Mug,99,"1,250",0.02\nPLATE,Plate,9,0,1.00\n',
         {"MUG": 1_260},
     ),
-    "the other lines show the marks": (
+    "decimal separator from other lines": (
         "receive",
         'sku,quantity\nMUG,"1,250"\nPLATE,2.50E+00\nPLATE,8.0\n'.replace("2.50E+00", "2.0"),
         {"MUG": 1_260, "PLATE": 15},
     ),
-    "words behind the number": (
+    "unit after the number": (
         "receive",
         "sku,quantity\nMUG,12 pcs\nPLATE,3x\n",
         {"MUG": 22, "PLATE": 8},
     ),
-    "other signs": (
+    "alternative minus signs": (
         "adjust",
         "sku,quantity\nMUG,2-\nPLATE,(3)\n00417,−1\n",
         {"MUG": 8, "PLATE": 2, "00417": 9},
     ),
-    "a count with blanks": ("set", "sku,on_hand\nMUG,12\nPLATE,\n00417,N/A\n", {"MUG": 12}),
-    "weighed goods": ("set", "sku,on_hand,unit\nFLOUR,1.25,kg\n", {"FLOUR": 1_250}),
-    "one fraction tells of all": (
+    "blank quantities": ("set", "sku,on_hand\nMUG,12\nPLATE,\n00417,N/A\n", {"MUG": 12}),
+    "item with decimals": ("set", "sku,on_hand,unit\nFLOUR,1.25,kg\n", {"FLOUR": 1_250}),
+    "one fraction implies whole units": (
         "receive",
         "sku,quantity\nFLOUR,1.5\nFLOUR,25\n",
         {"FLOUR": 26_500},
     ),
     "scans": ("receive", "4006381333931\n4006381333931\n", {"4006381333931": 12}),
-    "scans of all there is": ("set", "4006381333931\n4006381333931\n", {"4006381333931": 2}),
+    "scans as a full count": ("set", "4006381333931\n4006381333931\n", {"4006381333931": 2}),
     "a column for each location": (
         "set",
         "sku,name,main,back\nMUG,Mug,1,2\nPLATE,Plate,,4\n",
         {"MUG": 1, "MUG@back": 2, "PLATE@back": 4},
     ),
-    "a sum beside the locations": (
+    "total next to location columns": (
         "set",
         "Code,main,back,Stock\nMUG,7,3,10\n",
         {"MUG": 7, "MUG@back": 3},
     ),
-    "a barcode beside the code": (
+    "barcode next to SKU": (
         "set",
         "Code,Name,Barcode,Stock\nMUG,Mug,4006381333931,9\n",
         {"MUG": 9},
     ),
-    "a price tells of the marks": ("set", 'sku,on_hand,price\nMUG,"1,000",4.50\n', {"MUG": 1_000}),
-    "a sum with a word elsewhere": (
+    "decimal separator from a price": (
+        "set",
+        'sku,on_hand,price\nMUG,"1,000",4.50\n',
+        {"MUG": 1_000},
+    ),
+    "total labeled in another column": (
         "receive",
         "Artikelnummer;Bezeichnung;Menge\nMUG;Becher;5\nPLATE;Teller;7\n;Summe;12\n",
         {"MUG": 15, "PLATE": 12},
     ),
-    "no location": ("set", "sku,on_hand,location\nMUG,9,-\nPLATE,8,NULL\n", {"MUG": 9, "PLATE": 8}),
+    "placeholder location": (
+        "set",
+        "sku,on_hand,location\nMUG,9,-\nPLATE,8,NULL\n",
+        {"MUG": 9, "PLATE": 8},
+    ),
     "a cancelled order": (
         "orders",
         "Name,Lineitem quantity,Lineitem sku,Cancelled at\n"
         "1,2,MUG,2026-03-01\n1,1,PLATE,\n2,1,MUG,\n",
         {"MUG": 9},
     ),
-    "an order by its status": (
+    "order cancelled by status": (
         "orders",
         "Order,Status,SKU,Qty\n1,storniert,MUG,2\n2,paid,MUG,1\n",
         {"MUG": 9},
@@ -116,7 +126,7 @@ READ: dict[str, tuple[str, str, dict[str, int]]] = {
         '"back","[MUG] Mug","L1","3.0"\n"back","[MUG] Mug","L2","4.0"\n',
         {"MUG@back": 7},
     ),
-    "what a scanner writes beside a code": (
+    "scanner metadata": (
         "receive",
         "Barcode,Time\n4006381333931,12:01:33\n4006381333931,12:01:35\n",
         {"4006381333931": 12},
@@ -126,12 +136,12 @@ READ: dict[str, tuple[str, str, dict[str, int]]] = {
         "Order,SKU,Description,Qty,Price\n1,MUG,Mug,2,4.00\n1,,Shipping,1,5.00\n",
         {"MUG": 8},
     ),
-    "a status with words around it": (
+    "status with extra words": (
         "orders",
         "Order,Status,SKU,Qty\n1,Cancelled by customer,MUG,2\n2,Zrušeno,MUG,2\n",
         {},
     ),
-    "an order named once": (
+    "reference on first line only": (
         "orders",
         "reference,sku,quantity\n17,MUG,2\n,PLATE,1\n",
         {"MUG": 8, "PLATE": 4},
@@ -191,8 +201,8 @@ READ: dict[str, tuple[str, str, dict[str, int]]] = {
 }
 
 
-@pytest.mark.parametrize("case", READ.values(), ids=READ)
-def test_it_is_read_as_it_is_meant(
+@pytest.mark.parametrize("case", ACCEPTED.values(), ids=ACCEPTED)
+def test_import_accepts_common_file_variants(
     goods: CheckedStore, tmp_path: Path, case: tuple[str, str, dict[str, int]]
 ) -> None:
     kind, text, changes = case
@@ -204,85 +214,121 @@ def test_it_is_read_as_it_is_meant(
     assert report.lines == report.applied + report.without_effect
 
 
-def test_one_order_may_stand_in_many_places(goods: CheckedStore, tmp_path: Path) -> None:
+def test_import_groups_non_adjacent_lines_of_an_order(goods: CheckedStore, tmp_path: Path) -> None:
     text = "reference,sku,quantity\n17,MUG,2\n18,MUG,1\n17,PLATE,9\n"
     report = imported(goods, tmp_path, text, "orders", on_error="skip")
     assert (report.applied, [error.line for error in report.errors]) == (1, [2, 4])
     assert stock(goods)["MUG"] == 9
 
 
-# --- questions --------------------------------------------------------------------------------
+# --- ambiguous and invalid files --------------------------------------------------------------
 
-ASKED: dict[str, tuple[str, str, str]] = {
-    "letter case": ("set", "sku,on_hand\nmug,12\n", "'mug' is new; there is 'MUG'"),
-    "lost zeros": ("set", "sku,on_hand\n417,12\n", "'417' is new; there is '00417'"),
-    "a place in other letters": (
+REJECTED: dict[str, tuple[str, str, str]] = {
+    "letter case": ("set", "sku,on_hand\nmug,12\n", "'mug' does not exist; did you mean 'MUG'"),
+    "lost zeros": ("set", "sku,on_hand\n417,12\n", "'417' does not exist; did you mean '00417'"),
+    "letter case of location": (
         "set",
         "sku,location,on_hand\nMUG,Main,12\n",
-        "'Main' is new; there is 'main'",
+        "'Main' does not exist; did you mean 'main'",
     ),
-    "a shortened code": ("set", "sku,on_hand\n4.00638E+12,12\n", "has shortened this code"),
-    "a code that became a date": ("set", "sku,on_hand\n02. Jan,12\n", "made a date of this code"),
-    "a total that is none": ("set", "sku,on_hand\nMUG,12\nTotal,5\n", "the total of a list"),
-    "two codes of the file": ("set", "sku,on_hand\nnew,1\nNEW,2\n", "'NEW' is new; there is 'new'"),
-    "a thousand, or one": ("receive", 'sku,quantity\nMUG,"1,250"\n', "may be 1250, or 1 and 250"),
-    "a shelf number tells nothing of marks": (
+    "SKU in scientific notation": ("set", "sku,on_hand\n4.00638E+12,12\n", "shortened this SKU"),
+    "SKU converted to a date": ("set", "sku,on_hand\n02. Jan,12\n", "converted this SKU to a date"),
+    "total that does not add up": (
+        "set",
+        "sku,on_hand\nMUG,12\nTotal,5\n",
+        "if this line is a total",
+    ),
+    "similar SKUs within the file": (
+        "set",
+        "sku,on_hand\nnew,1\nNEW,2\n",
+        "'NEW' does not exist; did you mean 'new'",
+    ),
+    "ambiguous decimal separator": (
+        "receive",
+        'sku,quantity\nMUG,"1,250"\n',
+        "could mean 1250, or 1 and 250",
+    ),
+    "shelf number does not set the decimal separator": (
         "set",
         "sku;on_hand;Regal\nMUG;1.000;3.2\n",
-        "may be 1000, or",
+        "could mean 1000, or",
     ),
-    "shelves": ("set", "Artikelnummer;Lagerplatz;Bestand\nMUG;A-01-3;9\n", "if this is a shelf"),
-    "yes is no place": ("set", "sku,on_hand,location\nMUG,9,yes\n", "no location 'yes'"),
+    "shelves": (
+        "set",
+        "Artikelnummer;Lagerplatz;Bestand\nMUG;A-01-3;9\n",
+        "If this column holds shelves",
+    ),
+    "yes as a location": ("set", "sku,on_hand,location\nMUG,9,yes\n", "unknown location 'yes'"),
     "boxes in a column": (
         "receive",
         "sku,quantity,unit\nMUG,2,box\n",
-        "how many of 'MUG' are that",
+        "cannot convert '2 box' to a quantity of 'MUG'",
     ),
-    "a decimal comma between commas": (
+    "unquoted decimal comma": (
         "receive",
         "sku,price,quantity,note\nMUG,4,50,12,\n",
-        "needs quotation marks",
+        "put quotation marks around",
     ),
-    "no code": ("set", "sku,name,on_hand\nN/A,Gift wrap,4\n", "does not look like a code"),
-    "a line around the table": ("items", "sku,name\nA,B\n```,\n", "does not look like a code"),
-    "a code that became a number": (
+    "placeholder SKU": ("set", "sku,name,on_hand\nN/A,Gift wrap,4\n", "does not look like a SKU"),
+    "table border": ("items", "sku,name\nA,B\n```,\n", "does not look like a SKU"),
+    "SKU converted to a number": (
         "set",
         "ean,on_hand\n4006381333932.0,4\n",
-        "made a number of this code",
+        "converted this SKU to a number",
     ),
-    "who printed it": (
+    "page footer": (
         "items",
         "sku,name\nA,a\nB,b\nPrinted on 1.1. by Anna,\n",
         "does not look like",
     ),
-    "what went back": ("receive", "sku,quantity\nMUG,-2\n", "what goes back is no delivery"),
-    "a place that is named once": (
+    "negative delivery": (
+        "receive",
+        "sku,quantity\nMUG,-2\n",
+        "a received quantity cannot be negative",
+    ),
+    "location on first line only": (
         "set",
         "Warehouse,Code,Stock\nback,MUG,3\n,PLATE,4\n",
-        "it names no location",
+        "the location is missing",
     ),
-    "another unit": ("receive", "Code,Qty,Unit\nMUG,2,BX\n", "how many of 'MUG' are that"),
-    "an order that may be none": (
+    "another unit": (
+        "receive",
+        "Code,Qty,Unit\nMUG,2,BX\n",
+        "cannot convert '2 BX' to a quantity of 'MUG'",
+    ),
+    "unclear order status": (
         "orders",
         "Order,Status,SKU,Qty\n1,refunded,MUG,2\n",
-        "was it sold",
+        "whether this order was a sale",
     ),
     "half a mug": ("receive", "sku,quantity\nMUG,1.5\n", "is not a whole number"),
-    "boxes": ("receive", "sku,quantity\nMUG,2 boxes\n", "how many of 'MUG' are that"),
-    "less than nothing": ("set", "sku,on_hand\nMUG,-2\n", "there is never less than nothing"),
+    "boxes": (
+        "receive",
+        "sku,quantity\nMUG,2 boxes\n",
+        "cannot convert '2 boxes' to a quantity of 'MUG'",
+    ),
+    "negative on-hand quantity": (
+        "set",
+        "sku,on_hand\nMUG,-2\n",
+        "on-hand quantity cannot be negative",
+    ),
     "other units": (
         "receive",
         "sku,quantity,unit\nFLOUR,5,lb\n",
-        "is kept in 'kg', and this is in",
+        "is measured in 'kg', but this line uses",
     ),
-    "kilograms, or grams": ("receive", "Item Code,Qty\nFLOUR,25\n", "are these kg, or"),
-    "two lines for one level": ("set", "sku,on_hand\nMUG,1\nMUG,2\n", "which one is right"),
-    "an order without a name": (
+    "kilograms or grams": ("receive", "Item Code,Qty\nFLOUR,25\n", "could be in kg or"),
+    "two lines for one level": (
+        "set",
+        "sku,on_hand\nMUG,1\nMUG,2\n",
+        "keep only one of the two lines",
+    ),
+    "order without a reference": (
         "orders",
         "reference,sku,quantity\n,MUG,1\n",
         "reference is missing",
     ),
-    "an order without a number": (
+    "order without a quantity": (
         "orders",
         "reference,sku,quantity\n1,MUG,\n",
         "quantity is missing",
@@ -290,56 +336,60 @@ ASKED: dict[str, tuple[str, str, str]] = {
 }
 
 
-@pytest.mark.parametrize("case", ASKED.values(), ids=ASKED)
-def test_what_may_be_a_slip_is_asked(
+@pytest.mark.parametrize("case", REJECTED.values(), ids=REJECTED)
+def test_import_rejects_suspicious_lines(
     goods: CheckedStore, tmp_path: Path, case: tuple[str, str, str]
 ) -> None:
-    kind, text, question = case
+    kind, text, message = case
     goods.put_location("back")
     before = goods.seq
     report = imported(goods, tmp_path, text, kind)
-    assert question in report.errors[0].message
+    assert message in report.errors[0].message
     assert goods.seq == before
 
 
 @pytest.mark.parametrize(
-    ("kind", "text", "question"),
+    ("kind", "text", "message"),
     [
-        ("receive", "Artikelnummer;Menge (g)\nFLOUR;250\n", "no heading says"),
-        ("set", "sku,Stock (min)\nMUG,3\n", "no heading says"),
-        ("set", "sku,main,Stock\nMUG,3,3\n", "'main' is a location, and 'Stock' may be"),
-        ("set", "SKU,On hand,Location ID\nMUG,2,back\n", "'Location ID' holds locations, such as"),
-        ("set", "Artikelnummer,EAN,Stock\nX-1,00417,3\n", "Are the right ones in 'EAN'"),
+        ("receive", "Artikelnummer;Menge (g)\nFLOUR;250\n", "cannot find the required columns"),
+        ("set", "sku,Stock (min)\nMUG,3\n", "cannot find the required columns"),
+        ("set", "sku,main,Stock\nMUG,3,3\n", "'main' is named after a location, so column 'Stock'"),
+        (
+            "set",
+            "SKU,On hand,Location ID\nMUG,2,back\n",
+            "'Location ID' contains location names, such as",
+        ),
+        ("set", "Artikelnummer,EAN,Stock\nX-1,00417,3\n", "If the SKUs are in column 'EAN'"),
     ],
 )
-def test_what_its_columns_are_is_asked(
-    goods: CheckedStore, tmp_path: Path, kind: str, text: str, question: str
+def test_import_rejects_ambiguous_columns(
+    goods: CheckedStore, tmp_path: Path, kind: str, text: str, message: str
 ) -> None:
     goods.put_location("back")
-    with pytest.raises(InvalidRequest, match=question):
+    with pytest.raises(InvalidRequest, match=message):
         imported(goods, tmp_path, text, kind)
 
 
-def test_a_stocktake_is_of_one_location(goods: CheckedStore, tmp_path: Path) -> None:
+def test_stocktake_import_rejects_other_locations(goods: CheckedStore, tmp_path: Path) -> None:
     text = "sku,counted,location\nMUG,9,main\nMUG,4,shop\n"
     report = imported(goods, tmp_path, text, "count", count=goods.open_count(), on_error="skip")
     assert [error.line for error in report.errors] == [3]
 
 
 PLAIN: dict[str, tuple[str, dict[str, int]]] = {
-    "a place called NA": ('"sku","location","on_hand"\n"MUG","NA",3\n', {"MUG@NA": 3}),
-    "codes like dates": (
+    "location called NA": ('"sku","location","on_hand"\n"MUG","NA",3\n', {"MUG@NA": 3}),
+    "SKUs that resemble dates": (
         "sku,on_hand\nMUG,4\nSET-100,3\n10.20.30,1\n",
         {"MUG": 4, "SET-100": 3, "10.20.30": 1},
     ),
-    "a padded code": ("sku,on_hand\nPAD ,3\n", {"PAD ": 3}),
-    "a place called note": ("sku,on_hand,note\nMUG,3,x\n", {"MUG": 3}),
-    "numbered places": ("sku,location,on_hand\nMUG,1,3\n", {"MUG@1": 3}),
+    "padded SKU": ("sku,on_hand\nPAD ,3\n", {"PAD ": 3}),
+    "location called note": ("sku,on_hand,note\nMUG,3,x\n", {"MUG": 3}),
+    "numeric location": ("sku,location,on_hand\nMUG,1,3\n", {"MUG@1": 3}),
 }
 
 
 @pytest.mark.parametrize("case", PLAIN.values(), ids=PLAIN)
-def test_plain_files_are_read_as_ever(
+def test_import_takes_unusual_but_valid_names_literally(
     goods: CheckedStore, tmp_path: Path, case: tuple[str, dict[str, int]]
 ) -> None:
     for name in ("NA", "note"):
@@ -351,26 +401,32 @@ def test_plain_files_are_read_as_ever(
     assert stock(goods) == before | changes
 
 
-def test_names_keep_their_apostrophe(goods: CheckedStore, tmp_path: Path) -> None:
+def test_import_keeps_leading_apostrophe_in_item_name(goods: CheckedStore, tmp_path: Path) -> None:
     imported(goods, tmp_path, "sku,name\nMUG,'70s mug\n", "items")
     assert goods.get_item("MUG").name == "'70s mug"
 
 
-def test_places_in_the_headings_have_to_be_known(goods: CheckedStore, tmp_path: Path) -> None:
+def test_import_rejects_unknown_location_column_unless_create_is_set(
+    goods: CheckedStore, tmp_path: Path
+) -> None:
     text = "sku,main,van,price\nMUG,1,2,9.50\n"
-    with pytest.raises(InvalidRequest, match="'van' may be locations, as 'main' is one"):
+    with pytest.raises(
+        InvalidRequest, match=r"'main' is named after a location, .* match no location: 'van'"
+    ):
         imported(goods, tmp_path, text, "set")
     assert imported(goods, tmp_path, text, "set", create=True).new_locations == ("van",)
     assert stock(goods)["MUG@van"] == 2
 
 
-# --- what the user says -----------------------------------------------------------------------
+# --- import options ---------------------------------------------------------------------------
 
 
-def test_what_is_new_is_told_and_can_be_forbidden(goods: CheckedStore, tmp_path: Path) -> None:
+def test_new_items_are_reported_and_create_false_rejects_them(
+    goods: CheckedStore, tmp_path: Path
+) -> None:
     text = "sku,location,on_hand\nMUG,main,12\nNEW,attic,3\n"
     report = imported(goods, tmp_path, text, "set", create=False)
-    assert "none is to be created" in report.errors[0].message
+    assert "creating items is turned off" in report.errors[0].message
     tried = imported(goods, tmp_path, text, "set", dry_run=True)
     assert (tried.new_item_count, tried.new_items, tried.new_locations) == (1, ("NEW",), ("attic",))
     assert tried.level_change_count == 2
@@ -382,7 +438,7 @@ def test_what_is_new_is_told_and_can_be_forbidden(goods: CheckedStore, tmp_path:
     assert imported(goods, tmp_path, text, "set").new_items == ("NEW",)
 
 
-def test_everything_new_can_be_accepted(goods: CheckedStore, tmp_path: Path) -> None:
+def test_create_true_accepts_all_new_names(goods: CheckedStore, tmp_path: Path) -> None:
     report = imported(goods, tmp_path, "sku,on_hand\nmug,12\nTotal,1\n", "set", create=True)
     assert (report.applied, stock(goods)["mug"], stock(goods)["MUG"]) == (2, 12, 10)
 
@@ -395,7 +451,7 @@ def test_everything_new_can_be_accepted(goods: CheckedStore, tmp_path: Path) -> 
         ({"columns": {"Zahl": "quantity"}, "in_units": False}, 25),
     ],
 )
-def test_units_can_be_said(
+def test_in_units_option_selects_the_unit(
     goods: CheckedStore, tmp_path: Path, options: Any, quantity: int
 ) -> None:
     text = "Artikelnummer,Zahl\nFLOUR,25\n" if "columns" in options else "sku,qty\nFLOUR,25\n"
@@ -403,16 +459,14 @@ def test_units_can_be_said(
     assert stock(goods)["FLOUR"] == quantity
 
 
-def test_own_numbers_of_weighed_goods_are_smallest_units(
-    goods: CheckedStore, tmp_path: Path
-) -> None:
+def test_native_headings_default_to_smallest_units(goods: CheckedStore, tmp_path: Path) -> None:
     report = imported(goods, tmp_path, "sku,quantity\nFLOUR,25\n", "receive")
     assert stock(goods)["FLOUR"] == 25
     assert "1 of 'FLOUR' is 0.001 kg" in report.notes[0]
 
 
 @pytest.mark.parametrize(("mark", "quantity"), [(",", 1), (".", 1_250)])
-def test_the_decimal_mark_can_be_said(
+def test_decimal_option_sets_the_decimal_separator(
     goods: CheckedStore, tmp_path: Path, mark: Any, quantity: int
 ) -> None:
     text = "sku,quantity\n" + ('MUG,"1,250"\n' if mark == "." else 'MUG,"1,000"\n')
@@ -430,10 +484,10 @@ def test_columns_can_be_listed_when_there_are_no_headings(
     assert stock(goods)["MUG"] == 15
 
 
-# --- once, and again --------------------------------------------------------------------------
+# --- repeated imports -------------------------------------------------------------------------
 
 
-def test_a_count_is_true_whenever_it_is_imported(goods: CheckedStore, tmp_path: Path) -> None:
+def test_set_import_is_applied_again_on_rerun(goods: CheckedStore, tmp_path: Path) -> None:
     text = "sku,on_hand\nMUG,10\n"
     imported(goods, tmp_path, text, "set")
     goods.ship({"MUG": 3})
@@ -441,7 +495,9 @@ def test_a_count_is_true_whenever_it_is_imported(goods: CheckedStore, tmp_path: 
     assert stock(goods)["MUG"] == 10
 
 
-def test_what_0_1_has_imported_is_not_imported_again(goods: CheckedStore, tmp_path: Path) -> None:
+def test_file_imported_by_version_0_1_is_not_applied_again(
+    goods: CheckedStore, tmp_path: Path
+) -> None:
     text = "sku,quantity,reference\nMUG,3,PO-1\n"
     import_id = sha256(text.encode() + b"receive").hexdigest()[:16]
     goods.receive({"MUG": 3}, reference="PO-1", idempotency_key=f"{import_id}:1")
@@ -449,10 +505,12 @@ def test_what_0_1_has_imported_is_not_imported_again(goods: CheckedStore, tmp_pa
     assert stock(goods)["MUG"] == 13
 
 
-# --- the rest of it ---------------------------------------------------------------------------
+# --- rejected lines, stocktakes and exports ---------------------------------------------------
 
 
-def test_what_is_refused_is_a_file_to_correct(goods: CheckedStore, tmp_path: Path) -> None:
+def test_rejected_lines_file_can_be_corrected_and_imported(
+    goods: CheckedStore, tmp_path: Path
+) -> None:
     text = 'Code,Qty,Note\n="00417",2.5,=1+1\nMUG,3,\nPLATE,"a, b",late\n'
     rest = tmp_path / "rest.csv"
     imported(goods, tmp_path, text, "receive", on_error="skip", refused_to=rest)
@@ -462,13 +520,13 @@ def test_what_is_refused_is_a_file_to_correct(goods: CheckedStore, tmp_path: Pat
         ['="00417"', '="2.5"', '="=1+1"'],
         ["PLATE", "a, b", "late"],
     ]
-    assert rows[1][3].startswith("'2.5' of '00417' is not a whole number")
+    assert rows[1][3].startswith("'2.5' is not a whole number, but '00417'")
     rest.write_text(rest.read_text("utf-8-sig").replace("2.5", "2").replace("a, b", "4"), "utf-8")
     assert goods.import_file(rest, kind="receive").errors == ()
     assert (stock(goods)["00417"], stock(goods)["PLATE"]) == (12, 9)
 
 
-def test_a_stocktake_takes_the_same_files(goods: CheckedStore, tmp_path: Path) -> None:
+def test_stocktake_can_be_imported_from_a_file(goods: CheckedStore, tmp_path: Path) -> None:
     count = goods.open_count()
     text = "sku,counted\nMUG,7\nPLATE,0\nMUG,2\n"
     assert imported(goods, tmp_path, text, "count", count=count).applied == 3
@@ -481,9 +539,7 @@ def test_a_stocktake_takes_the_same_files(goods: CheckedStore, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("separator", [",", ";"])
-def test_an_export_for_people_comes_back_as_it_was(
-    goods: CheckedStore, tmp_path: Path, separator: str
-) -> None:
+def test_excel_csv_export_round_trips(goods: CheckedStore, tmp_path: Path, separator: str) -> None:
     goods.put_item("=1+1", name="-5 %")
     goods.receive({"=1+1": 3, "FLOUR": 1_125})
     path = tmp_path / "stock.csv"

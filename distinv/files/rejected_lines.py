@@ -1,0 +1,59 @@
+"""Write the rejected lines of an import to a file that can be corrected and imported."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from distinv.errors import StorageError
+from distinv.files.cell_formats import clean
+from distinv.files.table import INHERITED_CHARS, Table
+from distinv.files.writing import as_text, replacing, write_rows
+
+
+def write_rejected(
+    path: Path, table: Table, rejected: Mapping[int, str], *, in_units: bool
+) -> None:
+    """Write the rejected lines as CSV, with an extra column for the error message.
+
+    `rejected` maps line numbers to messages. `in_units` says that 2 was read as 2 kg for an item
+    measured in kg. Raises StorageError if writing fails.
+    """
+    headings = [as_text(heading) for heading in table.headings]
+    rows = _rows(table, rejected, in_units=in_units)
+    try:
+        with replacing(path) as part:
+            write_rows(part, "csv", [*headings, "problem"], rows, bom=True)
+    except OSError as error:
+        raise StorageError(f"cannot write {str(path)!r}: {error.strerror}") from None
+
+
+def _rows(table: Table, rejected: Mapping[int, str], *, in_units: bool) -> Iterator[list[Any]]:
+    """Yield the rejected rows, spelling out the order reference and units implied by other
+    lines.
+    """
+    (reference, *_) = table.columns.cells.get("reference", (None,))
+    (amount, *_) = table.columns.cells.get(table.wanted.amount, (None,))
+    order = ""
+    for row in table.cell_rows():
+        cells = [*row.cells, *[""] * (len(table.headings) - len(row.cells))]
+        if reference is not None:
+            cells[reference] = cells[reference] or order
+            order = str(cells[reference])[:INHERITED_CHARS]
+        if row.line not in rejected:
+            continue
+        if in_units and amount is not None and str(cells[amount]).strip().isdigit():
+            cells[amount] = f"{cells[amount]}.0"
+        problem = rejected[row.line]
+        shown = [_as_cell(cell, is_literal=table.is_literal) for cell in cells]
+        yield [*shown, as_text(problem) if problem[:1] in "=+-@" else problem]
+
+
+def _as_cell(cell: Any, *, is_literal: bool) -> Any:
+    if isinstance(cell, dict | list):
+        return json.dumps(cell)
+    if isinstance(cell, int) and abs(cell) >= 10**9:
+        return as_text(str(cell))
+    return as_text(cell if is_literal else clean(cell)) if isinstance(cell, str) else cell
