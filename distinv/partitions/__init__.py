@@ -1,1 +1,1 @@
-"""An inventory that is split by sku over several clusters, all on the side of the client."""
+"""Client-side partitioning of one inventory by SKU across several clusters."""

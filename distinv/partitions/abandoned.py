@@ -1,7 +1,7 @@
-"""Finishes orders in the background whose caller has crashed, so that their units come free.
+"""Background task that finishes the orders of crashed callers, so that their stock is not blocked.
 
-An attempt counts as abandoned when two scans in a row have found it open. The scans are further
-apart than an attempt has time to be decided, so no order that could still be sold is aborted.
+An attempt counts as abandoned when two consecutive scans find it open. The scan interval is at
+least as long as an attempt's time limit, so an order that could still succeed is never aborted.
 """
 
 from __future__ import annotations
@@ -20,46 +20,50 @@ from distinv.partitions.ordering import TTL_US
 from distinv.partitions.requests import Requests, try_each
 
 SCAN_INTERVAL_S = (TTL_US / SECOND, 1.5 * TTL_US / SECOND)
-"""Chosen at random in this range, so that clients that start together do not scan together."""
+"""Range of the random scan interval, which keeps clients that start together from scanning
+together.
+"""
 
 
 class AbandonedOrders:
     def __init__(self, new_requests: Callable[[], Requests], layout: Layout) -> None:
-        """`new_requests` returns them with a new deadline."""
+        """`new_requests` must return a `Requests` with a fresh deadline on each call."""
         self._new_requests = new_requests
         self._layout = layout
         self._seen: set[Attempt] = set()
-        """Open at the last scan."""
+        """Attempts that were open at the last scan."""
         self._reported: set[Attempt] = set()
-        """Their error is in the log."""
+        """Attempts whose error has already been logged."""
         self._newest: dict[int, int] = {}
-        """By partition: the highest id of a reservation that a scan has found."""
+        """Highest reservation id that a scan has found, by partition."""
         self._skip: dict[int, int] = {}
-        """By partition: up to this id no reservation of an order is open."""
+        """Reservation id up to which no order has an open reservation, by partition."""
 
     async def run(self) -> None:
-        """Until it is cancelled."""
+        """Scan periodically until cancelled."""
         while True:
             await anyio.sleep(uniform(*SCAN_INTERVAL_S))
-            await self.look()
+            await self.scan()
 
-    async def look(self) -> None:
-        """Scan all partitions, and finish what was open the last time too."""
-        found, errors = await try_each(self._new_requests().numbers, self._scan)
+    async def scan(self) -> None:
+        """Scan all partitions, and finish the attempts that were also open at the previous scan."""
+        found, errors = await try_each(self._new_requests().numbers, self._open_attempts)
         attempts = {attempt for each in found.values() for attempt in each}
         for attempt in sorted(attempts & self._seen, key=lambda each: each.reference):
             await self._finish(attempt, frozenset(errors))
         self._seen = attempts
         self._reported &= attempts
 
-    async def _scan(self, number: int) -> list[Attempt]:
-        """The open attempts. The application's own reservations are skipped once they are known."""
+    async def _open_attempts(self, number: int) -> list[Attempt]:
+        """Return a partition's open attempts, skipping application reservations seen in earlier
+        scans.
+        """
         requests = self._new_requests()
         await self._layout.check(requests, [number])
         rows = await open_reservations(requests, number, self._skip.get(number))
         count = len(requests.numbers)
         attempts = {row.id: a for row in rows if (a := attempt_of(row.reference, row.id, count))}
-        # Only a reservation that was there before this scan began cannot have been missed by it.
+        # This scan may miss reservations made while it runs, so skip only ids that predate it.
         newest = self._newest.get(number, 0)
         self._skip[number] = min([newest, *[each - 1 for each in attempts]])
         self._newest[number] = max([newest, *[row.id for row in rows]])
@@ -71,11 +75,11 @@ class AbandonedOrders:
         try:
             sold = await finish_reachable(self._new_requests(), attempt, down)
         except (Unavailable, OutcomeUnknown, PermissionDenied):
-            return  # for the next scan, or for a client that may sell at its location
+            return  # Leave it to the next scan, or to a client that may sell at its location.
         except DistinvError as error:
             if attempt not in self._reported:
                 self._reported.add(attempt)
-                LOGGER.error("the order %s cannot be finished: %s", attempt.reference, error)
+                LOGGER.error("cannot finish order %s: %s", attempt.reference, error)
         else:
             outcome = "sold" if sold else "not sold"
-            LOGGER.info("finished the abandoned order %s: %s", attempt.reference, outcome)
+            LOGGER.info("finished abandoned order %s: %s", attempt.reference, outcome)

@@ -1,7 +1,7 @@
-"""Pages of the ledger and of reservations, merged by time.
+"""Merge pages of ledger entries or reservations from several partitions by time.
 
-The cursor is JSON text with the cursor of each partition that has more rows. Every row is listed
-once and in its partition's order, also when the clocks of the partitions differ.
+The merged cursor is a JSON object that holds the cursor of each partition with rows left. Every row
+is listed exactly once and in its partition's order, even if the partitions' clocks differ.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from distinv.api.asks import Ask
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.queries import AskLedger, AskReservations
 from distinv.model import Cursor, LedgerEntry, Page, Reservation
-from distinv.partitions.reading import answer_of
+from distinv.partitions.reading import query_partition
 from distinv.partitions.requests import Requests, gather
 from distinv.partitions.results import NO_SEQ
 
@@ -35,7 +35,7 @@ async def page_by_time(
     ask_after: Callable[[Cursor | None], Ask[Page[T]]],
     after: Cursor | None,
 ) -> Page[T]:
-    """Raises InvalidRequest for a cursor that is not from here."""
+    """Return the next merged page. Raises InvalidRequest if `after` is not a merged cursor."""
     cursors = _cursors(after, numbers)
     query = ask_after(None).query
     assert isinstance(query, AskLedger | AskReservations)
@@ -43,10 +43,12 @@ async def page_by_time(
     async def read(number: int, limit: int) -> Page[T]:
         ask = ask_after(cursors[number])
         limited: Any = ask.query
-        return ask.read(await answer_of(requests, number, replace(limited, limit=limit)))
+        return ask.read(await query_partition(requests, number, replace(limited, limit=limit)))
 
     async def read_first(number: int) -> Page[T]:
-        """Only a server knows the cursor in the middle of a page, so it is asked again."""
+        """Return the rows taken from a page, querying again because only the server can supply a
+        mid-page cursor.
+        """
         if taken[number] == len(pages[number]):
             return pages[number]
         rows: list[T] = []
@@ -70,7 +72,10 @@ async def page_by_time(
 
 
 def _taken(pages: Mapping[int, Page[Any]], limit: int, newest_first: bool) -> Counter[int]:
-    """How many rows of each page come first. It stops when a page with a `next` is used up."""
+    """Return the number of rows to take from each page.
+
+    Merging stops once a page with a `next` cursor is exhausted, since its next row is unknown.
+    """
     taken: Counter[int] = Counter()
     times = [[(_time_of(row), number) for row in page] for number, page in pages.items()]
     for _, number in islice(merge(*times, reverse=newest_first), limit):
@@ -93,5 +98,7 @@ def _cursors(after: Cursor | None, numbers: Collection[int]) -> dict[int, Cursor
     except (msgspec.MsgspecError, ValueError):
         cursors = {}
     if not cursors or any(number not in numbers for number in cursors):
-        raise InvalidRequest("With partitions, after must be the `next` of a page of this list.")
+        raise InvalidRequest(
+            "with partitions, `after` must be the `next` cursor of a previous page of this listing"
+        )
     return dict(cursors)

@@ -1,9 +1,9 @@
-"""`PartitionedClient`: one inventory, split by sku over several clusters.
+"""Client for one inventory that is partitioned by SKU across several clusters.
 
     async with PartitionedClient(["shop-1", "shop-2", "shop-3"], key="shop.key") as inventory:
         await inventory.purchase({"MUG": 1, "TEA": 2}, idempotency_key="order-17")
 
-The servers know nothing of each other: each partition is an ordinary cluster.
+Each partition is an ordinary cluster that is unaware of the others.
 """
 
 from __future__ import annotations
@@ -84,26 +84,38 @@ T = TypeVar("T")
 
 
 class PartitionedClient(AsyncInventory):
-    """A client of an inventory that is split by sku: an async context manager, entered once.
+    """Client for an inventory that is partitioned by SKU across several clusters.
 
-    It has the inventory's methods of `InventoryClient`. An order is sold in all of its partitions
-    or in none. There is no single seq, and what would need one raises InvalidRequest: see
-    "Partitions" in the documentation.
+    Use it as an async context manager; it can be entered only once. It has the same inventory
+    methods as `InventoryClient`. An order is sold in all of its partitions or in none. The
+    partitions have no common seq, so calls that need one raise InvalidRequest. See "Partitions" in
+    the documentation.
     """
 
     _backend: PartitionedBackend
 
     def __init__(self, partitions: Sequence[str | InventoryClient], **settings: Any) -> None:
-        """`partitions`: the clusters, always the same ones in the same order.
+        """Create the client without connecting.
 
-        Each is a name, or a client that is not entered yet; this one opens and closes it.
-        `settings` are those of `InventoryClient`, for the names. The default timeout of a call
-        over several partitions is that of the first. Raises ConfigError and PluginError.
+        Args:
+            partitions: The clusters, which must always be listed in the same order. Each is a
+                cluster name or an unopened `InventoryClient`, which this client then opens and
+                closes. A call that spans several partitions uses the default timeout of the first
+                one.
+            **settings: Arguments for `InventoryClient`. Allowed only if all partitions are given by
+                name.
+
+        Raises:
+            ConfigError: The list of partitions or a setting is invalid.
+            PluginError: A plugin cannot be loaded.
         """
         if isinstance(partitions, str) or not isinstance(partitions, Sequence):
-            raise ConfigError('the partitions are a list of clusters, such as ["shop-1", "shop-2"]')
+            raise ConfigError('partitions must be a list of clusters, such as ["shop-1", "shop-2"]')
         if settings and any(isinstance(each, InventoryClient) for each in partitions):
-            raise ConfigError("settings are for names of clusters: a client has its own")
+            raise ConfigError(
+                "settings can be used only with cluster names; pass them to each "
+                "InventoryClient instead"
+            )
         settings = reusable(settings)
         self._clients = tuple(
             each if isinstance(each, InventoryClient) else InventoryClient(each, **settings)
@@ -114,7 +126,7 @@ class PartitionedClient(AsyncInventory):
         self._stack = AsyncExitStack()
 
     async def __aenter__(self) -> Self:
-        """Open the network. Nothing waits for servers. Raises ConfigError."""
+        """Open the client of each partition, without waiting for any server. Raises ConfigError."""
         async with AsyncExitStack() as stack:
             for client in self._clients:
                 await stack.enter_async_context(client)
@@ -132,33 +144,38 @@ class PartitionedClient(AsyncInventory):
         await close_stack(self._stack, error)
 
     async def open(self) -> Self:
-        """Open the network without `async with`, as `InventoryClient.open` does."""
+        """Open the client without `async with`, like `InventoryClient.open`."""
         detached = Detached(self)
         await detached.open()
         self._detached = detached
         return self
 
     async def aclose(self) -> None:
-        """Close a client from `open`, as `InventoryClient.aclose` does."""
+        """Close a client that was opened with `open`, like `InventoryClient.aclose`."""
         first = backend_of(self._clients[0])
         if self._detached is not None and not first.is_closed and first.is_called_inside():
             await self._detached.aclose()
         else:
-            await self._clients[0].aclose()  # It does nothing, or says what is wrong.
+            await self._clients[0].aclose()  # This is a no-op or raises the appropriate error.
 
     # --- partitions ---------------------------------------------------------------------------
 
     @property
     def partitions(self) -> tuple[InventoryClient, ...]:
-        """The client of each cluster, for its status, its servers and its stocktakes."""
+        """The client of each partition, for per-cluster tasks such as status checks and
+        stocktakes.
+        """
         return self._clients
 
     def partition(self, sku: str) -> InventoryClient:
-        """The client of the cluster that has this sku. It accepts any sku: give it only its own."""
+        """Return the client of the partition that owns `sku`.
+
+        The returned client does not check ownership, so use it only with SKUs of that partition.
+        """
         return self._clients[self._number_of(sku) - 1]
 
     def split(self, lines: Lines) -> list[list[Line]]:
-        """The lines in groups that are in one partition each."""
+        """Group `lines` by partition, and return one list of lines for each partition involved."""
         groups: dict[int, list[Line]] = {}
         for row in rows_of(lines):
             line = Line(row.sku, row.quantity, row.location)
@@ -166,14 +183,22 @@ class PartitionedClient(AsyncInventory):
         return list(groups.values())
 
     async def finish_orders(self, *, timeout: float | None = None) -> FinishReport:
-        """Finish every order that a crash or an outage has left half-way, whoever began it.
+        """Finish all orders that a crash or an outage interrupted, including other clients' orders.
 
-        One that was decided is completed; any other is aborted, and its units are available again.
-        It is safe at any time: a caller that is still at work starts over. `timeout` holds for each
-        order. While a partition is down it finishes what it can, and then raises Unavailable.
+        An order that was already decided is completed. Any other order is aborted, which makes its
+        units available again. This is safe at any time, because a caller whose order is aborted
+        starts over. A client that has sent a multi-partition order also finishes timed-out orders
+        automatically.
 
-        A client that has sent an order over several partitions does this by itself, for orders that
-        are out of time.
+        Args:
+            timeout: Seconds to allow for each order.
+
+        Returns:
+            The numbers of orders that were completed and aborted.
+
+        Raises:
+            Unavailable: A partition is down. Everything that could be finished without it has been
+                finished.
         """
         requests, layout = self._backend.requests(timeout), self._backend.layout
         return await finish_all(
@@ -196,13 +221,15 @@ class PartitionedBackend(Backend):
         self.claims = clients[0].claims
         names = "\0".join(["", *(each.cluster_name for each in clients)])
         self.attempts = Attempts(names, clients[0].cluster_id)
-        """Whole commands, under a name that no cluster has. Each client records the steps."""
+        """Tracks attempts of whole commands, under a name that no cluster can have. Each
+        partition's client tracks the individual steps.
+        """
         self.group: TaskGroup | None = None
-        """Runs the questions of watches, and the search for abandoned orders."""
+        """Task group for watch queries and for the scan for abandoned orders."""
         self._abandoned: AbandonedOrders | None = None
-        """From its first order over several partitions on: a reader changes nothing."""
+        """Started by the first multi-partition order, so that a read-only client never writes."""
         self._waiting: dict[anyio.Event, set[int]] = {}
-        """The commands in `_check_before`, with their partitions."""
+        """The commands currently in `_check_before`, and the partitions of each."""
 
     async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
         requests, key = self.requests(timeout), text(key)
@@ -252,17 +279,17 @@ class PartitionedBackend(Backend):
     async def _send(self, call: Call[T], timeout: float | None) -> T:
         operations, key = call.operations, call.idempotency_key
         if key is not None and key.startswith(routing.RESERVED):
-            raise InvalidRequest(f"An idempotency key must not begin with {routing.RESERVED!r}.")
+            raise InvalidRequest(f"an idempotency key must not begin with {routing.RESERVED!r}")
         parts = routing.split(operations, len(self._clients))
         if self._waiting or self.layout.unchecked(parts):
             timeout = await self._check_before(operations, parts, timeout)
         if len(parts) == 1:
             ((number, share),) = parts.items()
-            return await self._in_one(number, tuple(share.values()), call, timeout)
-        call.encode()  # raises TooManyLines, before any share is sent
+            return await self._send_to_one(number, tuple(share.values()), call, timeout)
+        call.encode()  # Raise TooManyLines before any share is sent.
         ships = [each for each in operations if isinstance(each, Ship)]
         if len(ships) == len(operations):
-            self._look_for_abandoned_orders()
+            self._start_abandoned_order_scan()
             accepted, key = await Order(self.requests(timeout), ships, key).sell()
         else:
             updates.check_can_be_split(operations)
@@ -272,9 +299,9 @@ class PartitionedBackend(Backend):
     async def _check_before(
         self, operations: Sequence[Operation], parts: routing.Parts, timeout: float | None
     ) -> float:
-        """Check the layout; returns the seconds that are left for the command.
+        """Check the layout, and return the seconds left for the command.
 
-        Commands for the same partition leave here in the order in which they were called.
+        Commands for the same partition leave this method in the order in which they entered it.
         """
         requests = self.requests(timeout)
         create = any(
@@ -291,14 +318,14 @@ class PartitionedBackend(Backend):
             if waited.cancelled_caught:
                 raise TimedOut
             await self.layout.check(requests, parts, create=create)
-        except OutcomeUnknown as error:  # of recording the layout; the command was not sent
+        except OutcomeUnknown as error:  # Only the layout write is in doubt, not the command.
             raise TimedOut from error
         finally:
             del self._waiting[done]
             done.set()
         return requests.time_left_s()
 
-    async def _in_one(
+    async def _send_to_one(
         self, number: int, share: tuple[Operation, ...], call: Call[T], timeout: float | None
     ) -> T:
         key = call.idempotency_key
@@ -317,7 +344,7 @@ class PartitionedBackend(Backend):
                 error.idempotency_key = resolving.session_key_in(number, error.idempotency_key)
             raise
 
-    def _look_for_abandoned_orders(self) -> None:
+    def _start_abandoned_order_scan(self) -> None:
         if self._abandoned is None:
             self._clients[0].require_driver()
             assert self.group is not None
@@ -325,7 +352,7 @@ class PartitionedBackend(Backend):
             self.group.start_soon(self._abandoned.run)
 
     async def begin(self, call: Call[T], timeout: float | None) -> T | DistinvError:
-        """It runs to its end: the next command must not overtake any of its steps."""
+        """Run the command to completion, so that the next one cannot overtake any of its steps."""
         try:
             return await self.send(call, timeout)
         except DistinvError as error:
@@ -340,7 +367,7 @@ class PartitionedBackend(Backend):
         with anyio.CancelScope(shield=True):
             await super().give_back(release)
 
-    # --- questions ----------------------------------------------------------------------------
+    # --- queries ------------------------------------------------------------------------------
 
     async def ask(self, ask: Ask[T]) -> T:
         parts = reading.split_query(ask.query, len(self._clients))
@@ -362,12 +389,15 @@ class PartitionedBackend(Backend):
     async def _reads(
         self, numbers: Collection[int], options: ReadOptions
     ) -> AsyncIterator[Requests]:
-        """Check the partitions before reading, and again if a client has changed its cluster.
+        """Check the layout before a read, and again afterward in case a client switched clusters.
 
-        That can happen during the read, with servers that are too old to prove their history.
+        A client can switch during a read if the servers are too old to prove their history.
         """
         if options.get("min_seq") is not None:
-            raise InvalidRequest("Each partition has its own seq: give min_seq to .partition(sku).")
+            raise InvalidRequest(
+                "min_seq cannot be used across partitions, because each has its own seq; use "
+                ".partition(sku) instead"
+            )
         requests = self.requests(options.get("timeout"))
         if "read" in options:
             requests = evolve(requests, read=options["read"])
@@ -380,15 +410,17 @@ class PartitionedBackend(Backend):
         await self.layout.check(requests, numbers)
 
     async def next_history(self, watch: Watch) -> History:
-        return await self.ask(watch.ask())  # which refuses it
+        return await self.ask(watch.ask())  # This always raises InvalidRequest.
 
-    # --- how ----------------------------------------------------------------------------------
+    # --- helpers ------------------------------------------------------------------------------
 
     async def run_blocking(self, work: Callable[[], T]) -> T:
         return await self._clients[0].run_blocking(work)
 
     async def _check_all(self) -> TaskGroup:
-        """Raises ConfigError unless it is open, and all partitions have its layout."""
+        """Return the task group. Raises ConfigError if the client is closed or the layout is
+        wrong.
+        """
         self._clients[0].require_driver()
         assert self.group is not None
         requests = self.requests(None)
@@ -401,7 +433,7 @@ class PartitionedBackend(Backend):
 
 
 def reusable(settings: dict[str, Any]) -> dict[str, Any]:
-    """Settings from which several clients can be made: an iterator would serve only the first."""
+    """Convert iterators in `settings` to lists, so that several clients can share the settings."""
     return {
         name: list(value) if isinstance(value, Iterator) else value
         for name, value in settings.items()

@@ -1,19 +1,22 @@
-"""Ends an order over several partitions, from what the partitions have stored. Anybody may.
+"""Finish a multi-partition order using only the state in the partitions. Any client may do this.
 
-**Invariant: an order is sold once in all of its partitions, or in none.**
+**Invariant: an order is sold exactly once in all of its partitions, or in none.**
 
-It is two-phase commit. An *attempt* has one reservation in each partition of the order. The one in
-the lowest partition is the *primary*, and the references of the *secondaries* point to it.
+The protocol is two-phase commit. An *attempt* has one reservation in each partition of the order.
+The reservation in the lowest partition is the *primary*. The others are *secondaries*, and their
+references point to the primary.
 
-1. The end of the primary is the only decision. Fulfilled: sold. Released or expired: not sold.
-   A reservation ends once, in the order of one log, and its state is kept for ever.
+1. The primary's final state is the only decision. The order is sold if the primary is fulfilled,
+   and not sold if it is released or expires. A reservation ends exactly once, as ordered by one
+   log, and its final state is kept forever.
 2. The primary is fulfilled only by a caller that has seen every secondary committed. A committed
    reservation does not expire, and fulfilling it cannot fail for lack of stock.
-3. A secondary is fulfilled or released only after the primary has ended, and as it has ended.
+3. A secondary is fulfilled or released only after the primary has ended, and with the same outcome.
 4. The primary is fulfilled under the caller's idempotency key, so at most one attempt is sold.
 
-`ordering` keeps rules 2 and 4, this file rule 3. No rule depends on a clock or on who is alive: a
-caller that wakes up late finds its primary ended, and its decision is refused.
+`ordering` enforces rules 2 and 4, and this module enforces rule 3. No rule depends on clocks or on
+failure detection. A caller that resumes too late finds that its primary has ended, and its attempt
+to fulfill the primary is rejected.
 """
 
 from __future__ import annotations
@@ -53,26 +56,30 @@ _REFERENCE = re.compile(rf"({ORDER}[0-9a-f]{{32}}:([0-9a-f]{{1,16}}))(?::([0-9]{
 
 @frozen
 class FinishReport:
-    """What `finish_orders` did with the orders that it found unfinished."""
+    """Result of `finish_orders`: the number of interrupted orders with each outcome."""
 
     sold: int
-    """They had been decided, and are now fulfilled in every partition."""
+    """Number of orders that had been decided and are now fulfilled in every partition."""
     released: int
-    """They were not sold, and their units are available again."""
+    """Number of orders that were aborted. Their units are available again."""
 
 
 @frozen
 class Attempt:
     order: str
-    """The reference of the primary: `distinv:order:ID:PARTITIONS`, the latter as bits in hex."""
+    """The primary's reference, `distinv:order:ID:PARTITIONS`, where PARTITIONS is a hex bit
+    mask.
+    """
     numbers: tuple[int, ...]
-    """The partitions, lowest first."""
+    """The partition numbers in ascending order."""
     primary: int
-    """The id of the reservation in the first of them."""
+    """Id of the reservation in the lowest partition."""
 
     @property
     def reference(self) -> str:
-        """That of the secondaries. It is also the key of an order that was given none."""
+        """The secondaries' reference. It also serves as the key of an order that was sent without
+        one.
+        """
         return f"{self.order}:{self.primary}"
 
 
@@ -81,7 +88,9 @@ def order_reference(order_id: str, numbers: tuple[int, ...]) -> str:
 
 
 def attempt_of(reference: str | None, reservation: int, count: int) -> Attempt | None:
-    """The attempt that a reservation belongs to, if any, in an inventory of `count` partitions."""
+    """Return the attempt that a reservation belongs to, or None. `count` is the number of
+    partitions.
+    """
     found = _REFERENCE.fullmatch(reference or "")
     if found is None or not 0 < (bits := int(found[2], 16)) < 1 << count:
         return None
@@ -90,35 +99,39 @@ def attempt_of(reference: str | None, reservation: int, count: int) -> Attempt |
 
 
 def attempt_sold_by(accepted: Accepted, count: int) -> Attempt | None:
-    """The attempt that a command under a caller's key has fulfilled a reservation of, if any."""
+    """Return the attempt whose reservation was fulfilled by the `accepted` command, or None."""
     rows = accepted.reservations
     return attempt_of(rows[0].reference, rows[0].id, count) if rows else None
 
 
 async def finish(requests: Requests, attempt: Attempt) -> Accepted | None:
-    """Complete it if it is sold, else abort it and return None."""
-    return await carry_out(requests, attempt, await decide(requests, attempt))
+    """Complete a sold attempt and return its outcome, or abort an unsold one and return None."""
+    return await apply_decision(requests, attempt, await decide(requests, attempt))
 
 
 async def decide(requests: Requests, attempt: Attempt) -> int | None:
-    """End the primary if it is open. Returns the seq at which it was fulfilled; None: never."""
+    """Release the primary if it is still open. Return the seq at which it was fulfilled, or
+    None.
+    """
     number, ask = attempt.numbers[0], asks.get_reservation(attempt.primary)
     try:
         primary = await requests.ask(number, ask)
     except UnknownReservation:
-        raise lost(attempt, number) from None
+        raise lost_reservation(attempt, number) from None
     if primary.reference != attempt.order:
-        raise lost(attempt, number)
+        raise lost_reservation(attempt, number)
     if primary.state in OPEN:
         try:
             await requests.send(number, Release(primary.id))
-        except ReservationClosed:  # the caller was faster
+        except ReservationClosed:  # The original caller ended it first.
             primary = await requests.ask(number, ask)
     return primary.version if primary.state == "fulfilled" else None
 
 
-async def carry_out(requests: Requests, attempt: Attempt, sold_at: int | None) -> Accepted | None:
-    """End the secondaries as `decide` has said."""
+async def apply_decision(
+    requests: Requests, attempt: Attempt, sold_at: int | None
+) -> Accepted | None:
+    """Fulfill or release the secondaries according to the result of `decide`."""
     first, *others = attempt.numbers
 
     async def release(number: int) -> None:
@@ -134,10 +147,10 @@ async def carry_out(requests: Requests, attempt: Attempt, sold_at: int | None) -
     about, key = decision.effects[0].about, next(keys, None)
 
     async def complete(number: int) -> Accepted:
-        # A later one is of a caller that woke up after its step's key had been forgotten.
+        # Extra reservations come from a caller that resumed after its step's key had expired.
         found = await find(requests, number, reference=attempt.reference)
         if not found:
-            raise lost(attempt, number)
+            raise lost_reservation(attempt, number)
         for surplus in found[1:]:
             await requests.send(number, Release(surplus.id))
         if found[0].state == "fulfilled":
@@ -150,20 +163,20 @@ async def carry_out(requests: Requests, attempt: Attempt, sold_at: int | None) -
 async def fulfill(
     requests: Requests, attempt: Attempt, number: int, secondary: int, about: About, key: str | None
 ) -> Accepted:
-    """Fulfill a secondary of an attempt that is sold, unless somebody else has."""
+    """Fulfill a secondary of a sold attempt, unless another client has already done so."""
     with suppress(ReservationClosed):
-        # The key only lets this partition refuse its reuse. The sale must not depend on it.
+        # The key only lets this partition detect its reuse, so a key error must not stop the sale.
         with suppress(IdempotencyKeyReused, TooManyKeys):
             return await requests.send(number, Fulfill(secondary, about), key=key)
         return await requests.send(number, Fulfill(secondary, about))
     ended = await requests.ask(number, asks.get_reservation(secondary))
     if ended.state != "fulfilled":
-        raise lost(attempt, number)
+        raise lost_reservation(attempt, number)
     return accepted_again(await _record(requests, number, ended.version))
 
 
 def sale(decision: Accepted, others: dict[int, Accepted]) -> Accepted:
-    """The outcome of the whole order, like that of a `ship`."""
+    """Merge the partitions' outcomes into one that looks like the outcome of a plain `ship`."""
     whole = merged([decision, *others.values()])
     return replace(whole, time_us=decision.time_us, replayed=decision.replayed, reservations=())
 
@@ -171,9 +184,9 @@ def sale(decision: Accepted, others: dict[int, Accepted]) -> Accepted:
 async def finish_all(
     requests: Requests, check: Callable[[int], Awaitable[None]], timeout_s: float
 ) -> FinishReport:
-    """Finish every attempt with an open reservation. An error is raised after all were tried.
+    """Finish every attempt that has an open reservation, and only then raise any error.
 
-    `check` is called for each partition first. `timeout_s` holds for each attempt.
+    `check` is called for each partition first. `timeout_s` applies to each attempt.
     """
 
     async def scan(number: int) -> list[Reservation]:
@@ -191,7 +204,7 @@ async def finish_all(
         try:
             sold.append(await finish_reachable(requests.within(timeout_s), attempt, down))
         except OutcomeUnknown:
-            errors.setdefault(first, Unavailable("A partition stopped answering: try again."))
+            errors.setdefault(first, Unavailable("a partition stopped responding; try again"))
         except DistinvError as error:
             errors.setdefault(first, error)
     raise_first(errors)
@@ -199,7 +212,10 @@ async def finish_all(
 
 
 async def finish_reachable(requests: Requests, attempt: Attempt, down: frozenset[int]) -> bool:
-    """Finish it in the partitions that are up, as its primary's must be. True: it is sold."""
+    """Finish an attempt in the reachable partitions, and return whether it was sold.
+
+    The primary's partition must be reachable.
+    """
     up = tuple(number for number in attempt.numbers if number not in down)
     return await finish(requests, Attempt(attempt.order, up, attempt.primary)) is not None
 
@@ -207,7 +223,7 @@ async def finish_reachable(requests: Requests, attempt: Attempt, down: frozenset
 async def open_reservations(
     requests: Requests, number: int, after: int | None = None
 ) -> list[Reservation]:
-    # Held ones first: one that is committed meanwhile is in the second list.
+    # List held reservations first, so that one committed in between appears in the second list.
     return [each for state in OPEN for each in await find(requests, number, state, after=after)]
 
 
@@ -219,7 +235,7 @@ async def find(
     reference: str | None = None,
     after: Cursor | None = None,
 ) -> list[Reservation]:
-    """All such reservations of a partition, oldest first."""
+    """Return all matching reservations in a partition, oldest first."""
     found: list[Reservation] = []
     while True:
         ask = asks.list_reservations(
@@ -236,9 +252,10 @@ async def _record(requests: Requests, number: int, seq: int) -> Record:
     return Record(row.seq, row.time_us, row.actor, effects_of(row))
 
 
-def lost(attempt: Attempt, number: int) -> StorageError:
+def lost_reservation(attempt: Attempt, number: int) -> StorageError:
     return StorageError(
-        f"Partition {number} no longer has its reservation for {attempt.reference}: it was "
-        "restored from a backup, or somebody released it. Compare the ledgers, and fulfill or "
-        "release the reservations with this reference in each partition."
+        f"partition {number} no longer has its reservation for {attempt.reference}, because the "
+        "partition was restored from a backup or the reservation was released manually. Compare "
+        "the ledgers, then fulfill or release the reservations with this reference in each "
+        "partition."
     )

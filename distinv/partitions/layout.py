@@ -1,11 +1,12 @@
-"""Refuses a cluster that is not the partition it should be: a wrong, empty or replaced one.
+"""Verify that each cluster is the expected partition, and not a wrong, empty or replaced cluster.
 
-Each partition has an item that records its number, the list of clusters, and the inventory's random
-id. A client reads it before its first request to that partition. The id is in the item's `unit`,
-because older clients compare its name and attributes exactly.
+Each partition stores a layout record, an item that holds the partition's number, a hash of the list
+of clusters, and the inventory's random id. A client reads the record before its first request to
+that partition. The id is stored in the item's `unit`, because older clients compare the name and
+attributes exactly.
 
-A new inventory is recorded in two rounds: first as pending in every partition, then as complete. So
-an empty cluster beside a complete one has lost its data, and is not an interrupted creation.
+A new inventory is recorded in two rounds, first as pending in every partition and then as complete.
+If one partition is complete and another is empty, the empty one must therefore have lost its data.
 """
 
 from __future__ import annotations
@@ -31,28 +32,34 @@ _ADVICE = "To change the partitions, export the inventory and import it into new
 _REPAIR = "Start it with its own data directory, or restore it from its backup."
 _PENDING = "pending:"
 _NO_ID = "each"
-"""The unit of a record that an older client has written."""
+"""The `unit` of a layout record written by an older client, which stored no inventory id."""
 _WITNESS_S = 1.0
-"""The longest wait for a second partition: one must be usable while all others are down."""
+"""Maximum wait for a second partition, kept short so that one partition works when the rest are
+down.
+"""
 
 
 class Layout:
-    """The clusters in order, and which of them are known to be the right ones."""
+    """Tracks which of the listed clusters have been verified as the expected partitions."""
 
     def __init__(self, clients: Sequence[ClientBackend]) -> None:
-        """Raises ConfigError."""
+        """Raise ConfigError if the list of clusters is empty, is too long or has duplicates."""
         names = [each.cluster_name for each in clients]
         if not 1 <= len(names) <= PARTITIONS_MAX:
-            raise ConfigError(f"there must be 1 to {PARTITIONS_MAX} partitions, not {len(names)}")
+            raise ConfigError(
+                f"the number of partitions must be between 1 and {PARTITIONS_MAX}, not {len(names)}"
+            )
         if len(set(names)) < len(names):
-            raise ConfigError("each partition must be a cluster with a name of its own")
+            raise ConfigError("each partition must have a different cluster name")
         self._clients = clients
         self._names = names
         self._attributes = {"clusters": sha256(json.dumps(names).encode()).hexdigest()[:16]}
         self._checked: dict[int, int] = {}
-        """By partition: the id of the cluster that was checked. A client may move to another."""
+        """Id of the verified cluster, by partition. A client may later switch to another
+        cluster.
+        """
         self._accepted: dict[int, Item] = {}
-        """The records that all further ones must match."""
+        """The verified layout records, which all later records must match."""
 
     def unchecked(self, numbers: Iterable[int]) -> list[int]:
         return [n for n in numbers if self._checked.get(n) != self._clients[n - 1].cluster_id()]
@@ -60,9 +67,10 @@ class Layout:
     async def check(
         self, requests: Requests, numbers: Iterable[int], *, create: bool = False
     ) -> None:
-        """Raises ConfigError. `create`: record the layout if the inventory is new.
+        """Verify the given partitions, raising ConfigError on a mismatch.
 
-        Without it a new inventory stays as it is: it has no items, so no stock can go astray.
+        If `create` is true, record the layout of a new inventory. Otherwise a new inventory is left
+        untouched, which is safe because it has no items and so no stock to misplace.
         """
         found = await gather(self.unchecked(numbers), partial(self._read, requests))
         if any(each is None or (create and _is_pending(each)) for each in found.values()):
@@ -79,42 +87,52 @@ class Layout:
                 self._checked[number] = self._clients[number - 1].cluster_id()
 
     async def _read(self, requests: Requests, number: int) -> Item | None:
-        """The record of a partition; None for a cluster without items. Raises ConfigError."""
+        """Return a partition's layout record, or None if it has no items. Raises ConfigError."""
         name = self._names[number - 1]
         if not await requests.ask(number, asks.list_items(limit=1)):
             return None
         try:
             item = await requests.ask(number, asks.get_item(LAYOUT_SKU))
         except UnknownItem:
-            raise ConfigError(f"{name!r} has items, and is not a partition. {_ADVICE}") from None
+            raise ConfigError(
+                f"cluster {name!r} has items but is not a partition. {_ADVICE}"
+            ) from None
         if item.name != self._title(number):
-            raise ConfigError(f"{name!r} is {item.name}, not {self._title(number)}. {_ADVICE}")
+            raise ConfigError(
+                f"cluster {name!r} is {item.name}, not {self._title(number)}. {_ADVICE}"
+            )
         if item.attributes != self._attributes:
-            raise ConfigError(f"{name!r} belongs to another list of clusters. {_ADVICE}")
+            raise ConfigError(
+                f"cluster {name!r} was set up with a different list of partitions. {_ADVICE}"
+            )
         return item
 
     async def _read_all(self, requests: Requests) -> dict[int, Item | None]:
-        """All records. Raises ConfigError if a cluster is empty and the inventory is not new."""
+        """Return all layout records. Raises ConfigError if an existing inventory has an empty
+        partition.
+        """
         found = await gather(requests.numbers, partial(self._read, requests))
         if all(found.values()):
             return found
         in_use = await gather(found, lambda number: _is_in_use(requests, number, found[number]))
         if not any(in_use.values()) and self._accepted.keys() <= _recorded(found):
             return found
-        # It may have been recorded since it was read, or a local read may have lagged.
+        # The record may have been written since the first read, or a local read may have been
+        # stale.
         fresh = evolve(requests, read="linearizable")
         for number in sorted(found.keys() - _recorded(found)):
             found[number] = await self._read(fresh, number)
             if found[number] is None:
                 raise ConfigError(
-                    f"{self._names[number - 1]!r} is empty, but must be {self._title(number)} of "
-                    f"an inventory that exists. {_REPAIR}"
+                    f"cluster {self._names[number - 1]!r} is empty, but it should be "
+                    f"{self._title(number)} of an existing inventory. {_REPAIR}"
                 )
         return found
 
     async def _create(self, requests: Requests, found: dict[int, Item | None]) -> None:
-        """Record a new inventory, or complete that; `found` is kept up to date."""
-        # By name, so that clients with different orders compete for the same cluster first.
+        """Write or complete the layout records of a new inventory, updating `found` in place."""
+        # Sort by name, so that clients with differently ordered lists race for the same cluster
+        # first.
         numbers = sorted(found, key=lambda number: self._names[number - 1])
         records: dict[int, Item] = {}
         for number in numbers:
@@ -141,16 +159,20 @@ class Layout:
         return await requests.call(number, call)
 
     async def _find_witness(self, requests: Requests, only: Mapping[int, Item]) -> None:
-        """Raises ConfigError if other partitions answer, and all belong to another inventory."""
+        """Compare the first record with other partitions' records.
+
+        Raises ConfigError if other partitions respond and all of them belong to a different
+        inventory.
+        """
         ((own, record),) = only.items()
-        strangers: dict[int, Item] = {}
+        mismatched: dict[int, Item] = {}
 
         async def ask(number: int) -> None:
             with suppress(DistinvError):
                 if (other := await self._read(requests, number)) is None:
                     return
                 if _id_of(other) != _id_of(record):
-                    strangers[number] = other
+                    mismatched[number] = other
                 else:
                     witnesses.append(number)
                     group.cancel_scope.cancel()
@@ -162,7 +184,7 @@ class Layout:
                     if number != own:
                         group.start_soon(ask, number)
         if not witnesses:
-            self._check_same_inventory(strangers, only)
+            self._check_same_inventory(mismatched, only)
 
     def _check_same_inventory(self, known: Mapping[int, Item], new: Mapping[int, Item]) -> None:
         records = [*known.items(), *new.items()]
@@ -170,8 +192,8 @@ class Layout:
             if _id_of(record) != _id_of(records[0][1]):
                 name, other = self._names[number - 1], self._names[records[0][0] - 1]
                 raise ConfigError(
-                    f"{name!r} and {other!r} belong to different inventories: one of them has "
-                    f"been replaced. {_REPAIR}"
+                    f"clusters {name!r} and {other!r} belong to different inventories, so one of "
+                    f"them has been replaced. {_REPAIR}"
                 )
 
     def _title(self, number: int) -> str:
@@ -179,7 +201,7 @@ class Layout:
 
 
 async def _is_in_use(requests: Requests, number: int, record: Item | None) -> bool:
-    """Whether this partition shows that the inventory was once recorded in all of them."""
+    """Return whether this partition proves that every partition once had a layout record."""
     if record is None:
         return False
     if record.unit != _NO_ID and not _is_pending(record):

@@ -1,11 +1,11 @@
-"""The caller's side of an order over several partitions. `finishing` has the invariant.
+"""The caller's side of a multi-partition order. See `finishing` for the invariant.
 
     primary        reserve ─┐                   ┌─ fulfill ─┐
     secondaries             └─ reserve, commit ─┘ (decides) └─ fulfill
 
-With an idempotency key the keys of the steps are derived from it, so that a retry continues the
-open attempt instead of competing with it for the stock. Without one each step has its session's
-key, like any command, and uses none of the limited explicit keys.
+If the order has an idempotency key, each step's key is derived from it, so that a retry continues
+the open attempt instead of competing with it for stock. Otherwise each step uses a session key like
+any other command, and does not count against the limit on explicit keys.
 """
 
 from __future__ import annotations
@@ -38,23 +38,25 @@ from distinv.partitions import finishing
 from distinv.partitions.finishing import Attempt
 from distinv.partitions.precheck import precheck
 from distinv.partitions.requests import Requests, gather, raise_first, try_each
-from distinv.partitions.results import key_reused, one_error
+from distinv.partitions.results import combine_errors, key_reused
 from distinv.partitions.routing import split
 
 TTL_US = 30_000_000
-"""For an attempt to be decided: three times the default timeout. Retries must use the same."""
+"""Time limit for deciding an attempt, three times the default timeout. Retries must use the same
+value.
+"""
 CLEAN_UP_S = 2.0
-"""For ending an attempt after an error or a cancellation. It outlasts an election."""
+"""Time allowed for ending an attempt after an error or cancellation. It outlasts an election."""
 ATTEMPTS = 3
-"""Of one call. One is aborted when it meets `finish_orders`, or when it expires."""
+"""Maximum attempts per call. An attempt is aborted if it expires or `finish_orders` finds it."""
 ABORTED = ("released", "expired")
 
 
 class Order:
-    """One call of `ship` or `purchase`."""
+    """One multi-partition call of `ship` or `purchase`."""
 
     def __init__(self, requests: Requests, ships: Sequence[Ship], key: str | None) -> None:
-        """Raises InvalidRequest."""
+        """Raise InvalidRequest if the operations cannot be combined into one order."""
         ship = _as_one(ships)
         self._requests = requests
         self._key = key
@@ -73,7 +75,9 @@ class Order:
         )
 
     async def sell(self) -> tuple[Accepted, str]:
-        """The outcome, and the key for `resolve`. Raises what `ship` does."""
+        """Sell the order, and return its outcome and the key for `resolve`. Raises the same as
+        `ship`.
+        """
         try:
             for _ in range(ATTEMPTS):
                 if (attempt := await self._sold_before()) is not None:
@@ -91,10 +95,14 @@ class Order:
             with anyio.CancelScope(shield=True):
                 await self._clean_up()
             raise
-        raise Unavailable(f"The order was aborted {ATTEMPTS} times. Nothing was sold.")
+        raise Unavailable(f"the order was aborted {ATTEMPTS} times, and nothing was sold")
 
     async def _sold_before(self) -> Attempt | None:
-        """Raises IdempotencyKeyReused if one of its partitions knows the key for something else."""
+        """Return the attempt that was already sold under this key, or None.
+
+        Raises IdempotencyKeyReused if one of the order's partitions used the key for another
+        command.
+        """
         if self._key is None:
             return None
         uses, errors = await self._requests.try_uses_of(self._key, self._numbers)
@@ -107,31 +115,31 @@ class Order:
         return None
 
     async def _open(self) -> Attempt:
-        """Reserve the primary, or find the one of an earlier call with this key."""
+        """Reserve the primary, or find the primary of an earlier call with the same key."""
         requests, (first, *others) = self._requests, self._numbers
         try:
             primary = await self._reserve(first, self._reference, "after-0")
             if primary.replayed:
                 primary = (await self._primaries(requests))[-1]
             if primary.state in ABORTED:
-                await finishing.finish(requests, self._attempt(primary))  # it may block the stock
+                await finishing.finish(requests, self._attempt(primary))  # It may block stock.
                 primary = await self._reserve(first, self._reference, f"after-{primary.id}")
         except InsufficientStock as short:
             _, more = await try_each(others, lambda n: precheck(requests, n, self._parts[n]))
-            raise one_error([short, *more.values()]) from None
+            raise combine_errors([short, *more.values()]) from None
         except OutcomeUnknown:
             await self._clean_up()
             raise
         return self._attempt(primary)
 
     async def _run(self, attempt: Attempt) -> Accepted | None:
-        """None: it was aborted, and another attempt may succeed."""
+        """Run an attempt. Return None if it was aborted and a new attempt may succeed."""
         requests, (first, *others) = self._requests, self._numbers
         try:
             with _before_decision():
                 ids, errors = await try_each(others, lambda n: self._prepare(attempt, n))
                 if errors:
-                    raise one_error(errors.values())
+                    raise combine_errors(errors.values())
             decision = await requests.send(
                 first, Fulfill(attempt.primary, self._about), key=self._key
             )
@@ -145,35 +153,37 @@ class Order:
 
         try:
             if decision.replayed:
-                return await finishing.carry_out(requests, attempt, decision.seq)
+                return await finishing.apply_decision(requests, attempt, decision.seq)
             return finishing.sale(decision, await gather(others, fulfill))
         except DistinvError:
             return await self._complete_late(attempt, replayed=decision.replayed)
 
     async def _complete_late(self, attempt: Attempt, *, replayed: bool) -> Accepted:
-        """Try once more to complete a sale: the call may only have run out of time."""
+        """Try once more to complete a sale, in case the call merely ran out of time."""
         with self._after_sale(attempt):
             sold = await finishing.finish(self._requests.within(CLEAN_UP_S), attempt)
             if sold is None:
-                raise finishing.lost(attempt, attempt.numbers[0])
+                raise finishing.lost_reservation(attempt, attempt.numbers[0])
         return replace(sold, replayed=replayed)
 
     async def _clean_up(self) -> None:
-        """End the latest attempt, whose id may never have arrived, as far as that is possible."""
+        """Try to end the latest attempt, looking it up because its id may never have been
+        received.
+        """
         requests = self._requests.within(CLEAN_UP_S)
         with suppress(DistinvError):
             for last in (await self._primaries(requests))[-1:]:
                 await finishing.finish(requests, self._attempt(last))
 
     async def _prepare(self, attempt: Attempt, number: int) -> int:
-        """Reserve and commit a secondary; returns its id."""
+        """Reserve and commit a secondary, and return its id."""
         held = await self._reserve(number, attempt.reference, "reserve")
         key = self._step_key(attempt.reference, "commit")
         await self._requests.send(number, Commit(held.id), key=key)
         return held.id
 
     async def _recover(self, attempt: Attempt, error: DistinvError) -> Accepted | None:
-        """End an attempt whose step has failed. It may turn out to be sold all the same."""
+        """End an attempt after a failed step. The attempt may turn out to have been sold anyway."""
         requests = self._requests.within(CLEAN_UP_S)
         in_doubt = isinstance(error, OutcomeUnknown)
         was_overtaken = isinstance(error, ReservationClosed | IdempotencyKeyReused)
@@ -181,17 +191,17 @@ class Order:
             sold_at = await finishing.decide(requests, attempt)
         except DistinvError:
             if in_doubt:
-                raise self._unknown(attempt, "The order may have been sold.") from error
+                raise self._unknown(attempt, "the order may or may not have been sold") from error
         else:
             if sold_at is not None:
                 with self._after_sale(attempt):
-                    sold = await finishing.carry_out(requests, attempt, sold_at)
+                    sold = await finishing.apply_decision(requests, attempt, sold_at)
                 assert sold is not None
                 return replace(sold, replayed=not in_doubt)
-            with suppress(DistinvError):  # what is left is finished later
-                await finishing.carry_out(requests, attempt, None)
+            with suppress(DistinvError):  # Any remaining secondaries are released later.
+                await finishing.apply_decision(requests, attempt, None)
             if self._key is not None and isinstance(error, InsufficientStock):
-                # The units may have gone to this very order, in another call's later attempt.
+                # A concurrent call with the same key may have taken the units in a later attempt.
                 latest = (await self._primaries(requests))[-1]
                 was_overtaken = latest.id != attempt.primary and latest.state not in ABORTED
         if was_overtaken:
@@ -217,28 +227,30 @@ class Order:
 
     @contextmanager
     def _after_sale(self, attempt: Attempt) -> Iterator[None]:
-        """No error may say that nothing was sold."""
+        """Convert errors to OutcomeUnknown, since other errors would imply that nothing was
+        sold.
+        """
         try:
             yield
         except DistinvError as error:
-            text = f"The order is sold, but not every partition has confirmed it ({error.code})."
+            text = f"the order is sold, but not every partition has confirmed it ({error.code})"
             raise self._unknown(attempt, text) from error
 
     def _unknown(self, attempt: Attempt, text: str) -> OutcomeUnknown:
         if self._key is None:
-            advice = "Ask `resolve(error.idempotency_key)`, which also finishes it."
-        else:  # by such a key `resolve` finds only an attempt that is sold
-            advice = "Send it again with its idempotency key, which finishes it."
-        return OutcomeUnknown(f"{text} {advice}", idempotency_key=self._key or attempt.reference)
+            advice = "call `resolve(error.idempotency_key)` to finish it and learn the outcome"
+        else:  # Given an explicit key, `resolve` finds only sold attempts.
+            advice = "send it again with the same idempotency key to finish it"
+        return OutcomeUnknown(f"{text}; {advice}", idempotency_key=self._key or attempt.reference)
 
 
 @contextmanager
 def _before_decision() -> Iterator[None]:
-    """Whatever became of a step, it cannot sell anything."""
+    """Convert OutcomeUnknown to TimedOut, since no step before the decision can sell anything."""
     try:
         yield
     except OutcomeUnknown as error:
-        raise TimedOut("A partition did not answer in time. Nothing was sold.") from error
+        raise TimedOut("a partition did not respond in time, and nothing was sold") from error
 
 
 def _as_one(ships: Sequence[Ship]) -> Ship:
@@ -246,8 +258,8 @@ def _as_one(ships: Sequence[Ship]) -> Ship:
         return ships[0]
     if any(ship.about != ships[0].about for ship in ships):
         raise InvalidRequest(
-            "All lines of an order over several partitions must have the same reason, reference, "
-            "note and time."
+            "all lines of a multi-partition order must have the same reason, reference, note "
+            "and time"
         )
     lines = [
         replace(line, location=line.location or ship.location)

@@ -1,4 +1,4 @@
-"""Finds out by reading whether a partition would refuse its share of a command just now."""
+"""Use queries to predict whether a partition would reject its share of a command."""
 
 from __future__ import annotations
 
@@ -16,48 +16,48 @@ from distinv.inventory.protocol.refusals import Reason, code_of, text_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Shortage
 from distinv.partitions.requests import Requests
-from distinv.partitions.results import NO_SEQ, too_few
+from distinv.partitions.results import NO_SEQ, shortage_error
 
 _Key = tuple[str, str]
-"""Sku and location."""
+"""A SKU and a location."""
 
 
 async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operation]) -> None:
-    """Raises the usual refusals: unknown names, discontinued items, too little stock."""
+    """Raise the error for an unknown name, a discontinued item or insufficient stock, if any."""
     named = {index: _levels_named(operation) for index, operation in share.items()}
     keys = list({key: None for each in named.values() for key in each})
     for operation in share.values():
         if isinstance(operation, c.DeleteLocation):
             await _check_empty(requests, number, operation.name)
-    # Also without skus: it shows that the partition is there.
+    # Query even if there are no SKUs, to confirm that the partition is reachable.
     unknown = await requests.ask(number, asks.unknown(list({sku: None for sku, _ in keys})))
     for index, operation in share.items():
         for sku, _ in named[index]:
             _check_item(sku, operation, index, unknown)
     available: dict[_Key, int] = {}
-    set_aside: dict[_Key, int] = {}
+    reserved: dict[_Key, int] = {}
     for start in range(0, len(keys), LIMITS.lines_per_command):
         ask = asks.levels(keys[start : start + LIMITS.lines_per_command])
-        for level in await requests.ask(number, ask):  # it raises UnknownLocation
+        for level in await requests.ask(number, ask):  # This may raise UnknownLocation.
             available[level.sku, level.location] = level.available
-            set_aside[level.sku, level.location] = level.reserved + level.committed
+            reserved[level.sku, level.location] = level.reserved + level.committed
     for index in share:
         shortages = []
         for key, stock in named[index].items():
             delta = stock.delta
             if stock.on_hand is not None:
-                delta = stock.on_hand - set_aside[key] - available[key]
+                delta = stock.on_hand - reserved[key] - available[key]
             if available[key] + delta < 0:
                 shortages.append(Shortage(*key, -delta, available[key]))
             available[key] += delta
         if shortages:
-            error = too_few(shortages)
+            error = shortage_error(shortages)
             error.operation = index
             raise error
 
 
 def _levels_named(operation: c.Operation) -> dict[_Key, Stock]:
-    """The levels that must exist, each with the sum of its changes."""
+    """Return the levels that an operation needs, each with its net change."""
     levels: dict[_Key, Stock] = {}
     for target in operation.touches():
         if isinstance(target, ItemEntry) and not target.may_create:
@@ -71,23 +71,23 @@ def _levels_named(operation: c.Operation) -> dict[_Key, Stock]:
 
 def _check_item(sku: str, operation: c.Operation, index: int, unknown: Unknown) -> None:
     if sku in unknown.skus:
-        raise _refusal(Reason.NO_ITEM, sku, index)
+        raise _rejection(Reason.NO_ITEM, sku, index)
     if sku in unknown.discontinued and isinstance(operation, c.Receive):
-        raise _refusal(Reason.DISCONTINUED, sku, index)
+        raise _rejection(Reason.DISCONTINUED, sku, index)
 
 
 async def _check_empty(requests: Requests, number: int, location: str) -> None:
     after = None
-    while location != MAIN:  # every partition refuses to delete that one
+    while location != MAIN:  # Every partition rejects deleting the main location anyway.
         ask = asks.list_levels("", location, None, after, LIMITS.page_rows)
         page = await requests.ask(number, ask)
         if any(level.on_hand for level in page):
-            raise _refusal(Reason.LOCATION_HAS_STOCK, location, 0)
+            raise _rejection(Reason.LOCATION_HAS_STOCK, location, 0)
         if (after := page.next) is None:
             return
 
 
-def _refusal(reason: Reason, name: str, index: int) -> DistinvError:
+def _rejection(reason: Reason, name: str, index: int) -> DistinvError:
     error = class_of(code_of(reason))(text_of(reason, (name,)), seq=NO_SEQ)
     error.operation = index
     return error

@@ -1,4 +1,4 @@
-"""Questions: sent to the partition of their sku, or to all, with the answers merged by sku."""
+"""Route a query to its SKU's partition, or send it to all partitions and merge the results."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ from distinv.partitions.routing import (
 )
 
 Parts: TypeAlias = dict[int, q.Query]
-"""What to ask of each partition."""
+"""The query for each partition, by partition number."""
 
 
 def split_query(query: q.Query, count: int) -> Parts:
-    """What to ask of which partition. Raises InvalidRequest for what has no answer."""
+    """Return the query for each partition. Raises InvalidRequest if `query` cannot be split."""
     everywhere = range(1, count + 1)
     match query:
         case q.AskLevels():
@@ -47,22 +47,28 @@ def split_query(query: q.Query, count: int) -> Parts:
         case q.AskReservations(id=int(reservation)):
             number, local = local_id(reservation, count)
             return {number: replace(query, id=local)}
-        case q.AskItems() if LAYOUT_SKU.startswith(query.prefix):  # one row may be dropped
+        # Allow for the hidden layout row.
+        case q.AskItems() if LAYOUT_SKU.startswith(query.prefix):
             limit = min(query.limit + 1, LIMITS.page_rows)
             return dict.fromkeys(everywhere, replace(query, limit=limit))
         case q.AskLedger(since_seq=int(), sku=None):
-            raise InvalidRequest("Each partition has its own seq: give a sku, or a time as since.")
+            raise InvalidRequest(
+                "since cannot be a seq here, because each partition has its own; pass a time "
+                "instead, or specify a SKU"
+            )
         case q.AskCounts():
             raise InvalidRequest(NO_STOCKTAKES)
     if query.answered is Answered.REFUSED:
-        raise InvalidRequest("Each partition has its own history: use one of .partitions.")
+        raise InvalidRequest(
+            "each partition has its own history; query one of the clients in .partitions instead"
+        )
     if only_sku := getattr(query, "sku", None):
         return {partition_number(only_sku, count): query}
     return dict.fromkeys(everywhere, query)
 
 
-async def answer_of(requests: Requests, number: int, query: q.Query) -> Any:
-    """The answer of one partition, without the rows that are distinv's own."""
+async def query_partition(requests: Requests, number: int, query: q.Query) -> Any:
+    """Return one partition's result without distinv's internal rows."""
     found = await requests.answer(number, query)
     if isinstance(query, q.AskItems):
         return replace(found, items=tuple(row for row in found.items if row.sku != LAYOUT_SKU))
@@ -75,32 +81,34 @@ async def answer_of(requests: Requests, number: int, query: q.Query) -> Any:
 
 
 async def answer(requests: Requests, query: q.Query, parts: Parts) -> Any:
-    """The answer to `query`, of which `split_query` has made `parts`."""
+    """Return the result of `query`, given the `parts` that `split_query` produced for it."""
     if query.answered is Answered.MERGED:
         return await _MERGE[type(query)](requests, query, parts)
-    (only,) = await _ask_each(requests, parts)
+    (only,) = await _query_each(requests, parts)
     return only
 
 
-async def _ask_each(requests: Requests, parts: Parts) -> list[Any]:
-    return list((await gather(parts, lambda n: answer_of(requests, n, parts[n]))).values())
+async def _query_each(requests: Requests, parts: Parts) -> list[Any]:
+    return list((await gather(parts, lambda n: query_partition(requests, n, parts[n]))).values())
 
 
 async def _items(requests: Requests, query: q.AskItems, parts: Parts) -> q.Items:
-    return q.Items(NO_SEQ, *_page(await _ask_each(requests, parts), query.limit, "items", "sku"))
+    return q.Items(NO_SEQ, *_page(await _query_each(requests, parts), query.limit, "items", "sku"))
 
 
 async def _level_list(requests: Requests, query: q.AskLevelList, parts: Parts) -> q.Levels:
-    found = await _ask_each(requests, parts)
+    found = await _query_each(requests, parts)
     return q.Levels(NO_SEQ, *_page(found, query.limit, "levels", "sku", "location"))
 
 
 async def _low_stock(requests: Requests, query: q.AskLowStock, parts: Parts) -> q.LowStocks:
-    return q.LowStocks(NO_SEQ, *_page(await _ask_each(requests, parts), query.limit, "rows", "sku"))
+    return q.LowStocks(
+        NO_SEQ, *_page(await _query_each(requests, parts), query.limit, "rows", "sku")
+    )
 
 
 async def _levels(requests: Requests, query: q.AskLevels, parts: Parts) -> q.Levels:
-    found: list[q.Levels] = await _ask_each(requests, parts)
+    found: list[q.Levels] = await _query_each(requests, parts)
     if len(found) == 1:
         return found[0]
     rows = {(row.sku, row.location): row for each in found for row in each.levels}
@@ -108,7 +116,7 @@ async def _levels(requests: Requests, query: q.AskLevels, parts: Parts) -> q.Lev
 
 
 async def _unknown(requests: Requests, query: q.AskUnknown, parts: Parts) -> q.Unknown:
-    found = await _ask_each(requests, parts)
+    found = await _query_each(requests, parts)
     return q.Unknown(
         NO_SEQ,
         tuple(sku for each in found for sku in each.skus),
@@ -118,7 +126,10 @@ async def _unknown(requests: Requests, query: q.AskUnknown, parts: Parts) -> q.U
 
 
 def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[Any, Any]:
-    """The rows and the cursor. It ends where the first of the pages does: more is not known."""
+    """Return the merged rows and the next cursor.
+
+    The result stops at the earliest page end, because rows beyond it may be missing.
+    """
     key = attrgetter(*order)
     end = min((page.next for page in pages if page.next is not None), default=None)
     rows = [row for page in pages for row in getattr(page, field) if end is None or key(row) <= end]
@@ -127,8 +138,10 @@ def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[An
 
 
 async def _locations(requests: Requests, query: q.AskLocations, parts: Parts) -> q.Locations:
-    """A location exists, and is sellable, when that is so in every partition."""
-    found = await _ask_each(requests, parts)
+    """Merge the locations. A location must exist, or be sellable, in every partition to count as
+    such.
+    """
+    found = await _query_each(requests, parts)
     sellable: dict[str, list[bool]] = {}
     for each in found:
         for row in each.locations:
@@ -138,7 +151,7 @@ async def _locations(requests: Requests, query: q.AskLocations, parts: Parts) ->
 
 
 async def _digest(requests: Requests, query: q.AskDigest, parts: Parts) -> q.DigestValue:
-    """Digests cannot be combined, so all levels are read."""
+    """Compute the digest from all levels, because the partitions' digests cannot be combined."""
     stock: Counter[str] = Counter()
 
     async def read(number: int) -> None:

@@ -1,4 +1,4 @@
-"""The requests that one call sends to the partitions: in parallel, and under one deadline."""
+"""Send the requests of one call to the partitions, in parallel and with a shared deadline."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ T = TypeVar("T")
 
 @frozen
 class Requests:
-    """Partitions are named by their number, reservations by their id in the partition."""
+    """Sends requests to partitions by number. Reservation ids here are local to a partition."""
 
     clients: Sequence[Backend]
     deadline_s: float
-    """By the clock of the event loop."""
+    """The deadline on the event loop's clock."""
     read: Read = "linearizable"
 
     @property
@@ -36,14 +36,14 @@ class Requests:
         return range(1, len(self.clients) + 1)
 
     def time_left_s(self) -> float:
-        """Raises TimedOut when there is none."""
+        """Return the seconds until the deadline. Raises TimedOut if it has passed."""
         left_s = self.deadline_s - anyio.current_time()
         if left_s <= 0:
             raise TimedOut
         return left_s
 
     def within(self, seconds: float) -> Requests:
-        """The same with a new deadline."""
+        """Return a copy whose deadline is `seconds` from now."""
         return evolve(self, deadline_s=anyio.current_time() + seconds)
 
     async def call(self, number: int, call: Call[T]) -> T:
@@ -57,11 +57,13 @@ class Requests:
         return await self.clients[number - 1].ask(Ask(ask.query, ask.read, options))
 
     async def answer(self, number: int, query: Query) -> Any:
-        """The `queries.Answer` as the server gave it."""
+        """Return the server's raw result for a query."""
         return await self.ask(number, Ask(query, lambda answer: answer))
 
     async def uses_of(self, key: str, numbers: Iterable[int]) -> dict[int, Accepted]:
-        """What was accepted under an explicit key, in those of these partitions that know it."""
+        """Return the outcome stored under an explicit key in each of the partitions that has
+        one.
+        """
         uses, errors = await self.try_uses_of(key, numbers)
         raise_first(errors)
         return uses
@@ -69,7 +71,7 @@ class Requests:
     async def try_uses_of(
         self, key: str, numbers: Iterable[int]
     ) -> tuple[dict[int, Accepted], dict[int, DistinvError]]:
-        """The same from the partitions that answer, and the errors of the others."""
+        """Like `uses_of`, but return the errors of failed partitions instead of raising them."""
         found, errors = await try_each(numbers, lambda number: self.ask(number, asks.resolve(key)))
         uses = {
             number: accepted_or_raise(each.outcome)
@@ -82,7 +84,7 @@ class Requests:
 async def try_each(
     numbers: Iterable[int], work: Callable[[int], Awaitable[T]]
 ) -> tuple[dict[int, T], dict[int, DistinvError]]:
-    """Run `work` for all partitions in parallel, each to its end: the values and the errors."""
+    """Run `work` to completion for all partitions in parallel, and return the values and errors."""
     values: dict[int, T] = {}
     errors: dict[int, DistinvError] = {}
 
@@ -103,7 +105,7 @@ async def try_each(
 
 
 async def gather(numbers: Iterable[int], work: Callable[[int], Awaitable[T]]) -> dict[int, T]:
-    """As `try_each`, but raises the error of the first partition that has one."""
+    """Like `try_each`, but raise the error of the lowest partition that failed."""
     values, errors = await try_each(numbers, work)
     raise_first(errors)
     return values

@@ -1,4 +1,4 @@
-"""What became of a command, whichever partitions it went to."""
+"""Look up the outcome of a command, whichever partitions it was sent to."""
 
 from __future__ import annotations
 
@@ -22,30 +22,37 @@ _SESSION_KEY = re.compile(rf"{RESERVED}([0-9]+):(.+)")
 
 
 def session_key_in(number: int, key: str | None) -> str:
-    """A session's key with its partition: sessions of two partitions may have the same id."""
+    """Qualify a session key with its partition, since session ids can repeat across partitions."""
     return f"{RESERVED}{number}:{key}"
 
 
 async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | Refusal | None:
-    """See `AsyncInventory.resolve`. An order that is found is finished."""
+    """Implement `AsyncInventory.resolve`. If the key belongs to an order, also finish that
+    order.
+    """
     try:
         if (found := _SESSION_KEY.fullmatch(key)) and int(found[1]) in requests.numbers:
             await layout.check(requests, [int(found[1])])
-            return await _of_session(requests, int(found[1]), found[2])
+            return await _resolve_session_key(requests, int(found[1]), found[2])
         if attempt := attempt_of(key, 0, len(requests.numbers)):
             await layout.check(requests, attempt.numbers)
             sold = await finish(requests, attempt)
             return None if sold is None else receipt_of(replace(sold, replayed=False), key)
         if key.startswith(RESERVED) or parse_session_key(key) is not None:
-            raise InvalidRequest(f"{key!r} names none of these partitions: ask its own cluster.")
+            raise InvalidRequest(
+                f"the key {key!r} does not belong to any of these partitions; resolve it with "
+                "the cluster that issued it"
+            )
         await layout.check(requests, requests.numbers)
-        return await _explicit(requests, key)
+        return await _resolve_explicit_key(requests, key)
     except OutcomeUnknown as error:
-        error.idempotency_key = key  # not that of a step
+        error.idempotency_key = key  # Report the caller's key rather than a step's.
         raise
 
 
-async def _of_session(requests: Requests, number: int, key: str) -> Receipt | Refusal | None:
+async def _resolve_session_key(
+    requests: Requests, number: int, key: str
+) -> Receipt | Refusal | None:
     found = await requests.clients[number - 1].resolve(key, requests.time_left_s())
     if not isinstance(found, Receipt):
         return found
@@ -53,7 +60,7 @@ async def _of_session(requests: Requests, number: int, key: str) -> Receipt | Re
     return evolve(found, idempotency_key=session_key_in(number, key), reservations=reservations)
 
 
-async def _explicit(requests: Requests, key: str) -> Receipt | None:
+async def _resolve_explicit_key(requests: Requests, key: str) -> Receipt | None:
     uses = await requests.uses_of(key, requests.numbers)
     for use in uses.values():
         if attempt := attempt_sold_by(use, len(requests.numbers)):

@@ -1,4 +1,4 @@
-"""One outcome, or one error, from those of several partitions. Nothing here does I/O."""
+"""Combine the outcomes or errors of several partitions. This module does no I/O."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from distinv.inventory.protocol.refusals import Reason, text_of
 from distinv.model import Shortage
 
 NO_SEQ = 0
-"""The seq of what comes from several partitions. No command has it."""
+"""Placeholder seq for a result from several partitions. No real command has this seq."""
 
 
 def merged(outcomes: Collection[Accepted]) -> Accepted:
@@ -30,28 +30,30 @@ def merged(outcomes: Collection[Accepted]) -> Accepted:
 
 
 def in_line_order(accepted: Accepted, operations: Sequence[Operation]) -> Accepted:
-    """With the levels in the order in which the command names their skus."""
-    places: dict[str, int] = {}
+    """Return `accepted` with its levels sorted in the order of the command's SKUs."""
+    positions: dict[str, int] = {}
     for operation in operations:
         for line in getattr(operation, "lines", (operation,)):
-            places.setdefault(getattr(line, "sku", ""), len(places))
-    return replace(accepted, levels=tuple(sorted(accepted.levels, key=lambda row: places[row.sku])))
+            positions.setdefault(getattr(line, "sku", ""), len(positions))
+    return replace(
+        accepted, levels=tuple(sorted(accepted.levels, key=lambda row: positions[row.sku]))
+    )
 
 
-def one_error(errors: Collection[DistinvError]) -> DistinvError:
-    """InsufficientStock only if that is all that is wrong: it has to list every shortage."""
+def combine_errors(errors: Collection[DistinvError]) -> DistinvError:
+    """Return the first error other than InsufficientStock, or else one that lists all shortages."""
     shortages: list[Shortage] = []
     for error in errors:
         if not isinstance(error, InsufficientStock):
             return error
         shortages += error.shortages
-    combined = too_few(shortages)
+    combined = shortage_error(shortages)
     combined.operation = min(error.operation for error in errors)
     return combined
 
 
-def too_few(shortages: Sequence[Shortage]) -> InsufficientStock:
-    if not shortages:  # the refusal was too long to be kept
+def shortage_error(shortages: Sequence[Shortage]) -> InsufficientStock:
+    if not shortages:  # The rejection was too large to be stored with its details.
         return InsufficientStock(seq=NO_SEQ)
     sku, location, requested, available = astuple(shortages[0])
     values, more = (requested, sku, location, available), len(shortages) - 1
@@ -64,7 +66,8 @@ def too_few(shortages: Sequence[Shortage]) -> InsufficientStock:
 
 def key_reused(key: str, number: int, seq: int) -> IdempotencyKeyReused:
     return IdempotencyKeyReused(
-        f"The key {key!r} was used for something else, at seq {seq} of partition {number}.",
+        f"the key {key!r} was already used for a different command, at seq {seq} of partition "
+        f"{number}",
         original_seq=seq,
         seq=NO_SEQ,
     )

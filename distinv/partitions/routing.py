@@ -1,6 +1,7 @@
-"""Which partition a sku, a reservation or an operation belongs to. Nothing here does I/O.
+"""Map SKUs, reservations and operations to partitions. This module does no I/O.
 
-Partitions are numbered from 1. The hash and the ids are stored by users: they never change.
+Partitions are numbered from 1. The hash function and the id scheme must never change, because
+users' stored data depends on them.
 """
 
 from __future__ import annotations
@@ -18,33 +19,40 @@ from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol.outcomes import ReservationRow
 
 PARTITIONS_MAX = 64
-"""A client has sockets for each, and the reference of an order lists their numbers."""
+"""Maximum number of partitions. Each costs a client sockets and takes a bit in order references."""
 RESERVED = "distinv:"
-"""Idempotency keys and references of reservations that begin with it are distinv's own."""
+"""Prefix of the idempotency keys and reservation references that distinv reserves for itself."""
 LAYOUT_SKU = f"{RESERVED}partition"
-"""The item in which a partition records its number: see `layout`."""
+"""SKU of the item that holds a partition's layout record. See `layout`."""
 NO_STOCKTAKES = (
-    "A stocktake belongs to one partition: use .partition(sku) or .partitions (--cluster NAME-1)."
+    "a stocktake covers a single partition; use .partition(sku) or .partitions (--cluster NAME-1)"
 )
 
 _IDS = 10**12
-"""Reservation 7 of partition 2 has the id 2000000000007. No partition has so many, so an id that is
-given to the wrong kind of client is unknown there, and never somebody else's reservation."""
+"""Multiplier for global reservation ids: reservation 7 of partition 2 has the id 2000000000007.
+
+No partition has that many reservations, so an id passed to the wrong kind of client is reported as
+unknown and never matches an unrelated reservation.
+"""
 
 Parts: TypeAlias = dict[int, dict[int, c.Operation]]
-"""By partition: its share of each operation, by the operation's index in the command."""
+"""Each partition's share of a command, keyed by partition number and then by operation index."""
 
 
 @lru_cache(maxsize=16_384)
 def partition_number(sku: str, count: int) -> int:
-    """1 + (the first 8 bytes of the SHA-256 of the sku in UTF-8, big-endian) modulo `count`."""
+    """Return the number of the partition that owns `sku`.
+
+    The number is 1 + (h mod `count`), where h is the first 8 bytes of the SHA-256 of the UTF-8
+    encoded SKU, read as a big-endian integer.
+    """
     if sku == LAYOUT_SKU:
-        raise InvalidSku(f"The sku {sku!r} is reserved in a partitioned inventory.")
+        raise InvalidSku(f"the SKU {sku!r} is reserved in a partitioned inventory")
     return 1 + int.from_bytes(sha256(sku.encode()).digest()[:8]) % count
 
 
 def global_id(number: int, local: int) -> int:
-    """The id by which users know a reservation of partition `number`."""
+    """Return the user-visible id of a reservation in partition `number`."""
     return number * _IDS + local
 
 
@@ -53,7 +61,7 @@ def with_global_ids(number: int, rows: Sequence[ReservationRow]) -> tuple[Reserv
 
 
 def local_id(reservation: int, count: int) -> tuple[int, int]:
-    """The partition of a reservation, and its id there. Raises UnknownReservation."""
+    """Split a global reservation id into its partition and local id. Raises UnknownReservation."""
     number, local = divmod(reservation, _IDS)
     if not (1 <= number <= count and local):
         raise UnknownReservation(f"There is no reservation {reservation}.")
@@ -61,7 +69,7 @@ def local_id(reservation: int, count: int) -> tuple[int, int]:
 
 
 def split(operations: Sequence[c.Operation], count: int) -> Parts:
-    """Raises InvalidRequest for an operation that belongs to no partition."""
+    """Split operations by partition. Raises InvalidRequest if an operation cannot be routed."""
     parts: Parts = {}
     for index, operation in enumerate(operations):
         for number, share in _split_operation(operation, count).items():
@@ -70,7 +78,7 @@ def split(operations: Sequence[c.Operation], count: int) -> Parts:
 
 
 def partitions_of(target: d.Target, count: int) -> Sequence[int]:
-    """Raises InvalidRequest for a target whose number has no meaning across partitions."""
+    """Return the partitions of a target. Raises InvalidRequest for a stocktake or a seq."""
     match target:
         case d.Stock() | d.ItemEntry():
             return (partition_number(target.sku, count),)
@@ -82,8 +90,8 @@ def partitions_of(target: d.Target, count: int) -> Sequence[int]:
             raise InvalidRequest(NO_STOCKTAKES)
         case d.OfCommand():
             raise InvalidRequest(
-                "Each partition has its own seq: use .partition(sku).reverse(seq) "
-                "(--cluster NAME-1), with the seq that the ledger has for the sku."
+                "each partition has its own seq; use .partition(sku).reverse(seq) (--cluster "
+                "NAME-1) with the seq from the SKU's ledger entry"
             )
         case _:
             assert_never(target)
@@ -91,7 +99,7 @@ def partitions_of(target: d.Target, count: int) -> Sequence[int]:
 
 def _split_operation(operation: c.Operation, count: int) -> dict[int, c.Operation]:
     if isinstance(operation, c.Reserve) and operation.about.reference.startswith(RESERVED):
-        raise InvalidRequest(f"A reservation's reference must not begin with {RESERVED!r}.")
+        raise InvalidRequest(f"a reservation's reference must not begin with {RESERVED!r}")
     targets = operation.touches()
     if hasattr(operation, "lines") and all(type(each) is d.Stock for each in targets):
         lines: dict[int, list[c.LineRow]] = {}
@@ -101,8 +109,8 @@ def _split_operation(operation: c.Operation, count: int) -> dict[int, c.Operatio
     numbers, *others = {partitions_of(each, count): None for each in targets}
     if others:
         raise InvalidRequest(
-            f"This {operation.kind.name.lower()} concerns several partitions and cannot be split. "
-            "Name only skus of one partition: .split(lines) groups them."
+            f"this {operation.kind.name.lower()} operation spans several partitions and cannot "
+            "be split; group the lines by partition with .split(lines)"
         )
     if hasattr(operation, "reservation"):
         operation = replace(operation, reservation=local_id(operation.reservation, count)[1])

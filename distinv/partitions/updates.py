@@ -1,10 +1,12 @@
-"""A command over several partitions that is not an order: once in each, but not atomic.
+"""Apply a multi-partition command other than an order, once per partition but not atomically.
 
-Nothing can be reserved for a `receive` or a `put_location`. So all partitions are checked first,
-and a command that still ends half-way says so, and is completed by sending it again with its key.
+Commands such as `receive` and `put_location` cannot be prepared with a reservation, so all
+partitions are checked first. If a command still fails partway, the error says so, and resending the
+command with the same key completes it.
 
-The last partition gets the caller's key, after all others have accepted their share under
-`share_key`. So the caller's key is known if and only if the whole command is applied.
+The last partition receives the caller's key, after all other partitions have accepted their shares
+under `share_key`. The caller's key is therefore recorded if and only if the whole command was
+applied.
 """
 
 from __future__ import annotations
@@ -19,25 +21,25 @@ from distinv.inventory.protocol.declarations import Across
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.partitions.precheck import precheck
 from distinv.partitions.requests import Requests, raise_first, try_each
-from distinv.partitions.results import key_reused, merged, one_error
+from distinv.partitions.results import combine_errors, key_reused, merged
 from distinv.partitions.routing import RESERVED, Parts
 
 
 def check_can_be_split(operations: Sequence[c.Operation]) -> None:
-    """Raises InvalidRequest for a command whose purpose is to be atomic."""
+    """Raise InvalidRequest if the command must be atomic and so cannot be split."""
     if any(isinstance(each, c.Reserve) for each in operations):
         raise InvalidRequest(
-            "A reservation belongs to one partition, and these skus are in several: make one for "
-            "each sku, or for each group of .split(lines)."
+            "a reservation cannot span several partitions; reserve each SKU, or each group from "
+            ".split(lines), separately"
         )
-    if c.kind_of(operations) == "execute" or not all(map(_may_go_in_parts, operations)):
+    if c.kind_of(operations) == "execute" or not all(map(_is_splittable, operations)):
         raise InvalidRequest(
-            "These operations concern several partitions, and cannot be all or nothing: send "
-            "them one by one, or use .partition(sku).execute(ops) for those of one partition."
+            "these operations span several partitions and cannot be applied atomically; send "
+            "them one at a time, or use .partition(sku).execute(ops) for each partition"
         )
 
 
-def _may_go_in_parts(operation: c.Operation) -> bool:
+def _is_splittable(operation: c.Operation) -> bool:
     conditions = [name for name in operation.__struct_fields__ if name.startswith("if_")]
     is_conditional = any(getattr(operation, name) is not None for name in conditions)
     return operation.across is Across.IN_PARTS and not is_conditional
@@ -48,7 +50,7 @@ def share_key(key: str) -> str:
 
 
 async def update(requests: Requests, parts: Parts, given: str | None) -> tuple[Accepted, str]:
-    """The outcome, and the key: the `given` one, or a new one."""
+    """Apply the command, and return its outcome and its key, which is generated unless `given`."""
     key, numbers = given or token_hex(16), sorted(parts)
     last = numbers[-1]
 
@@ -68,39 +70,42 @@ async def update(requests: Requests, parts: Parts, given: str | None) -> tuple[A
         # A call with the same key may have taken the stock meanwhile.
         before = await _applied_before(requests, numbers, key) if errors and given else []
         if errors and not before:
-            raise one_error(errors.values())
+            raise combine_errors(errors.values())
     done: dict[int, Accepted] = {}
-    for step in (before, numbers[:-1], [last]):  # replays first: they refuse other lines
+    for step in (before, numbers[:-1], [last]):  # Replay first, to detect a reused key.
         accepted, errors = await try_each([each for each in step if each not in done], send)
         done |= accepted
         if not errors:
             continue
-        error = one_error(errors.values())
+        error = combine_errors(errors.values())
         if step is before and isinstance(error, IdempotencyKeyReused):
             raise error
         if done or before or any(isinstance(each, OutcomeUnknown) for each in errors.values()):
-            why = "no answer." if isinstance(error, OutcomeUnknown) else error
-            raise incomplete(key, {*before, *done}, f" The cause: {why}") from error
+            cause = "no response" if isinstance(error, OutcomeUnknown) else error
+            raise incomplete(key, {*before, *done}, f" Cause: {cause}") from error
         raise error
     return merged(done.values()), key
 
 
 async def _applied_before(requests: Requests, numbers: list[int], key: str) -> list[int]:
-    """Where an earlier call has got to. Raises IdempotencyKeyReused if it had other partitions."""
+    """Return the partitions in which an earlier call with this key was applied.
+
+    Raises IdempotencyKeyReused if that call involved different partitions.
+    """
     *others, last = numbers
     whole: dict[int, Accepted] = {}
     shares: dict[int, Accepted] = {}
 
-    async def look(number: int) -> None:
+    async def fetch_uses(number: int) -> None:
         whole.update(await requests.uses_of(key, [number]))
         shares.update(await requests.uses_of(share_key(key), [number]))
 
-    _, errors = await try_each(numbers, look)
-    if whole and not errors:  # a call with the same key may have run between the answers
-        _, errors = await try_each([each for each in others if each not in shares], look)
-    if errors and (whole or shares):  # Unavailable would say that nothing is applied
-        error = one_error(errors.values())
-        raise incomplete(key, whole | shares, f" The cause: {error}") from error
+    _, errors = await try_each(numbers, fetch_uses)
+    if whole and not errors:  # A concurrent call may have finished between the queries.
+        _, errors = await try_each([each for each in others if each not in shares], fetch_uses)
+    if errors and (whole or shares):  # Unavailable would imply that nothing was applied.
+        error = combine_errors(errors.values())
+        raise incomplete(key, whole | shares, f" Cause: {error}") from error
     raise_first(errors)
     if last in shares or (whole and (sorted(shares), list(whole)) != (others, [last])):
         number, use = next(iter((whole or shares).items()))
@@ -111,7 +116,7 @@ async def _applied_before(requests: Requests, numbers: list[int], key: str) -> l
 def incomplete(key: str, applied: Iterable[int], cause: str = "") -> OutcomeUnknown:
     listed = ", ".join(map(str, sorted(applied))) or "none"
     return OutcomeUnknown(
-        f"The command may be applied in only some of its partitions (confirmed: {listed}). Send it "
-        f"again with the idempotency key {key!r} to complete it.{cause}",
+        "the command may have been applied in only some of its partitions (confirmed: "
+        f"{listed}). Send it again with the idempotency key {key!r} to complete it.{cause}",
         idempotency_key=key,
     )

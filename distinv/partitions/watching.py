@@ -1,6 +1,7 @@
-"""One watch over all partitions: each partition's changes in order, and no order between them.
+"""Merge the watches of all partitions into one.
 
-Its token is the tokens of all partitions, joined by `_`.
+Changes are ordered within a partition, but not across partitions. The merged token consists of all
+partitions' tokens joined by `_`.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from distinv.partitions.routing import LAYOUT_SKU, global_id
 
 
 class MergedWatch:
-    """At most one question to each partition is open, so one that is down delays no other."""
+    """A watch that polls each partition independently, so that an outage in one delays no other."""
 
     def __init__(
         self,
@@ -33,78 +34,81 @@ class MergedWatch:
         after: str | int | None,
         kinds: Iterable[str] | None,
     ) -> None:
-        """`ready` checks the client, and says where questions can run. Raises InvalidRequest."""
-        places: Sequence[str | int | None] = [after] * len(clients)
+        """Set up one watch per partition. Raises InvalidRequest for an invalid argument.
+
+        `ready` checks the client and returns the task group in which to run the queries.
+        """
+        positions: Sequence[str | int | None] = [after] * len(clients)
         if after not in (None, 0):
-            places = after.split("_") if isinstance(after, str) else ()
-        if len(places) != len(clients):
+            positions = after.split("_") if isinstance(after, str) else ()
+        if len(positions) != len(clients):
             raise InvalidRequest(
-                "Each partition has its own seq: after must be a token of a watch over these "
-                "partitions, or 0 for everything."
+                "with partitions, `after` must be a token from a watch over the same "
+                "partitions, or 0 for the whole history"
             )
         kinds = kinds if kinds is None or isinstance(kinds, str) else list(kinds)
         self._clients = clients
         self._ready = ready
-        self._watches = {n: Watch(prefix, location, at, kinds) for n, at in enumerate(places, 1)}
+        self._watches = {n: Watch(prefix, location, at, kinds) for n, at in enumerate(positions, 1)}
         self._tokens: dict[int, str] = {}
-        """How far the changes of each partition were handed out."""
+        """Token of the last event delivered from each partition."""
         self._from_now = after is None
-        self._asked: set[int] = set()
-        self._answers: dict[int, History | DistinvError] = {}
+        self._polling: set[int] = set()
+        self._responses: dict[int, History | DistinvError] = {}
         self._arrived: anyio.Event | None = None
 
     async def more(self) -> list[Change | Progress]:
-        """What the next answer of any partition tells."""
+        """Wait for the next response from any partition, and return its events."""
         group = await self._ready()
         if not self._tokens:
             await self._begin()
         for number in self._watches:
-            if number not in self._asked:
-                self._asked.add(number)
+            if number not in self._polling:
+                self._polling.add(number)
                 group.start_soon(self._poll, number)
-        while not self._answers:
+        while not self._responses:
             self._arrived = anyio.Event()
             await self._arrived.wait()
-        number = next(iter(self._answers))
-        self._asked.remove(number)
-        answer = self._answers.pop(number)
-        if isinstance(answer, DistinvError):
-            raise answer
+        number = next(iter(self._responses))
+        self._polling.remove(number)
+        response = self._responses.pop(number)
+        if isinstance(response, DistinvError):
+            raise response
         try:
-            return list(self._read(number, answer))
+            return list(self._read(number, response))
         except WatchCompacted as error:
             raise WatchCompacted(
-                f"The watch is too far behind in partition {number}, or began in another cluster: "
-                "begin a new watch, and then read the stock anew.",
+                f"the watch has fallen too far behind in partition {number}, or its token is "
+                "from another cluster; start a new watch and then read the stock again",
                 oldest_token="_".join((self._tokens | {number: error.oldest_token}).values()),
             ) from error
 
     async def _begin(self) -> None:
-        """A token needs a place in every partition."""
+        """Query every partition once, because a merged token needs a position in each."""
         first = await gather(self._watches, self._next_history)
         for number, watch in self._watches.items():
             if self._from_now:
                 watch.skip(first[number])
             self._tokens[number] = str(watch.token)
-        self._asked.update(first)
-        self._answers.update(first)
+        self._polling.update(first)
+        self._responses.update(first)
 
     async def _next_history(self, number: int) -> History:
         return await self._clients[number - 1].next_history(self._watches[number])
 
     async def _poll(self, number: int) -> None:
-        answer: History | DistinvError = ConfigError("this PartitionedClient is closed")
+        response: History | DistinvError = ConfigError("this PartitionedClient is closed")
         try:
-            answer = await self._next_history(number)
+            response = await self._next_history(number)
         except DistinvError as error:
-            answer = error
+            response = error
         finally:
-            self._answers[number] = answer
+            self._responses[number] = response
             if self._arrived is not None:
                 self._arrived.set()
 
-    def _read(self, number: int, answer: History) -> Iterator[Change | Progress]:
-        for event in self._watches[number].read(answer):
+    def _read(self, number: int, response: History) -> Iterator[Change | Progress]:
+        for event in self._watches[number].read(response):
             self._tokens[number] = event.token
             token = "_".join(self._tokens.values())
             if isinstance(event, Progress) or _is_layout(event):

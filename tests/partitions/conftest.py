@@ -1,4 +1,4 @@
-"""Both event loops, with a clock that jumps: timeouts and expiry take no time."""
+"""Run the tests on asyncio and trio with a virtual clock, so that timeouts take no real time."""
 
 from __future__ import annotations
 

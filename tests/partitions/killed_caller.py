@@ -1,4 +1,4 @@
-"""`python killed_caller.py STEPS ARGUMENTS…`: `distinv`, killed after so many commands."""
+"""Run the `distinv` CLI and kill it after STEPS commands: `killed_caller.py STEPS ARGUMENTS…`."""
 
 from __future__ import annotations
 

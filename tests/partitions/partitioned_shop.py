@@ -1,4 +1,4 @@
-"""Three partitions in memory, and a way to act between the steps of a call."""
+"""Test helpers: three in-memory partitions, and a hook that runs between the steps of a call."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ UNSOLD = [(10, 10), (10, 10), (10, 10)]
 SOLD = [(9, 9), (8, 8), (7, 7)]
 
 in_real_time = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
-"""For tests with files: while a thread works, a jumping clock runs through hours of heartbeats."""
+"""Marker for tests with file I/O, during which a virtual clock would run through hours of
+heartbeats.
+"""
 
 
 @asynccontextmanager
@@ -40,7 +42,7 @@ def client_of(
 
 @asynccontextmanager
 async def stocked(**settings: Any) -> AsyncIterator[tuple[PartitionedClient, list[MemoryCluster]]]:
-    """Ten of each sku."""
+    """Yield a client and its clusters, with ten units of each SKU in stock."""
     async with memory_clusters(**settings) as clusters, client_of(clusters) as shop:
         await shop.execute([calls.put_item(sku) for sku in SKUS])
         await shop.receive(dict.fromkeys(SKUS, 10))
@@ -48,12 +50,12 @@ async def stocked(**settings: Any) -> AsyncIterator[tuple[PartitionedClient, lis
 
 
 async def stock(shop: PartitionedClient) -> list[tuple[int, int]]:
-    """On hand and available, of one sku in each partition."""
+    """Return the on-hand and available quantities of one SKU from each partition."""
     return [(level.on_hand, level.available) for level in await shop.levels([A, B, C])]
 
 
 def before(shop: PartitionedClient, sku: str, kind: type, act: Callable[[], Any]) -> None:
-    """Act once, before the next operation of this kind is sent to the partition of `sku`."""
+    """Call `act` once, just before the next `kind` operation is sent to the partition of `sku`."""
     backend = backend_of(shop.partition(sku))
     send = backend.send
 

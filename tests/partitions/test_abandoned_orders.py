@@ -1,4 +1,4 @@
-"""Orders whose caller has crashed are finished by other clients, without being asked to."""
+"""Other clients automatically finish the orders of a crashed caller."""
 
 from __future__ import annotations
 
@@ -36,8 +36,8 @@ pytestmark = pytest.mark.anyio
 
 
 @pytest.fixture
-def often(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Servers send heartbeats also while the clock jumps, so minutes are not free."""
+def frequent_scans(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Shorten the scan interval, because even virtual minutes cost real time for heartbeats."""
     monkeypatch.setattr(abandoned, "SCAN_INTERVAL_S", (1, 1))
 
 
@@ -58,14 +58,14 @@ def scanner(shop: PartitionedClient) -> AbandonedOrders:
 
 
 @asynccontextmanager
-async def questions_to(shop: PartitionedClient, sku: str) -> AsyncIterator[list[Any]]:
-    """The answers to questions about reservations."""
+async def record_queries(shop: PartitionedClient, sku: str) -> AsyncIterator[list[Any]]:
+    """Record the results of reservation queries sent to the partition of `sku`."""
     backend, answers = backend_of(shop.partition(sku)), []
     ask = backend.ask
 
-    async def record(question: Any) -> Any:
-        answer = await ask(question)
-        if isinstance(question.query, AskReservations):
+    async def record(request: Any) -> Any:
+        answer = await ask(request)
+        if isinstance(request.query, AskReservations):
             answers.append(answer)
         return answer
 
@@ -74,13 +74,15 @@ async def questions_to(shop: PartitionedClient, sku: str) -> AsyncIterator[list[
     del backend.ask
 
 
-def test_two_scans_are_further_apart_than_an_order_may_take() -> None:
+def test_scan_interval_is_at_least_the_order_time_limit() -> None:
     assert min(abandoned.SCAN_INTERVAL_S) * 1e6 >= TTL_US
 
 
-@pytest.mark.usefixtures("often")
+@pytest.mark.usefixtures("frequent_scans")
 @pytest.mark.parametrize(("sku", "expected"), [(A, UNSOLD), (C, SOLD)])
-async def test_sellers_finish_it_and_readers_do_not(sku: str, expected: object) -> None:
+async def test_abandoned_order_is_finished_by_sellers_but_not_readers(
+    sku: str, expected: object
+) -> None:
     async with stocked() as (reader, clusters):
         await crash(clusters, sku, Fulfill)
         await anyio.sleep(3)
@@ -92,22 +94,22 @@ async def test_sellers_finish_it_and_readers_do_not(sku: str, expected: object) 
         assert await stock(reader) == expected
 
 
-async def test_an_order_that_one_scan_has_seen_is_left_alone() -> None:
+async def test_order_seen_by_only_one_scan_is_not_aborted() -> None:
     async with stocked() as (shop, _):
-        before(shop, A, Fulfill, scanner(shop).look)
+        before(shop, A, Fulfill, scanner(shop).scan)
         await shop.ship(ORDER)
         assert [each.state for each in await shop.partition(A).list_reservations()] == ["fulfilled"]
 
 
-async def test_it_is_finished_where_it_can_be_and_in_the_rest_later() -> None:
+async def test_abandoned_order_is_finished_as_partitions_come_back() -> None:
     async with stocked() as (shop, clusters):
         await crash(clusters, A, Fulfill)
         orders = scanner(shop)
         for down, blocked in ((0, [2, 3]), (2, [0, 3]), (None, [0, 0])):
             if down is not None:
                 cut(clusters[down])
-            await orders.look()
-            await orders.look()
+            await orders.scan()
+            await orders.scan()
             if down is not None:
                 clusters[down].heal()
             levels = await shop.levels([B, C], timeout=10)
@@ -115,33 +117,33 @@ async def test_it_is_finished_where_it_can_be_and_in_the_rest_later() -> None:
         assert await stock(shop) == UNSOLD
 
 
-async def test_the_applications_reservations_are_not_read_again_and_again() -> None:
+async def test_scan_skips_known_application_reservations() -> None:
     async with stocked() as (shop, clusters):
         await shop.commit(await shop.reserve({B: 1}))
         orders = scanner(shop)
-        await orders.look()
-        await orders.look()
-        async with questions_to(shop, B) as answers:
-            await orders.look()
+        await orders.scan()
+        await orders.scan()
+        async with record_queries(shop, B) as answers:
+            await orders.scan()
         assert [len(page) for page in answers] == [0, 0]
         await crash(clusters, C, Commit)
         await shop.commit(await shop.reserve({B: 1}))
-        await orders.look()
-        await orders.look()
+        await orders.scan()
+        await orders.scan()
         assert await stock(shop) == [(10, 10), (10, 8), (10, 10)]
 
 
-async def test_one_that_cannot_be_finished_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+async def test_unfinishable_order_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async with stocked() as (shop, _):
         await shop.partition(B).reserve({B: 1}, reference=f"distinv:order:{'0' * 32}:3:1")
         orders = scanner(shop)
         for _ in range(4):
-            await orders.look()
+            await orders.scan()
         assert caplog.text.count("restored from a backup") == 1
         assert (await shop.level(B)).reserved == 1
 
 
-async def test_a_closed_client_starts_nothing() -> None:
+async def test_closed_client_rejects_orders() -> None:
     async with stocked() as (shop, _):
         pass
     with pytest.raises(ConfigError):

@@ -1,6 +1,6 @@
-"""Sold once in all partitions or in none, in random interleavings with crashes and lost messages.
+"""Orders stay atomic under random interleavings with crashes and lost messages.
 
-A partition is the real state machine, behind a network that a seed controls. For a campaign:
+Each partition is the real state machine behind a simulated, seeded network. To run more seeds, use
 `python tests/partitions/test_order_interleavings.py FIRST LAST`.
 """
 
@@ -41,7 +41,7 @@ DAY_S = 86_400
 
 
 class Process:
-    """What one caller or finisher experiences. After its crash nothing leaves it."""
+    """The simulated network of one caller or finisher. After a crash, it sends no more requests."""
 
     def __init__(self, random: Random, network: TaskGroup, faults: float) -> None:
         self.random, self.network, self.faults = random, network, faults
@@ -52,7 +52,7 @@ class Process:
         return self.requests_left < 0
 
     async def delay(self) -> None:
-        """Now and then for longer than a reservation lasts."""
+        """Sleep for a random time, occasionally longer than a reservation lasts."""
         longest_s = 60 if self.random.random() < self.faults / 2 else 0.2
         await anyio.sleep(self.random.uniform(0, longest_s))
 
@@ -61,12 +61,12 @@ class Process:
     ) -> Any:
         answers, answered = [], anyio.Event()
 
-        async def deliver() -> None:  # also when the sender is cancelled, or has given up
+        async def deliver() -> None:  # This runs even if the sender has given up.
             await self.delay()
             try:
                 answers.append(apply())
-            except DistinvError as refusal:
-                answers.append(refusal)
+            except DistinvError as error:
+                answers.append(error)
             answered.set()
 
         await self.delay()
@@ -77,7 +77,7 @@ class Process:
         if fault != 1:
             self.network.start_soon(deliver)
         if fault is not None:
-            if self.random.random() < 0.5:  # the outage lasts
+            if self.random.random() < 0.5:  # Make the outage permanent.
                 self.requests_left = 0
             raise lost
         await answered.wait()
@@ -91,7 +91,7 @@ class FakeClient:
         self._store, self._process = backend_of(store), process
 
     async def send(self, call: Any, timeout: float) -> Any:
-        risk = 4 if isinstance(call.operations[0], Fulfill) else 1  # few calls get this far
+        risk = 4 if isinstance(call.operations[0], Fulfill) else 1  # Few calls get this far.
         return await self._process.request(
             lambda: run_now(self._store.send(call, None)), OutcomeUnknown, risk
         )
@@ -100,9 +100,9 @@ class FakeClient:
         return await self._process.request(lambda: run_now(self._store.ask(ask)), NoServer)
 
 
-class RightLayout:
+class AnyLayout:
     async def check(self, requests: Requests, numbers: Any) -> None:
-        """The stores are the right ones."""
+        """Accept any layout."""
 
 
 class Run:
@@ -110,10 +110,10 @@ class Run:
         self.random = random = Random(seed)
         self.stores = stores
         self.faults = random.choice([0, 0.03, 0.1, 0.2])
-        self.layout = RightLayout()
+        self.layout = AnyLayout()
         self.orders: dict[str, dict[str, int]] = {}
-        self.told: dict[str, list[str]] = {}
-        """By reference: what each call came to, `sold`, `no` or `maybe`."""
+        self.reported: dict[str, list[str]] = {}
+        """The outcome reported to each call (`sold`, `no` or `maybe`), by order reference."""
         for store, sku in zip(stores, (A, B, C)):
             store.put_item(sku)
             store.receive({sku: random.randint(2, 8)})
@@ -123,25 +123,25 @@ class Run:
         return Requests([FakeClient(store, process) for store in self.stores], 0).within(500)
 
     async def call(self, network: TaskGroup, reference: str, key: str | None) -> None:
-        random, told = self.random, "maybe"
+        random, reported = self.random, "maybe"
         await anyio.sleep(random.uniform(0, random.choice([1, 4, 50])))
         ships = calls.ship(self.orders[reference], reference=reference).operations
         with anyio.move_on_after(random.uniform(0, 2) if random.random() < self.faults else None):
             try:
                 await Order(self.connect(network, self.faults), ships, key).sell()
                 assert self.sold(reference) == self.orders[reference]
-                told = "sold"
+                reported = "sold"
             except (Unavailable, InsufficientStock):
-                told = "no"
+                reported = "no"
             except IdempotencyKeyReused:
                 assert key == "shared"
-                told = "no"
+                reported = "no"
             except OutcomeUnknown as unknown:
                 if key != "shared" and random.random() < 0.5:
                     requests = self.connect(network, 0)
                     found = await resolve(requests, self.layout, unknown.idempotency_key)
-                    told = "sold" if found else "maybe" if key else "no"
-        self.told[reference].append(told)
+                    reported = "sold" if found else "maybe" if key else "no"
+        self.reported[reference].append(reported)
 
     async def finish(self, network: TaskGroup, faults: float) -> None:
         await anyio.sleep(self.random.uniform(0, 4))
@@ -160,22 +160,22 @@ class Run:
         keys = {name: random.choice([None, name, name, "shared"]) for name in ("x", "y", "z")}
         async with anyio.create_task_group() as network:
             for reference, key in keys.items():
-                # Reuse of a key is certain to be noticed when the lowest partition is the same.
+                # Key reuse is reliably detected only if the orders share their lowest partition.
                 skus = random.choice([(A, B), (A, C), (A, B, C), *[(B, C)] * (key != "shared")])
                 self.orders[reference] = {sku: random.randint(1, 3) for sku in skus}
-                self.told[reference] = []
+                self.reported[reference] = []
                 for _ in range(random.randint(1, 3) if key else 1):
                     network.start_soon(self.call, network, reference, key)
             for _ in range(random.randrange(4)):
                 network.start_soon(self.finish, network, self.faults)
-        days = random.choice([0, 0, 8])  # keys are kept for 7
+        days = random.choice([0, 0, 8])  # Keys expire after 7 days.
         await anyio.sleep(days * DAY_S)
         async with anyio.create_task_group() as network:
             await self.finish(network, 0)
-        for reference, told in self.told.items():
+        for reference, reported in self.reported.items():
             sold = self.sold(reference)
             assert sold in ({}, self.orders[reference])
-            assert set(told) != {"no"} if sold else "sold" not in told
+            assert set(reported) != {"no"} if sold else "sold" not in reported
         assert sum(bool(self.sold(name)) for name in keys if keys[name] == "shared") <= 1
         for store in self.stores:
             assert all(level.available == level.on_hand for level in store.iter_levels())
@@ -184,7 +184,7 @@ class Run:
                 await self.retry(key)
 
     async def retry(self, key: str) -> None:
-        """Whatever happened before: with enough stock and no faults, it ends up sold once."""
+        """Check that a retry with enough stock and no faults leaves the order sold exactly once."""
         for store, sku in zip(self.stores, (A, B, C)):
             store.receive({sku: 3})
         was_sold = bool(self.sold(key))
@@ -214,7 +214,7 @@ def check(seed: int) -> None:
 @pytest.mark.parametrize(
     "seeds", [range(25), pytest.param(range(25, 100), marks=pytest.mark.sweep)], ids=str
 )
-def test_sold_once_everywhere_or_nowhere(seeds: range) -> None:
+def test_order_is_sold_once_in_all_partitions_or_none(seeds: range) -> None:
     for seed in seeds:
         check(seed)
 

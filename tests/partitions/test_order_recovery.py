@@ -1,4 +1,4 @@
-"""What a call reports and leaves behind when it is repeated, runs out of time or loses a leader."""
+"""The result and side effects of a multi-partition call after a retry, timeout or failover."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def anyio_backend() -> tuple[str, dict[str, Any]]:
     return jumping_clock("asyncio")
 
 
-def answer_at_deadline(shop: PartitionedClient, sku: str, kind: type, *, lost: bool) -> None:
-    """The next operation of this kind is applied, and uses up the time of its call."""
+def respond_at_deadline(shop: PartitionedClient, sku: str, kind: type, *, lost: bool) -> None:
+    """Apply the next `kind` operation, but delay its response until the call's deadline."""
     backend = backend_of(shop.partition(sku))
     send = backend.send
 
@@ -37,7 +37,7 @@ def answer_at_deadline(shop: PartitionedClient, sku: str, kind: type, *, lost: b
         answer = await send(call, timeout)
         if isinstance(call.operations[0], kind):
             del backend.send
-            await anyio.sleep(timeout + 0.001)  # on the clock that jumps
+            await anyio.sleep(timeout + 0.001)  # virtual time
             if lost:
                 raise OutcomeUnknown
         return answer
@@ -45,23 +45,23 @@ def answer_at_deadline(shop: PartitionedClient, sku: str, kind: type, *, lost: b
     backend.send = command
 
 
-@pytest.mark.parametrize("twin_decides", [True, False])
-async def test_an_order_is_not_refused_for_units_that_its_twin_took(twin_decides: bool) -> None:
+@pytest.mark.parametrize("retry_decides", [True, False])
+async def test_order_succeeds_if_concurrent_retry_took_the_units(retry_decides: bool) -> None:
     lines = {A: 1, B: 10}
     async with stocked() as (shop, _):
 
         async def overtake() -> None:
             await shop.finish_orders()
-            before(shop, B if twin_decides else A, Fulfill, lambda: 1 / 0)
+            before(shop, B if retry_decides else A, Fulfill, lambda: 1 / 0)
             with pytest.raises(ZeroDivisionError):
                 await shop.ship(lines, idempotency_key="k")
 
         before(shop, B, Reserve, overtake)
-        assert (await shop.ship(lines, idempotency_key="k")).replayed == twin_decides
+        assert (await shop.ship(lines, idempotency_key="k")).replayed == retry_decides
         assert await stock(shop) == [(9, 9), (0, 0), (10, 10)]
 
 
-async def test_a_repeated_order_that_is_known_to_be_sold_is_not_unavailable() -> None:
+async def test_retry_of_sold_order_does_not_raise_unavailable() -> None:
     async with stocked() as (shop, clusters):
         await shop.ship(ORDER, idempotency_key="k")
         cut(clusters[2])
@@ -72,7 +72,7 @@ async def test_a_repeated_order_that_is_known_to_be_sold_is_not_unavailable() ->
 
 
 @pytest.mark.parametrize("half_way", [True, False])
-async def test_a_repeated_update_that_is_known_to_be_begun_is_not_unavailable(
+async def test_retry_of_started_update_does_not_raise_unavailable(
     half_way: bool,
 ) -> None:
     async with stocked() as (shop, clusters):
@@ -89,23 +89,23 @@ async def test_a_repeated_update_that_is_known_to_be_begun_is_not_unavailable(
             await shop.receive(ORDER, idempotency_key="new")
 
 
-async def test_a_first_reservation_without_an_answer_is_released() -> None:
+async def test_primary_is_released_if_its_response_is_lost() -> None:
     async with stocked() as (shop, _):
-        answer_at_deadline(shop, A, Reserve, lost=True)
+        respond_at_deadline(shop, A, Reserve, lost=True)
         with pytest.raises(Unavailable):
             await shop.ship(ORDER)
         assert await stock(shop) == UNSOLD
 
 
 @pytest.mark.parametrize("lost", [True, False])
-async def test_a_decision_at_the_deadline_is_carried_out(lost: bool) -> None:
+async def test_order_decided_at_the_deadline_is_completed(lost: bool) -> None:
     async with stocked() as (shop, _):
-        answer_at_deadline(shop, A, Fulfill, lost=lost)
+        respond_at_deadline(shop, A, Fulfill, lost=lost)
         assert not (await shop.ship(ORDER)).replayed
         assert await stock(shop) == SOLD
 
 
-async def test_the_advice_for_an_undecided_order_with_a_key_finishes_it() -> None:
+async def test_resending_undecided_order_with_its_key_finishes_it() -> None:
     async with stocked() as (shop, clusters):
         async with client_of(clusters) as till:
             before(till, A, Fulfill, lambda: cut(clusters[0]))
@@ -113,8 +113,8 @@ async def test_the_advice_for_an_undecided_order_with_a_key_finishes_it() -> Non
                 await till.ship(ORDER, idempotency_key="k")
         clusters[0].heal()
         assert await shop.resolve("k", timeout=10) is None
-        assert (await shop.level(B)).committed == 2  # the key alone does not lead to them
-        assert "Send it again" in str(unknown.value)
+        assert (await shop.level(B)).committed == 2  # `resolve` cannot find them by key.
+        assert "send it again" in str(unknown.value)
         await shop.ship(ORDER, idempotency_key="k")
         assert await stock(shop) == SOLD
 
@@ -122,8 +122,8 @@ async def test_the_advice_for_an_undecided_order_with_a_key_finishes_it() -> Non
 @pytest.mark.parametrize(
     ("sku", "steps"), [(A, [Reserve, Fulfill]), (B, [Reserve, Commit, Fulfill])]
 )
-async def test_orders_outlast_a_failover_at_each_step(sku: str, steps: list[type]) -> None:
-    """The leader applies a step of one order, and crashes before its answer gets out."""
+async def test_orders_survive_a_failover_at_each_step(sku: str, steps: list[type]) -> None:
+    """The leader applies a step of one order and crashes before its response is delivered."""
     clusters = [MemoryCluster(3 if each == sku else 1, name=each) for each in (A, B, C)]
     failing = clusters[(A, B, C).index(sku)]
     async with AsyncExitStack() as stack:
@@ -155,7 +155,7 @@ async def test_orders_outlast_a_failover_at_each_step(sku: str, steps: list[type
                     orders.start_soon(sell, f"{step.__name__}-{number}", number % 2 == 0)
                 await reached.wait()
                 await failing._until(
-                    "it is applied", lambda: leader.cluster.status().applied > applied[0]
+                    "the step is applied", lambda: leader.cluster.status().applied > applied[0]
                 )
                 del network.connects
                 await failing.crash(leader)

@@ -1,4 +1,4 @@
-"""The hash never changes, and a client with other partitions is refused."""
+"""The partition hash is stable, and a client with a different list of partitions is rejected."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ from distinv.testing import MemoryCluster
 pytestmark = pytest.mark.anyio
 
 
-def test_the_hash_is_the_documented_one() -> None:
-    for count in range(1, 65):  # the SHA-256 of "abc" begins with these digits
+def test_partition_hash_matches_the_documentation() -> None:
+    for count in range(1, 65):  # The SHA-256 of "abc" begins with the digits below.
         assert partition_number("abc", count) == 1 + 0xBA7816BF8F01CFEA % count
 
 
 @pytest.mark.parametrize("names", ["shop", [], ["a", "a"], {"a", "b"}, [*map(str, range(65))]])
-def test_a_wrong_list_is_refused(names: list[str]) -> None:
+def test_invalid_partition_list_is_rejected(names: list[str]) -> None:
     with pytest.raises(ConfigError):
         PartitionedClient(names)
 
 
-async def test_another_layout_is_refused_for_every_sku() -> None:
+async def test_different_layout_is_rejected_for_every_sku() -> None:
     async with memory_clusters(4) as (one, two, three, four):
         async with client_of([one, two]) as reader:
-            assert not await reader.list_items()  # reading records no layout
+            assert not await reader.list_items()  # Reading does not record a layout.
         async with client_of([one, two, three]) as shop:
             await shop.put_item(A)
         for wrong in ([one, two], [one, three, two], [one, two, four], [one, two, three, four]):
@@ -47,7 +47,7 @@ async def test_another_layout_is_refused_for_every_sku() -> None:
                 await other.level(A)
 
 
-async def test_one_of_two_new_layouts_wins() -> None:
+async def test_only_one_of_two_concurrent_layouts_is_created() -> None:
     winners = []
 
     async def create(client: PartitionedClient) -> None:
@@ -61,7 +61,7 @@ async def test_one_of_two_new_layouts_wins() -> None:
     assert len(winners) == 1
 
 
-async def test_first_commands_keep_their_order_and_need_only_their_partition() -> None:
+async def test_layout_check_keeps_command_order_and_needs_one_partition() -> None:
     called = []
     async with stocked() as (_, clusters), client_of(clusters) as till:
 
@@ -76,8 +76,10 @@ async def test_first_commands_keep_their_order_and_need_only_their_partition() -
         assert [each.delta for each in await till.ledger(sku=B)] == [10, *called]
 
 
-async def assert_second_is_refused(clusters: list[MemoryCluster], path: Path, why: str) -> None:
-    """Whatever a new client does first; the intact partitions stay usable."""
+async def assert_second_is_rejected(
+    clusters: list[MemoryCluster], path: Path, message: str
+) -> None:
+    """Assert that any first call touching partition 2 fails, while intact partitions still work."""
     uses: list[Any] = [
         lambda shop: shop.level(B),
         lambda shop: shop.list_levels(read="local"),
@@ -93,7 +95,7 @@ async def assert_second_is_refused(clusters: list[MemoryCluster], path: Path, wh
     ]
     for use in uses:
         async with client_of(clusters) as shop:
-            with pytest.raises(ConfigError, match=why):
+            with pytest.raises(ConfigError, match=message):
                 await use(shop)
     assert not path.exists()
     async with client_of(clusters) as shop:
@@ -101,30 +103,34 @@ async def assert_second_is_refused(clusters: list[MemoryCluster], path: Path, wh
 
 
 async def write_old_layout(clusters: list[MemoryCluster]) -> None:
-    """Turn the records into those of a client that knew no ids."""
+    """Rewrite the layout records as an older client without inventory ids would have written
+    them.
+    """
     for cluster in clusters:
         async with cluster.client() as plain:
             await plain.put_item(LAYOUT_SKU, unit="each")
 
 
 @pytest.mark.parametrize("old", [False, True])
-async def test_an_empty_partition_is_refused(old: bool, tmp_path: Path) -> None:
+async def test_empty_partition_is_rejected(old: bool, tmp_path: Path) -> None:
     async with memory_clusters() as (one, two, three), MemoryCluster(1, name="shop-2") as empty:
         async with client_of([one, two, three]) as shop:
-            await shop.put_item(C if old else B)  # with ids, the others need not hold anything
+            await shop.put_item(C if old else B)  # With ids, the other partitions can be empty.
         if old:
             await write_old_layout([one, two, three])
-        await assert_second_is_refused([one, empty, three], tmp_path / "a.csv", "'shop-2' is empty")
+        await assert_second_is_rejected(
+            [one, empty, three], tmp_path / "a.csv", "'shop-2' is empty"
+        )
         async with empty.client() as plain:
             assert not await plain.list_items()
 
 
-async def test_a_partition_of_another_inventory_is_refused(tmp_path: Path) -> None:
+async def test_partition_of_another_inventory_is_rejected(tmp_path: Path) -> None:
     async with stocked() as (_, (one, _, three)), stocked() as (_, (_, other, _)):
-        await assert_second_is_refused([one, other, three], tmp_path / "a.csv", "different invent")
+        await assert_second_is_rejected([one, other, three], tmp_path / "a.csv", "different invent")
 
 
-async def test_a_client_that_changes_its_cluster_during_a_read_is_checked_again() -> None:
+async def test_layout_is_rechecked_if_cluster_changes_during_a_read() -> None:
     async with (
         stocked() as (shop, _),
         MemoryCluster(1, name="shop-2") as empty,
@@ -142,7 +148,7 @@ async def test_a_client_that_changes_its_cluster_during_a_read_is_checked_again(
 
 
 @pytest.mark.parametrize("sent", range(1, 6))
-async def test_an_interrupted_creation_is_completed(sent: int) -> None:
+async def test_interrupted_layout_creation_is_completed(sent: int) -> None:
     async with memory_clusters() as clusters:
         async with client_of(clusters) as crashing:
             put, steps = backend_of(crashing).layout._put, iter(range(sent))
@@ -163,7 +169,7 @@ async def test_an_interrupted_creation_is_completed(sent: int) -> None:
         assert "pending" not in units.pop()
 
 
-async def test_two_clients_create_one_inventory_together() -> None:
+async def test_concurrent_clients_create_a_single_inventory() -> None:
     async def create(sku: str) -> None:
         async with client_of(clusters) as shop:
             await shop.put_item(sku)
@@ -176,14 +182,14 @@ async def test_two_clients_create_one_inventory_together() -> None:
             assert [each.sku for each in await shop.list_items()] == sorted([A, B, C])
 
 
-async def test_a_partition_is_usable_while_all_others_are_down() -> None:
+async def test_partition_is_usable_while_all_others_are_down() -> None:
     async with stocked() as (_, clusters), client_of(clusters) as till:
         cut(clusters[0])
         cut(clusters[2])
         assert await till.available(B) == 10
 
 
-async def test_an_empty_cluster_can_be_declared_a_partition() -> None:
+async def test_empty_cluster_can_be_declared_a_partition() -> None:
     async with stocked() as (_, (one, _, three)), MemoryCluster(1, name="shop-2") as new:
         async with one.client() as intact, new.client() as empty:
             item = await intact.get_item(LAYOUT_SKU)

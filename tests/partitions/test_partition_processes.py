@@ -1,4 +1,4 @@
-"""Three server processes: a caller killed at each step, the command line, the blocking client."""
+"""Partitions as real server processes, with killed callers, the CLI and the blocking client."""
 
 from __future__ import annotations
 
@@ -20,7 +20,9 @@ from distinv.testing import ServerProcesses
 
 NAME = "shop,north"
 DECISION = 6
-"""After three reservations and two commits. Two more steps follow it."""
+"""The step that decides the order. It follows three reservations and two commits, out of 8
+steps.
+"""
 
 
 @pytest.fixture(scope="module")
@@ -50,7 +52,10 @@ def options(addresses: list[str]) -> list[str]:
 
 
 def kill_after(step: int, key: str, shop: sync.PartitionedClient, options: list[str]) -> None:
-    """There is just enough for one order, so units that stay blocked make the next one fail."""
+    """Run an order in a process that is killed after `step` commands.
+
+    The stock covers exactly one order, so any units left blocked make the next order fail.
+    """
     for sku, quantity in ORDER.items():
         shop.set_on_hand(sku, quantity, force=True)
     program = [sys.executable, str(Path(__file__).with_name("killed_caller.py")), str(step)]
@@ -68,7 +73,7 @@ def kill_after(step: int, key: str, shop: sync.PartitionedClient, options: list[
         *(pytest.param(n, marks=pytest.mark.sweep) for n in (1, 2, 3, 4, 7, 8)),
     ],
 )
-def test_a_killed_order_is_finished_by_another_process(
+def test_killed_order_is_finished_by_another_process(
     step: int, shop: sync.PartitionedClient, options: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     key, sold = f"order-{step}", step >= DECISION
@@ -82,14 +87,14 @@ def test_a_killed_order_is_finished_by_another_process(
     assert sorted(lines) == sorted(ORDER.items())
 
 
-def test_a_retry_continues_a_killed_order(shop: sync.PartitionedClient, options: list[str]) -> None:
+def test_retry_continues_a_killed_order(shop: sync.PartitionedClient, options: list[str]) -> None:
     kill_after(DECISION - 1, "retried", shop, options)
     receipt = shop.ship(ORDER, reference="retried", idempotency_key="retried")
     assert [level.on_hand for level in receipt.levels] == [0, 0, 0]
     assert shop.finish_orders() == FinishReport(0, 0)
 
 
-def test_the_command_line_refuses_other_partitions(
+def test_cli_rejects_wrong_number_of_partitions(
     shop: sync.PartitionedClient, options: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["levels", "--partitions", "3", *options]) == 0
@@ -98,7 +103,9 @@ def test_the_command_line_refuses_other_partitions(
     assert main(["resolve", "--all", *options]) == 2
 
 
-def test_the_blocking_client(shop: sync.PartitionedClient, tmp_path: Path) -> None:
+def test_blocking_partitioned_client_watches_exports_and_imports(
+    shop: sync.PartitionedClient, tmp_path: Path
+) -> None:
     watch = shop.watch()
     next(watch)
     receipt = shop.receive({B: 1})

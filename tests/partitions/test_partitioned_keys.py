@@ -1,4 +1,4 @@
-"""An unknown outcome over several partitions stays unknown until it is settled."""
+"""Retries of a multi-partition command keep raising OutcomeUnknown until its outcome is known."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def new_process(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attempts, "_TABLE", attempts._Table())
 
 
-async def test_retry_of_an_order_stays_unknown_until_its_receipt() -> None:
+async def test_order_retry_raises_outcome_unknown_until_it_succeeds() -> None:
     async with stocked() as (shop, clusters):
         before(shop, A, Fulfill, lambda: cut(clusters[0]))
         async with client_of(clusters) as other:
@@ -36,7 +36,7 @@ async def test_retry_of_an_order_stays_unknown_until_its_receipt() -> None:
             await shop.ship(ORDER, idempotency_key="k")
 
 
-async def test_retry_with_the_generated_key_of_a_delivery_stays_unknown() -> None:
+async def test_receive_retry_with_generated_key_raises_outcome_unknown() -> None:
     async with stocked() as (shop, clusters):
         before(shop, C, Receive, lambda: cut(clusters[2]))
         with pytest.raises(OutcomeUnknown) as unknown:

@@ -1,4 +1,6 @@
-"""Everything but orders: updates, reservations, lists, watches, files, and what is refused."""
+"""PartitionedClient's methods other than orders: updates, reservations, lists, watches and
+files.
+"""
 
 from __future__ import annotations
 
@@ -41,12 +43,12 @@ async def all_rows(listing: Any, limit: int) -> list[Any]:
             return rows
 
 
-async def test_an_update_is_checked_everywhere_first() -> None:
+async def test_update_is_checked_in_all_partitions_first() -> None:
     async with stocked() as (shop, clusters):
         await shop.put_item(C, discontinued=True)
-        with pytest.raises(errors.ItemDiscontinued) as refused:
+        with pytest.raises(errors.ItemDiscontinued) as rejected:
             await shop.execute([calls.receive({A: 1}), calls.receive({C: 1})])
-        assert refused.value.operation == 1
+        assert rejected.value.operation == 1
         with pytest.raises(errors.UnknownItem):
             await shop.adjust({**ORDER, "nothing": 1})
         with pytest.raises(errors.InsufficientStock, match="1 more"):
@@ -59,7 +61,7 @@ async def test_an_update_is_checked_everywhere_first() -> None:
         assert [each.on_hand for each in await shop.levels([A, B])] == [10, 10]
 
 
-async def test_an_update_that_ends_half_way_is_completed_under_its_key() -> None:
+async def test_partial_update_is_completed_by_retry_with_its_key() -> None:
     lines = {A: -10, B: -10, C: -10}
     async with stocked() as (shop, _):
         before(shop, B, Adjust, lambda: shop.ship({B: 1}))
@@ -78,7 +80,7 @@ async def test_an_update_that_ends_half_way_is_completed_under_its_key() -> None
         assert await stock(shop) == [(0, 0)] * 3
 
 
-async def test_a_location_is_in_all_partitions() -> None:
+async def test_location_changes_apply_to_all_partitions() -> None:
     async with stocked() as (shop, _):
         assert await shop.put_location("back", sellable=False) in await shop.list_locations()
         await shop.transfer({B: 1, C: 1}, "main", "back")
@@ -89,7 +91,7 @@ async def test_a_location_is_in_all_partitions() -> None:
         assert [len(await each.list_locations()) for each in shop.partitions] == [1, 1, 1]
 
 
-async def test_the_id_of_a_reservation_names_its_partition() -> None:
+async def test_reservation_id_encodes_its_partition() -> None:
     async with stocked() as (shop, _):
         with pytest.raises(KeyError):
             async with shop.hold({B: 5}):
@@ -107,13 +109,13 @@ async def test_the_id_of_a_reservation_names_its_partition() -> None:
 
 
 @pytest.mark.parametrize("limit", [1, 7, 1_000])
-async def test_lists_are_merged(limit: int) -> None:
+async def test_lists_are_merged_across_partitions(limit: int) -> None:
     async with stocked() as (shop, _):
         await shop.execute([calls.set_thresholds(sku, reorder_point=10) for sku in SKUS])
         for listing in (shop.list_items, shop.list_levels, shop.list_low_stock):
             assert [each.sku for each in await all_rows(listing, limit)] == SKUS
         for sku in SKUS:
-            await anyio.sleep(0.01)  # each gets another time
+            await anyio.sleep(0.01)  # Give each shipment a distinct time.
             await shop.ship({sku: 1})
         oldest = [each.sku for each in await all_rows(shop.ledger, limit)]
         assert (sorted(oldest[:20]), oldest[20:]) == (SKUS, SKUS)
@@ -122,7 +124,7 @@ async def test_lists_are_merged(limit: int) -> None:
         assert (newest[:20], sorted(newest[20:])) == (SKUS[::-1], SKUS)
 
 
-async def test_a_watch_goes_on_from_every_token() -> None:
+async def test_watch_resumes_from_every_token() -> None:
     async def take(watch: Any, count: int) -> list[Change]:
         found: list[Change] = []
         while len(found) < count:
@@ -146,7 +148,7 @@ async def test_a_watch_goes_on_from_every_token() -> None:
         assert (await take(watch, 1))[0].kind == "ship"
 
 
-async def test_a_watch_attributes_each_line_to_its_operation() -> None:
+async def test_watch_attributes_each_line_to_its_operation() -> None:
     async with stocked() as (shop, _):
         watch = shop.watch(kinds=["receive"])
         await anext(watch)
@@ -160,7 +162,7 @@ async def test_a_watch_attributes_each_line_to_its_operation() -> None:
 
 
 @in_real_time
-async def test_files_move_an_inventory_into_partitions(tmp_path: Path) -> None:
+async def test_export_and_import_move_an_inventory_into_partitions(tmp_path: Path) -> None:
     with InventoryStore() as store:
         skus = [*SKUS, *map(str.lower, SKUS)][10:30]
         store.execute([calls.put_location("back"), *map(calls.put_item, skus)])
@@ -175,7 +177,7 @@ async def test_files_move_an_inventory_into_partitions(tmp_path: Path) -> None:
             assert (await shop.digest()).value == store.digest().value
 
 
-async def test_an_interrupted_import_applies_each_line_once(tmp_path: Path) -> None:
+async def test_interrupted_import_applies_each_line_once(tmp_path: Path) -> None:
     path = tmp_path / "lines.csv"
     path.write_text("reference,sku,quantity\n" + "".join(f"r,{s},{n}\n" for s, n in ORDER.items()))
     async with stocked() as (shop, _):
@@ -188,7 +190,7 @@ async def test_an_interrupted_import_applies_each_line_once(tmp_path: Path) -> N
         assert await stock(shop) == UNSOLD
 
 
-async def test_what_has_no_meaning_is_refused() -> None:
+async def test_calls_unsupported_with_partitions_are_rejected() -> None:
     async with stocked() as (shop, _):
         for call in (
             lambda: shop.reserve(ORDER),

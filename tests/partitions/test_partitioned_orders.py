@@ -1,4 +1,4 @@
-"""Orders over several partitions, against whole servers in memory."""
+"""Multi-partition orders against complete in-memory servers."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ from distinv.wire.keyring import make_credential
 pytestmark = pytest.mark.anyio
 
 
-async def test_an_order_within_one_partition_is_one_command() -> None:
+async def test_single_partition_order_is_one_command() -> None:
     async with stocked() as (shop, clusters):
         seq = (await shop.level(B)).as_of
         cut(clusters[0])
         cut(clusters[2])
-        backend_of(shop.partition(B)).ask = None  # any question would fail
+        backend_of(shop.partition(B)).ask = None  # Any query would fail.
         receipt = await shop.ship({B: 1})
         assert receipt.seq == seq + 1
         assert await shop.resolve(receipt.idempotency_key) == receipt
 
 
-async def test_an_unknown_outcome_within_one_partition_is_resolved() -> None:
+async def test_unknown_outcome_in_one_partition_can_be_resolved() -> None:
     async with stocked() as (shop, clusters):
         before(shop, B, Ship, lambda: cut(clusters[1]))
         with pytest.raises(OutcomeUnknown) as unknown:
@@ -46,7 +46,7 @@ async def test_an_unknown_outcome_within_one_partition_is_resolved() -> None:
         assert await shop.available(B) == 10 - sold
 
 
-async def test_a_till_sells_once_under_a_key() -> None:
+async def test_order_with_key_is_sold_once_by_a_till_credential() -> None:
     key = new_key()
     credential = make_credential(key, make_claims("till", "till"))
     async with stocked(key=key) as (_, clusters), client_of(clusters, key=credential) as till:
@@ -66,12 +66,14 @@ async def test_a_till_sells_once_under_a_key() -> None:
         assert await stock(till) == SOLD
 
 
-async def test_a_refusal_lists_all_shortages_and_leaves_the_key_free() -> None:
+async def test_rejected_order_lists_all_shortages_and_leaves_key_unused() -> None:
     async with stocked() as (shop, _):
         for short in ([A, C], [B, C], [C], [C]):
-            with pytest.raises(InsufficientStock) as refused:
+            with pytest.raises(InsufficientStock) as rejected:
                 await shop.ship(ORDER | dict.fromkeys(short, 11), idempotency_key="k")
-            assert list(refused.value.shortages) == [Shortage(sku, "main", 11, 10) for sku in short]
+            assert list(rejected.value.shortages) == [
+                Shortage(sku, "main", 11, 10) for sku in short
+            ]
         with pytest.raises(UnknownItem):
             await shop.ship({**ORDER, A: 11, "nothing": 1})
         assert await stock(shop) == UNSOLD
@@ -81,7 +83,7 @@ async def test_a_refusal_lists_all_shortages_and_leaves_the_key_free() -> None:
 
 
 @pytest.mark.parametrize("key", [None, "k"])
-async def test_a_caller_that_meets_a_finisher_starts_over(key: str | None) -> None:
+async def test_order_aborted_by_finish_orders_starts_over(key: str | None) -> None:
     async with stocked() as (shop, _):
 
         async def finish() -> None:
@@ -93,17 +95,17 @@ async def test_a_caller_that_meets_a_finisher_starts_over(key: str | None) -> No
         assert await stock(shop) == SOLD
 
 
-async def test_a_finisher_that_loses_the_race_completes_the_sale() -> None:
+async def test_finish_orders_completes_the_sale_after_losing_the_race() -> None:
     async with stocked() as (shop, _):
-        before(shop, A, Fulfill, lambda: 1 / 0)  # the caller stops before its decision
+        before(shop, A, Fulfill, lambda: 1 / 0)  # The caller crashes before deciding.
         with pytest.raises(ZeroDivisionError):
             await shop.ship(ORDER)
-        before(shop, A, Release, lambda: shop.partition(A).fulfill(1))  # which arrives late
+        before(shop, A, Release, lambda: shop.partition(A).fulfill(1))  # A late decision.
         assert await shop.finish_orders() == FinishReport(sold=1, released=0)
         assert await stock(shop) == SOLD
 
 
-async def test_an_outage_before_the_decision_sells_nothing() -> None:
+async def test_outage_before_the_decision_sells_nothing() -> None:
     async with stocked() as (shop, clusters):
         before(shop, C, Commit, lambda: cut(clusters[2]))
         with pytest.raises(Unavailable):
@@ -117,7 +119,7 @@ async def test_an_outage_before_the_decision_sells_nothing() -> None:
 
 
 @pytest.mark.parametrize(("sku", "index"), [(A, 0), (C, 2)])
-async def test_an_outage_at_or_after_the_decision_is_resolved(sku: str, index: int) -> None:
+async def test_outage_at_or_after_the_decision_can_be_resolved(sku: str, index: int) -> None:
     async with stocked() as (shop, clusters):
         async with client_of(clusters) as till:
             before(till, sku, Fulfill, lambda: cut(clusters[index]))
@@ -129,7 +131,7 @@ async def test_an_outage_at_or_after_the_decision_is_resolved(sku: str, index: i
 
 
 @pytest.mark.parametrize(("kind", "expected"), [(Commit, UNSOLD), (Fulfill, SOLD)])
-async def test_a_cancelled_order_ends_its_reservations(kind: type, expected: object) -> None:
+async def test_cancelled_order_ends_its_reservations(kind: type, expected: object) -> None:
     async with stocked() as (shop, _):
         with anyio.CancelScope() as scope:
             before(shop, C, kind, scope.cancel)
@@ -138,16 +140,16 @@ async def test_a_cancelled_order_ends_its_reservations(kind: type, expected: obj
         assert await stock(shop) == expected
 
 
-async def test_a_key_that_is_taken_meanwhile_does_not_stop_a_sale() -> None:
+async def test_key_reused_in_a_secondary_does_not_stop_the_sale() -> None:
     async with stocked() as (shop, _):
         before(shop, C, Fulfill, lambda: shop.put_item(C, idempotency_key="k"))
         await shop.ship(ORDER, idempotency_key="k")
         assert await stock(shop) == SOLD
 
 
-async def test_a_finisher_does_not_guess_when_the_primary_is_lost() -> None:
+async def test_finish_orders_raises_if_the_primary_is_lost() -> None:
     async with stocked() as (shop, _):
-        await shop.fulfill(await shop.reserve({A: 1}))  # after a restore its id is used again
+        await shop.fulfill(await shop.reserve({A: 1}))  # This reuses the id, as after a restore.
         await shop.partition(B).reserve({B: 1}, reference=f"distinv:order:{'0' * 32}:3:1")
         with pytest.raises(StorageError, match="restored from a backup"):
             await shop.finish_orders()

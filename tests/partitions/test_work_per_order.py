@@ -1,4 +1,4 @@
-"""What an order costs, counted in function calls: a busy machine changes no count."""
+"""The cost of an order, measured in function calls so that machine load does not affect it."""
 
 import cProfile
 import pstats
@@ -13,7 +13,9 @@ CALLERS, ORDERS = 32, 10
 
 
 async def calls_per_order(count):
-    """Of the client and all servers, with the same load on each partition."""
+    """Return the function calls per order in the client and all servers, at equal load per
+    partition.
+    """
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context
         clusters = [await enter(MemoryCluster(1, name=f"shop-{n}")) for n in range(count)]
@@ -35,7 +37,7 @@ async def calls_per_order(count):
     return pstats.Stats(profile).total_calls / (count * CALLERS * ORDERS)
 
 
-def test_an_order_within_a_partition_costs_no_more_when_there_are_more():
+def test_single_partition_order_cost_is_independent_of_partition_count():
     options = {"loop_factory": jumping_loop}
     one, *more = [anyio.run(calls_per_order, n, backend_options=options) for n in (1, 2, 4, 8)]
     print(one, *more)
