@@ -1,6 +1,6 @@
-"""The part of the reference model that no operation changes: atomicity, keys, time and watches.
+"""The generic part of the reference model: atomicity, idempotency keys, time and watches.
 
-`build` and `plain` translate between the model's terms and the product's.
+`build` and `plain` convert between the model's values and distinv's own types.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ OPENING: Sequence[Operation] = (
     ("put_location", {"name": "hidden", "sellable": False}),
     ("receive", {"lines": [Line("A", 9), Line("B", 5, "back")]}),
 )
-"""Creates the items and locations that a `Draw` uses by default, and some stock."""
+"""Operations that create the default items and locations of a `Draw`, and some stock."""
 
 OPTIONS = ("reason", "reference", "note", "occurred_at")
 """The keyword arguments that every command takes."""
@@ -48,16 +48,16 @@ OPTIONS = ("reason", "reference", "note", "occurred_at")
 
 @frozen
 class Result:
-    """The expected outcome of a command. A rejection takes the place of receipt and value."""
+    """The expected outcome of a command. If rejected, `receipt` and `value` hold the error."""
 
     receipt: Row
     value: Any
-    """The value of the last operation's own method."""
+    """The value that the client method of the last operation returns."""
     subjects: Sequence[tuple[str, Row]] = Factory(list)
 
     @property
     def code(self) -> str:
-        """The code of the error; empty if the command is accepted."""
+        """The error code, or "" if the command is accepted."""
         return str(self.receipt.get("code", ""))
 
     @property
@@ -66,7 +66,7 @@ class Result:
 
 
 class ReferenceModel:
-    """Executes commands one after the other, and predicts every answer."""
+    """Executes commands in order, and predicts the result of every command and query."""
 
     def __init__(self, limits: Limits | None = None, *, protocol: int = SPEAKS[1]) -> None:
         self.state = State(limits or Limits(), protocol)
@@ -76,7 +76,7 @@ class ReferenceModel:
         """The payload, the time and the result of the command that used each key."""
 
     def query(self, name: str, /, **arguments: Any) -> Any:
-        """Return the value of a query, or the code of its error as `{"code": ...}`."""
+        """Return the result of a query, or its error code as `{"code": ...}`."""
         try:
             return QUERIES[name].run(self.state, **arguments)
         except Rejection as rejection:
@@ -87,7 +87,7 @@ class ReferenceModel:
     def execute(
         self, operations: Sequence[Operation], key: str | None = None, actor: str = "till"
     ) -> Result:
-        """Apply all operations or none. Only the replay of a key takes no seq."""
+        """Apply all operations or none. Every command consumes a seq, unless it is a replay."""
         payload = key and [_payload(*operation) for operation in operations]
         if key in self._keys and self._keys[key][0] == payload:
             return self._replay(self._keys[key][2])
@@ -118,7 +118,7 @@ class ReferenceModel:
         return result
 
     def skip(self, **last_ids: int) -> None:
-        """Continue above these numbers: `seq`, and the ids of `reservations` and `counts`."""
+        """Skip past the given last values of `seq` and of the `reservations` and `counts` ids."""
         self.state.last_ids |= last_ids
 
     def _check_key(self, key: str | None) -> None:
@@ -130,7 +130,7 @@ class ReferenceModel:
             raise Rejection("too_many_keys")
 
     def _replay(self, first: Result) -> Result:
-        """A method that returns a reservation or a stocktake returns its present state."""
+        """Replay a result. A returned reservation or stocktake is updated to its current state."""
         receipt = first.receipt | {"replayed": True}
         value = receipt if first.value is first.receipt else first.value
         for table, row in first.subjects:
@@ -141,9 +141,10 @@ class ReferenceModel:
     def example(
         self, name: str, draw: Draw, wanted: Callable[[Operation], bool] = lambda operation: True
     ) -> list[Operation]:
-        """Execute and return accepted commands: any that `name` needs first, then one of `name`.
+        """Generate and execute an accepted `name` command, preceded by its prerequisites.
 
-        Raises AssertionError if none is found that is accepted and `wanted`.
+        Returns all executed commands. Raises AssertionError if no generated command is both
+        accepted and `wanted`.
         """
         steps: list[Operation] = []
         # If the prerequisite does not help, an item or location is missing or closed.
@@ -154,7 +155,7 @@ class ReferenceModel:
                     self.execute([operation])
                     return [*steps, operation]
             steps += self.example(needed, draw)
-        raise AssertionError(f"the reference model accepts no {name} that it draws")
+        raise AssertionError(f"cannot generate a {name} command that the reference model accepts")
 
     def _accepts(self, operation: Operation) -> bool:
         try:
@@ -166,7 +167,7 @@ class ReferenceModel:
     # --- time ---------------------------------------------------------------------------------
 
     def pass_time(self, time_us: int, expire_at_most: int | None = None) -> None:
-        """Set the clock, and let keys and reservations expire."""
+        """Set the clock, and expire the keys and reservations that are due."""
         if time_us and not self.state.time_us:
             self._start_clock(time_us)
         self.state.time_us = time_us
@@ -184,7 +185,7 @@ class ReferenceModel:
             self._report_signals()
 
     def _start_clock(self, time_us: int) -> None:
-        """A log has no time until a leader's clock is trusted: date what came before to now."""
+        """Date all earlier records to now, since a log has no time until a leader sets one."""
         self._keys = {key: (use[0], time_us, use[2]) for key, use in self._keys.items()}
         for number, row in self.state.reservations.items():
             if row["state"] in ("held", "committed"):
@@ -195,7 +196,7 @@ class ReferenceModel:
     # --- watches ------------------------------------------------------------------------------
 
     def _report_change(self) -> None:
-        """Report the effects as one change, however many operations they come from."""
+        """Report the effects of all operations of a command as a single change."""
         effects = self.state.effects
         operations = dict(enumerate(effects.operations))
         if any(each["kind"] == "apply_count" for each in effects.operations):
@@ -239,7 +240,7 @@ def _shared(rows: Sequence[Row], name: str, otherwise: Any) -> Any:
 
 
 def _split(name: str, arguments: Row) -> tuple[Row, Row]:
-    """Return the options of an operation with its kind, and its own arguments."""
+    """Split arguments into the common options, plus the kind, and the operation's own."""
     definition = COMMANDS[name]
     options = {each: arguments.get(each) or definition.implied.get(each) for each in OPTIONS}
     own = {each: value for each, value in arguments.items() if each not in OPTIONS}
@@ -259,7 +260,7 @@ def _run(state: State, operations: Sequence[Operation]) -> Any:
 
 
 def _payload(name: str, arguments: Row) -> Row:
-    """Return what two uses of one key must share: not the note, nor how lines are written."""
+    """Return the payload that retries must match, ignoring the note and the form of the lines."""
     about, own = _split(name, arguments)
     bound = signature(COMMANDS[name].run).bind(None, **own)
     bound.apply_defaults()
@@ -269,11 +270,11 @@ def _payload(name: str, arguments: Row) -> Row:
     return payload
 
 
-# --- the product's terms ----------------------------------------------------------------------
+# --- conversion to and from distinv's types ---------------------------------------------------
 
 
 def build(operations: Sequence[Operation], key: str | None = None) -> calls.Call[Any]:
-    """Return the product's call: that of the only operation, or an `execute` of several."""
+    """Build the `Call` for a single operation, or an `execute` call for several."""
     if len(operations) > 1:
         return calls.execute([build([each]) for each in operations], idempotency_key=key)
     ((name, arguments),) = operations
@@ -282,11 +283,11 @@ def build(operations: Sequence[Operation], key: str | None = None) -> calls.Call
 
 
 def plain(value: Any) -> Any:
-    """Convert a value or an error of the product to the model's dictionaries and lists."""
+    """Convert a distinv value or error to the model's dictionaries and lists."""
     kind: type = type(value)
     if kind is int or value is None:
         return value
-    if kind is str:  # the model does not know the key that a command without one is given
+    if kind is str:  # The model cannot predict the implicit key of a command sent without one.
         return None if ":" in value and parse_session_key(value) else value
     if kind is tuple or kind is list:
         return [plain(each) for each in value]
@@ -309,12 +310,12 @@ def _fields(kind: type) -> list[str]:
 
 
 def all_pages(page: Callable[..., Any], /, **arguments: Any) -> list[Row]:
-    """Call a paged query of the product until it ends, and return all rows."""
+    """Call a paged query until the last page, and return all rows."""
     rows, after = [], None
     for _ in range(1_000):
-        answer = page(after=after, **arguments)
-        rows += plain(answer.items)
-        after = answer.next
+        result = page(after=after, **arguments)
+        rows += plain(result.items)
+        after = result.next
         if after is None:
             return rows
-    raise AssertionError("the pages of a query do not end")
+    raise AssertionError("the query returned more than 1,000 pages")

@@ -1,11 +1,11 @@
-"""Every command and query of the reference model: how to draw one, and what it does.
+"""The commands and queries of the reference model, each with a generator of random arguments.
 
-A function here has the name and the arguments of the client's method, and returns that method's
-value as dictionaries and lists, with times in microseconds. Its decorator draws random arguments.
-A new operation needs an entry here and nowhere else in the test kit.
+Each function has the name and arguments of the client's method, and returns that method's result as
+dictionaries and lists, with times in microseconds. Its decorator supplies the generator. This is
+the only place in the test kit where a new operation must be added.
 
 A command runs on a copy of the state, so it may raise `Rejection` at any point. The copy is
-shallow: replace a row, never change it.
+shallow, so always replace a row instead of mutating it.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ T = TypeVar("T")
 
 Row: TypeAlias = dict[str, Any]
 LevelKey: TypeAlias = tuple[str, str]
-"""Sku and location."""
+"""SKU and location."""
 Quantities: TypeAlias = dict[LevelKey, int]
 Unit: TypeAlias = tuple[str, int]
 """Unit and scale."""
 Lines: TypeAlias = Mapping[str, int] | Sequence[Line]
 
 _UNITS_SINCE = 3
-"""The protocol since which a change of unit affects reorder points, stocktakes and reversals."""
+"""The protocol version since which unit changes affect reorder points, stocktakes and reversals."""
 
 
 class Rejection(Exception):
@@ -52,13 +52,13 @@ class Effects:
     """The effects of one command, or of one expiry."""
 
     operations: list[Row] = Factory(list)
-    """Kind, reason, reference, note and `occurred_at` of each operation; the last is running."""
+    """Kind and metadata of each operation so far. The last entry is the running operation."""
     moved: Quantities = Factory(dict)
     """Every level that was touched, with the change of `on_hand`."""
     touched_by: set[int] = Factory(set)
     """The indexes of the operations that touched a level."""
     former_units: dict[str, int] = Factory(dict)
-    """How many former units each sku had when it was first touched."""
+    """Number of former units that each SKU had when it was first touched."""
     entries: list[Row] = Factory(list)
     """The ledger entries."""
     subjects: list[tuple[str, Row]] = Factory(list)
@@ -82,7 +82,7 @@ class State:
     reservations: dict[int, Row] = Factory(dict)
     counts: dict[int, Row] = Factory(dict)
     last_ids: dict[str, int] = Factory(dict)
-    """By the name of the table; under "seq", the last seq that is to be skipped."""
+    """The last id issued in each table. The key "seq" holds the last seq to skip."""
     counted_in: dict[tuple[int, str], tuple[str | None, int]] = Factory(dict)
     """The unit and scale of each stocktake line; older protocols record only the scale."""
     former_units: dict[str, tuple[Unit, ...]] = Factory(dict)
@@ -90,7 +90,7 @@ class State:
     signals: dict[str, tuple[bool, bool]] = Factory(dict)
     """Whether an item was last reported as low, and as out of stock."""
     reversed: dict[int, int] = Factory(dict)
-    """The seq of each reversal, by the seq that it reversed."""
+    """Maps the seq of a reversed command to the seq of its reversal."""
     history: dict[int, Effects] = Factory(dict)
     """The accepted commands by seq. Operations only read it, so all copies share it."""
     effects: Effects = Factory(Effects)
@@ -105,7 +105,7 @@ class State:
         return State(**fields)
 
     def report(self, table: str, row: Row) -> Row:
-        """Make a row a subject of the running command."""
+        """Add a row to the subjects of the running command."""
         self.effects.subjects.append((table, row))
         return row
 
@@ -176,7 +176,7 @@ class State:
 
 
 def sums(lines: Lines, location: str) -> Quantities:
-    """Sum lines by level; `location` is for those that name none."""
+    """Sum lines by level. `location` is the default for lines without one."""
     if isinstance(lines, Mapping):
         return {(sku, location): quantity for sku, quantity in lines.items()}
     quantities: Quantities = {}
@@ -222,7 +222,7 @@ def _check_enough(wanted: Quantities, free: Callable[[LevelKey], int], code: str
         raise Rejection(code, shortages=shortages)
 
 
-# --- declaring and drawing --------------------------------------------------------------------
+# --- declarations and random arguments --------------------------------------------------------
 
 
 @frozen
@@ -235,7 +235,7 @@ class Draw:
     ttls: Sequence[float] = (1, 3, 5, 60, 60, 60)
 
     def arguments(self, name: str, state: State) -> Row:
-        """Draw valid keyword arguments of a command or query, which often succeeds in `state`."""
+        """Draw valid arguments for a command or query that is likely to succeed in `state`."""
         if name in QUERIES:
             return QUERIES[name].draw(self, state)
         arguments = COMMANDS[name].draw(self, state)
@@ -262,7 +262,7 @@ class Draw:
         return self.one(None, "order", "invoice")
 
     def lines(self, quantities: Sequence[int] = (1, 2, 3), *, located: bool = False) -> list[Line]:
-        """With `located`, some of the lines name a location of their own."""
+        """Draw a few lines. If `located` is set, some of them specify their own location."""
         return [
             Line(
                 self.sku(),
@@ -273,7 +273,7 @@ class Draw:
         ]
 
     def id(self, table: Mapping[int, Row]) -> int:
-        """Draw the id of a reservation or stocktake, most often of an open one."""
+        """Draw the id of a reservation or stocktake, usually one that is open."""
         ids = [*table]
         live = [each for each in ids if table[each]["state"] in ("held", "committed", "open")]
         others = [*ids, max(ids, default=0) + 1]
@@ -291,11 +291,11 @@ class Definition:
     run: Callable[..., Any]
     draw: Drawer
     reason: str = ""
-    """The reason in the ledger if the caller gives none."""
+    """The default reason in the ledger."""
     after: str = "receive"
-    """The command that creates what this one acts on."""
+    """The prerequisite command, which creates the object that this command acts on."""
     implied: Row = Factory(dict)
-    """For a shorthand of another command: the options that it fills in."""
+    """Default options, if this command is a shorthand for another command."""
 
 
 COMMANDS: dict[str, Definition] = {}
@@ -315,7 +315,7 @@ def command(
 
 
 def query(draw: Drawer = lambda draw, state: {}) -> Callable[[Function], Function]:
-    """Declare a query. The function of a paged one returns the rows of all pages."""
+    """Declare a query. For a paged query, the function returns the rows of all pages."""
 
     def declare(run: Function) -> Function:
         QUERIES[run.__name__] = Definition(run, draw)
@@ -433,7 +433,7 @@ def _draw_order(draw: Draw, state: State) -> Row:
 
 
 def _all_available(state: State, location: str) -> list[Line]:
-    """Lines that empty a location, so that it or its items can be deleted."""
+    """Return lines that empty a location, so that it or its items can be deleted."""
     rows = _matching(list_levels(state), location=location)
     return [Line(row["sku"], row["available"]) for row in rows if row["available"]]
 
@@ -625,7 +625,7 @@ def _deadline(state: State, ttl: float) -> int:
 
 
 def _open_reservation(state: State, reservation: int) -> Row:
-    """An overdue reservation counts as expired, even if its expiry is still to come."""
+    """Return an open reservation. An overdue one counts as expired even before it is swept."""
     row = get_reservation(state, reservation)
     overdue = row["state"] == "held" and row["expires_at"] <= state.time_us
     if overdue or row["state"] == "expired":
@@ -720,7 +720,7 @@ def _open_count(state: State, count: int) -> Row:
 
 
 def _put_count(state: State, row: Row, recorded: Sequence[Row] = ()) -> Row:
-    """Store a stocktake. It is reported with only the lines that were just recorded."""
+    """Store a stocktake, and report it with only the newly recorded lines."""
     state.counts[row["id"]] = row = row | {"version": state.seq}
     return state.report("counts", row | {"lines": [*recorded]})
 
@@ -729,7 +729,7 @@ def _put_count(state: State, row: Row, recorded: Sequence[Row] = ()) -> Row:
 
 
 def _matching(rows: Iterable[Row], /, **filters: object) -> list[Row]:
-    """Return the rows that have these values. A filter that is None matches every row."""
+    """Return the rows that match all filters. A filter of None matches every row."""
     given = [(name, value) for name, value in filters.items() if value is not None]
     return [row for row in rows if all(row[name] == value for name, value in given)]
 
