@@ -1,1 +1,1 @@
-"""The replicated state machine, and its commands and queries as bytes."""
+"""The replicated state machine and the wire format of its commands and queries."""

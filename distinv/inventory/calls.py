@@ -1,4 +1,4 @@
-"""The deprecated name of `distinv.calls`."""
+"""Deprecated alias of `distinv.calls`."""
 
 from typing import TYPE_CHECKING
 

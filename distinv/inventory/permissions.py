@@ -1,7 +1,7 @@
-"""What the holder of a credential may do with the inventory: by right, and by location.
+"""Access control for the inventory, by right and by location.
 
-Looked at before a command goes into the log, on the server that a client talks to. Nothing here
-changes the state, and the log holds only what was allowed.
+The server that a client is connected to runs these checks before it appends a command, so the log
+contains only authorized commands. The checks never modify the state.
 """
 
 from __future__ import annotations
@@ -28,16 +28,19 @@ from distinv.model import MAIN
 _RIGHT_BIT = {kind: bit_of(kind.right) for kind in OPERATION_SINCE}
 
 
-def why_not(command: Command, claims: Claims) -> str:
-    """Which right is missing for the command, in words; empty when none is."""
+def check_right(command: Command, claims: Claims) -> str:
+    """Return a message naming the right that the command lacks, or "" if it is allowed."""
     for operation in command.operations:
         if not claims.rights & _RIGHT_BIT[type(operation)]:
             return claims.lacks(operation.right)
     return ""
 
 
-def why_not_there(command: Command, claims: Claims, tables: Tables, seq: int) -> str:
-    """The same for a place at which stock would be changed. `seq`: of the last command applied."""
+def check_locations(command: Command, claims: Claims, tables: Tables, seq: int) -> str:
+    """Return a message if the command changes stock at a forbidden location, or "" otherwise.
+
+    `seq` is the seq of the last applied command.
+    """
     for operation in command.operations:
         for target in operation.touches():
             for location in _locations(target, tables, seq):
@@ -47,29 +50,33 @@ def why_not_there(command: Command, claims: Claims, tables: Tables, seq: int) ->
 
 
 def _wrong_location(claims: Claims, location: str | None, can_be_named: bool) -> str:
-    wrong = "there is nothing with that number yet" if location is None else f"not at {location}"
-    hint = ": name the location" if location == MAIN and can_be_named else ""
+    wrong = "the given id or seq does not exist yet" if location is None else f"not at {location}"
+    hint = "; specify the location" if location == MAIN and can_be_named else ""
     return (
         f"{claims.name} may change stock at {', '.join(claims.locations)} only, and {wrong}{hint}"
     )
 
 
-def why_not_read(query: Query, claims: Claims, session_name: Callable[[int], str | None]) -> str:
-    """The same for a question. What became of an own command everybody may ask."""
+def check_read(query: Query, claims: Claims, session_name: Callable[[int], str | None]) -> str:
+    """Return a message naming the right that the query lacks, or "" if it is allowed.
+
+    A client may always query the outcome of its own commands.
+    """
     if claims.may(query.right):
         return ""
     if isinstance(query, AskResolve):
-        place = parse_session_key(query.key)  # another key is known to who has made it
-        if place is None or session_name(place[0]) in (None, claims.name):
+        # Knowing an explicit key counts as proof of having sent the command.
+        parsed = parse_session_key(query.key)
+        if parsed is None or session_name(parsed[0]) in (None, claims.name):
             return ""
     return claims.lacks(query.right)
 
 
 def _locations(target: Target, tables: Tables, seq: int) -> Sequence[str | None]:
-    """Where stock would change.
+    """Return the locations at which the target's stock would change.
 
-    None stands for a number that has not been given out yet: it may belong to another location by
-    the time the command is applied.
+    None stands for an id or seq that has not been issued yet. By the time the command is applied,
+    that number could refer to any location.
     """
     match target:
         case Stock() | NewStocktake():
@@ -83,9 +90,10 @@ def _locations(target: Target, tables: Tables, seq: int) -> Sequence[str | None]
         case OfCommand():
             record = tables.ledger.record(target.seq)
             if record is None:
-                return (None,) if target.seq > seq else ()  # a refused command moved nothing
+                # A rejected command has no record, and moved no stock.
+                return (None,) if target.seq > seq else ()
             return [line.location for effect in record.effects for line in effect.lines]
         case ItemEntry() | LocationEntry():
-            return ()  # the catalogue belongs to no location
+            return ()  # Catalogue entries do not belong to a location.
         case _:
             assert_never(target)

@@ -1,4 +1,4 @@
-"""Fixtures of the inventory's tests."""
+"""Fixtures for the inventory tests."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from inventory_kit import CheckedStore
 
 @pytest.fixture
 def store() -> Iterator[CheckedStore]:
-    """An empty store in memory that checks itself."""
+    """An empty in-memory store that checks its invariants after every command."""
     with CheckedStore() as opened:
         yield opened
 
 
 @pytest.fixture
 def shop(store: CheckedStore) -> CheckedStore:
-    """A and B in stock, C without any; `back` beside `main`, and `quarantine`, not sellable."""
+    """Items A and B in stock and C without stock, at `main`, `back` and unsellable `quarantine`."""
     for sku in "ABC":
         store.put_item(sku)
     store.put_location("back")

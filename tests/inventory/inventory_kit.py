@@ -1,4 +1,4 @@
-"""A log for tests: it makes entries, feeds them to a state machine and decodes what comes back."""
+"""Test helpers that build log entries, apply them to a state machine and decode the results."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ VOTERS = VoterSet("shop", 5, (Voter(7, "a"), Voter(8, "b"), Voter(9, "c")))
 
 
 class Clock:
-    """Microseconds that move when told to."""
+    """A microsecond clock that the test advances manually."""
 
     def __init__(self) -> None:
         self.now_us = START_US
@@ -45,7 +45,7 @@ class Clock:
 
 
 def intercept(store: InventoryStore, name: str, wrapper: Callable[..., Any]) -> None:
-    """Replace a method of the store's backend by `wrapper(original, *arguments)`."""
+    """Replace a method of the store's backend with `wrapper(original, *arguments)`."""
     backend = backend_of(store)
     original = getattr(backend, name)
 
@@ -56,12 +56,12 @@ def intercept(store: InventoryStore, name: str, wrapper: Callable[..., Any]) -> 
 
 
 class CheckedStore(InventoryStore):
-    """A store that asserts every invariant after every command, and that a refusal does nothing."""
+    """A store that checks all invariants after each command, and that rejections change nothing."""
 
     def __init__(self, path: str = ":memory:", limits: Limits | None = None) -> None:
         self.now = Clock()
         super().__init__(path, name="till", clock=self.now, limits=limits)
-        self._backend._patience_s = lambda: 0  # A watch says at once that nothing has happened.
+        self._backend._patience_s = lambda: 0  # Make an idle watch return immediately.
         intercept(self, "send", self._checked)
 
     def stock(self) -> dict[tuple[str, str], Level]:
@@ -74,8 +74,8 @@ class CheckedStore(InventoryStore):
         seq, stock, catalogue = self.seq, self.stock(), self.catalogue()
         try:
             value = send(call, timeout)
-        except DistinvError as refusal:
-            self._check_refusal(refusal, seq)
+        except DistinvError as rejection:
+            self._check_rejection(rejection, seq)
             assert (self.stock(), self.catalogue()) == (stock, catalogue)
             raise
         if isinstance(value, Receipt):
@@ -83,13 +83,13 @@ class CheckedStore(InventoryStore):
         assert self.machine.problems() == []
         return value
 
-    def _check_refusal(self, refusal: DistinvError, before: int) -> None:
-        assert refusal.seq == self.seq == before + 1
+    def _check_rejection(self, rejection: DistinvError, before: int) -> None:
+        assert rejection.seq == self.seq == before + 1
         assert self.machine.problems() == []
 
 
 class Log:
-    """The committed log of one cluster, applied to one machine as it grows."""
+    """The committed log of one cluster. Each new entry is applied to one state machine."""
 
     def __init__(self, machine: StateMachine | None = None, limits: Limits | None = None) -> None:
         self.machine = machine or StateMachine(":memory:", limits)
@@ -97,7 +97,7 @@ class Log:
         self.now_us = START_US
 
     def append(self, *commands: LogCommand) -> list[Applied]:
-        """One entry with these commands."""
+        """Append and apply one entry that contains these commands."""
         return self.append_payload(encode_batch(list(commands)))
 
     def append_payload(self, payload: bytes, kind: int = EntryKind.COMMANDS) -> list[Applied]:
@@ -121,7 +121,7 @@ class Log:
     def send(
         self, session: int, number: int, command: Call[Any] | bytes, lowest: int = 0
     ) -> Applied:
-        """One numbered command in an entry of its own; empty bytes are a void."""
+        """Apply one numbered command in its own entry. Empty bytes cancel the number."""
         data = command if isinstance(command, bytes) else command.encode()
         (applied,) = self.append(SessionCommand(session, number, lowest, data))
         return applied
@@ -129,7 +129,7 @@ class Log:
     def replay(
         self, machine: StateMachine, last: int | None = None, *, answers: bool = True
     ) -> list[Applied]:
-        """Apply what `machine` has not seen yet, up to index `last`."""
+        """Apply the entries that `machine` has not seen yet, up to index `last`."""
         results = []
         for entry in self.entries[machine.position.index : last]:
             results += machine.apply(entry, answers=answers)

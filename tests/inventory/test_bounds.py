@@ -1,6 +1,6 @@
-"""What one command may do to a server, and what is left when it is taken back.
+"""Limits on the work that one command can cause, and the state after a rollback.
 
-Each of these once stopped every server of a cluster, or made one differ from the others.
+Each test covers a bug that could stop every server of a cluster or make one server diverge.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from distinv.inventory.database.snapshot import SnapshotBytes
 from distinv.model import Line
 
 
-def test_a_location_that_was_deleted_and_made_anew_comes_back_as_it_was(
+def test_rollback_restores_a_deleted_and_recreated_location(
     store: CheckedStore,
 ) -> None:
     store.put_item("A")
@@ -43,7 +43,7 @@ def test_a_location_that_was_deleted_and_made_anew_comes_back_as_it_was(
     assert store.machine.problems() == []
 
 
-def test_so_does_an_item_with_its_reorder_point(shop: CheckedStore) -> None:
+def test_rollback_restores_a_recreated_item_with_its_reorder_point(shop: CheckedStore) -> None:
     shop.set_thresholds("A", reorder_point=0)
     with pytest.raises(InsufficientStock):
         shop.execute(
@@ -58,14 +58,14 @@ def test_so_does_an_item_with_its_reorder_point(shop: CheckedStore) -> None:
     assert shop.list_low_stock().items == ()
 
 
-def test_counted_units_are_added_up_within_bounds(shop: CheckedStore) -> None:
+def test_sum_of_counted_lines_cannot_overflow(shop: CheckedStore) -> None:
     count = shop.open_count()
     with pytest.raises(InvalidQuantity):
         shop.record_count(count, [Line("A", 2**63 - 1), Line("A", 1)])
 
 
-def test_what_a_command_does_is_bounded_not_only_what_it_says() -> None:
-    """A hundred bytes can name a reservation of thousands of lines, a thousand times."""
+def test_work_of_a_command_is_bounded_as_well_as_its_size() -> None:
+    """A small command can refer many times to a reservation with thousands of lines."""
     with CheckedStore(limits=Limits(lines_per_command=20)) as store:
         skus = [f"sku-{number:02}" for number in range(20)]
         store.execute([calls.put_item(sku) for sku in skus])
@@ -77,8 +77,8 @@ def test_what_a_command_does_is_bounded_not_only_what_it_says() -> None:
         store.execute([calls.extend(held), calls.put_location("back")])
 
 
-def test_a_stocktake_releases_no_more_than_a_command_may_do() -> None:
-    """All reservations there may be held the loop of every server for more than a second."""
+def test_stocktake_releases_a_bounded_number_of_reservations() -> None:
+    """Releasing the maximum number of reservations would block every server for over a second."""
     with InventoryStore(limits=Limits(lines_per_command=2)) as store:
         store.put_item("A")
         store.receive({"A": 9})
@@ -91,20 +91,22 @@ def test_a_stocktake_releases_no_more_than_a_command_may_do() -> None:
         assert len(store.apply_count(count, on_shortage="release_held").reservations) == 8
 
 
-def test_nor_is_more_done_than_can_be_told() -> None:
+def test_command_with_oversized_effects_is_rejected() -> None:
     with CheckedStore(limits=Limits(effects_bytes=15_000)) as store:
-        place, skus = "x" * 100, [f"sku-{number:03}" for number in range(150)]
-        store.put_location(place)
+        location, skus = "x" * 100, [f"sku-{number:03}" for number in range(150)]
+        store.put_location(location)
         for first in range(0, 150, 50):
             store.execute([calls.put_item(sku) for sku in skus[first : first + 50]])
         with pytest.raises(TooManyLines):
-            store.receive(dict.fromkeys(skus, 1), location=place)
-        assert store.level(skus[0], place).on_hand == 0
-        store.receive(dict.fromkeys(skus[:100], 1), location=place)
+            store.receive(dict.fromkeys(skus, 1), location=location)
+        assert store.level(skus[0], location).on_hand == 0
+        store.receive(dict.fromkeys(skus[:100], 1), location=location)
 
 
-def test_a_backlog_of_reservations_is_given_back_bit_by_bit() -> None:
-    """After an outage all may be due at once. Until its turn comes one is nobody's any more."""
+def test_backlog_of_due_reservations_expires_in_batches() -> None:
+    """After an outage, all may be due at once. Those still waiting must already count as
+    expired.
+    """
     log = Log(limits=Limits(reservations_expired=4))
     session = log.open()
     commands = [calls.put_item("A"), calls.receive({"A": 10})]
@@ -122,7 +124,7 @@ def test_a_backlog_of_reservations_is_given_back_bit_by_bit() -> None:
     assert log.machine.problems() == []
 
 
-def test_every_reorder_point_travels_in_a_snapshot() -> None:
+def test_largest_reorder_point_survives_a_snapshot() -> None:
     log = Log()
     log.set_voters()
     session = log.open()
@@ -136,7 +138,7 @@ def test_every_reorder_point_travels_in_a_snapshot() -> None:
     assert snapshot.head.voters == VOTERS
 
 
-def test_what_was_counted_in_other_units_is_counted_again(shop: CheckedStore) -> None:
+def test_apply_count_rejects_lines_counted_in_another_scale(shop: CheckedStore) -> None:
     count = shop.open_count()
     shop.record_count(count, {"C": 5})
     shop.put_item("C", unit="kg", scale=3)

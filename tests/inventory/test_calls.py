@@ -1,4 +1,4 @@
-"""What the builders accept and refuse, before anything is sent."""
+"""Argument validation in the call builders, and decoding of their results."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ every_builder = pytest.mark.parametrize("build", BUILDERS.values(), ids=BUILDERS
 
 
 class Index:
-    """Stands for an int exactly, as a data frame's integers do."""
+    """An object that converts losslessly to an int, like the integers of a data frame."""
 
     def __index__(self) -> int:
         return 3
@@ -49,13 +49,13 @@ class Sku(StrEnum):
 
 @every_builder
 @pytest.mark.parametrize("quantity", [0, 10**12 + 1, 1.0, True, "1", None, float("nan")])
-def test_quantities(build: Any, quantity: Any) -> None:
+def test_invalid_quantity_is_rejected(build: Any, quantity: Any) -> None:
     with pytest.raises(InvalidQuantity):
         build({"A": quantity})
 
 
 @every_builder
-def test_a_number_too_long_to_print_is_a_wrong_quantity_all_the_same(build: Any) -> None:
+def test_number_too_long_to_print_raises_invalid_quantity(build: Any) -> None:
     with pytest.raises(InvalidQuantity, match="thousands of digits"):
         build({"A": 10**5_000})
 
@@ -70,20 +70,20 @@ def test_only_adjust_takes_negative_quantities() -> None:
 
 @every_builder
 @pytest.mark.parametrize("sku", ["", "x" * 129, "a\0b", "\ud800", None, 7, b"A"])
-def test_skus(build: Any, sku: Any) -> None:
+def test_invalid_sku_is_rejected(build: Any, sku: Any) -> None:
     with pytest.raises(InvalidSku):
         build({sku: 1})
 
 
 @pytest.mark.parametrize("sku", ["x" * 128, " ", "\U0001f344" * 128, "cafe\u0301", "a\nb"])
-def test_any_other_text_is_a_sku(sku: str) -> None:
+def test_unusual_text_is_a_valid_sku(sku: str) -> None:
     call = calls.receive({sku: 1})
     (operation,) = decode_command_untrusted(call.encode()).operations
     assert operation == call.operations[0]
 
 
 @pytest.mark.parametrize("name", ["", "x" * 129, "a\0", "\udfff", None, 1])
-def test_locations(name: Any) -> None:
+def test_invalid_location_is_rejected(name: Any) -> None:
     for build in (
         lambda: calls.receive({"A": 1}, location=name),
         lambda: calls.transfer({"A": 1}, "main", name),
@@ -95,7 +95,7 @@ def test_locations(name: Any) -> None:
             build()
 
 
-def test_a_transfer_has_two_ends_and_its_lines_none() -> None:
+def test_transfer_needs_two_locations_and_lines_without_one() -> None:
     with pytest.raises(InvalidLocation):
         calls.transfer({"A": 1}, "main", "main")
     with pytest.raises(InvalidLocation):
@@ -104,31 +104,31 @@ def test_a_transfer_has_two_ends_and_its_lines_none() -> None:
 
 @every_builder
 @pytest.mark.parametrize("lines", [{}, [], "A", [("A", 1)], 5, None, b"A"])
-def test_lines(build: Any, lines: Any) -> None:
+def test_malformed_lines_are_rejected(build: Any, lines: Any) -> None:
     with pytest.raises(InvalidRequest):
         build(lines)
 
 
 @every_builder
-def test_too_many_lines(build: Any) -> None:
+def test_too_many_lines_are_rejected(build: Any) -> None:
     build({str(number): 1 for number in range(5_000)})
     with pytest.raises(TooManyLines):
         build({str(number): 1 for number in range(5_001)})
 
 
-def test_a_command_fits_one_log_entry() -> None:
+def test_command_must_fit_into_one_log_entry() -> None:
     call = calls.receive({"\U0001f344" * 120 + str(number): 1 for number in range(5_000)})
     with pytest.raises(TooManyLines):
         call.encode()
 
 
-def test_whatever_stands_for_an_int_or_a_str_exactly_is_taken() -> None:
+def test_int_like_and_str_like_values_are_accepted() -> None:
     call = calls.receive({Sku.TEA: Index()})  # type: ignore[dict-item]
     (operation,) = decode_command_untrusted(call.encode()).operations
     assert operation == calls.receive({"tea": 3}).operations[0]
 
 
-def test_adjust_takes_one_form_or_the_other() -> None:
+def test_adjust_takes_either_lines_or_sku_and_delta() -> None:
     with pytest.raises(InvalidRequest):
         calls.adjust("A")
     with pytest.raises(InvalidRequest):
@@ -154,7 +154,7 @@ def test_adjust_takes_one_form_or_the_other() -> None:
         {"idempotency_key": session_key(4096, 1)},
     ],
 )
-def test_options(options: dict[str, Any]) -> None:
+def test_invalid_command_options_are_rejected(options: dict[str, Any]) -> None:
     with pytest.raises(InvalidRequest):
         calls.receive({"A": 1}, **options)
     with pytest.raises(InvalidRequest):
@@ -179,19 +179,19 @@ def test_options(options: dict[str, Any]) -> None:
         {"if_version": -1},
     ],
 )
-def test_items(options: dict[str, Any]) -> None:
+def test_invalid_item_fields_are_rejected(options: dict[str, Any]) -> None:
     with pytest.raises(InvalidRequest):
         calls.put_item("A", **options)
 
 
 @pytest.mark.parametrize("limit", [0, -1, 1_001, True, 1.0, None])
-def test_pages(limit: Any) -> None:
+def test_invalid_page_limit_is_rejected(limit: Any) -> None:
     for build in (asks.list_items, asks.list_levels, asks.ledger):
         with pytest.raises(InvalidRequest):
             build(limit=limit)
 
 
-def test_questions() -> None:
+def test_invalid_query_arguments_are_rejected() -> None:
     with pytest.raises(InvalidSku):
         asks.level("")
     with pytest.raises(InvalidSku):
@@ -209,29 +209,29 @@ def test_questions() -> None:
     asks.ledger(since=datetime(2010, 12, 1, tzinfo=UTC), after=(3, 1))
 
 
-# --- what comes back --------------------------------------------------------------------------
+# --- results ----------------------------------------------------------------------------------
 
 
-def test_a_refusal_raises_the_class_of_its_code_with_its_seq() -> None:
+def test_rejection_raises_the_error_class_of_its_code() -> None:
     call = calls.receive({"A": 1})
     kinds = [value for value in vars(errors).values() if isinstance(value, type)]
     ordered = (errors.InvalidRequest, errors.NotFound, errors.Rejected)
     for kind in kinds:
         if issubclass(kind, ordered):
-            refused = encode_outcome(Refused(7, 0, kind.code, "because"))
+            rejected = encode_outcome(Refused(7, 0, kind.code, "because"))
             with pytest.raises(kind, match="because") as caught:
-                call.value(refused)
+                call.value(rejected)
             assert type(caught.value) is kind
             assert caught.value.seq == 7
             assert class_of(kind.code) is kind
 
 
-def test_a_code_from_the_future_is_a_rejection() -> None:
+def test_unknown_error_code_raises_rejected() -> None:
     with pytest.raises(errors.Rejected, match="later"):
         calls.receive({"A": 1}).value(encode_outcome(Refused(7, 0, "from_the_future", "later")))
 
 
-def test_a_trimmed_outcome_still_tells_seq_and_code() -> None:
+def test_trimmed_outcome_keeps_seq_and_code() -> None:
     trimmed = encode_outcome(Trimmed(9, 0, "", True))
     receipt = calls.receive({"A": 1}).value(trimmed, "k")
     assert (receipt.seq, receipt.levels, receipt.replayed) == (9, (), True)
@@ -244,12 +244,12 @@ def test_a_trimmed_outcome_still_tells_seq_and_code() -> None:
     assert short.value.shortages == ()
 
 
-def test_a_voided_number_was_certainly_not_applied() -> None:
+def test_cancelled_command_raises_unavailable() -> None:
     with pytest.raises(Unavailable):
         calls.receive({"A": 1}).value(encode_outcome(Voided(0)))
 
 
-def test_bytes_that_are_no_answer() -> None:
+def test_invalid_or_failed_response_raises() -> None:
     with pytest.raises(DistinvError):
         calls.receive({"A": 1}).value(b"\xc1")
     with pytest.raises(DistinvError):

@@ -18,12 +18,12 @@ from distinv.errors import (
 from distinv.model import AttributeValue, Item, Level, Location
 
 
-def test_a_new_item_has_defaults(store: CheckedStore) -> None:
+def test_new_item_has_default_fields(store: CheckedStore) -> None:
     assert store.put_item("A") == Item("A", "", "each", 0, {}, False, 1)
     assert store.get_item("A") == Item("A", version=1)
 
 
-def test_put_item_changes_what_it_names_and_keeps_the_rest(store: CheckedStore) -> None:
+def test_put_item_updates_only_the_given_fields(store: CheckedStore) -> None:
     store.put_item("A", name="Tea", unit="kg", scale=3, attributes={"b": 1, "a": "x"})
     store.put_item("A", name="Green tea")
     item = store.put_item("A", discontinued=True)
@@ -42,7 +42,7 @@ def test_attributes_hold_text_numbers_booleans_and_none(store: CheckedStore) -> 
     assert store.get_item("A").attributes["flag"] is True
 
 
-def test_put_item_compares_the_version(store: CheckedStore) -> None:
+def test_put_item_checks_if_version(store: CheckedStore) -> None:
     store.put_item("A", if_version=0)
     with pytest.raises(StaleVersion) as caught:
         store.put_item("A", if_version=0)
@@ -82,14 +82,14 @@ def test_delete_item(shop: CheckedStore) -> None:
     assert [item.sku for item in shop.list_items()] == ["B", "C"]
 
 
-def test_delete_item_compares_the_version(shop: CheckedStore) -> None:
+def test_delete_item_checks_if_version(shop: CheckedStore) -> None:
     with pytest.raises(StaleVersion) as caught:
         shop.delete_item("C", if_version=1)
     assert caught.value.current == 3
     shop.delete_item("C", if_version=3)
 
 
-def test_an_item_may_return_and_keeps_its_history(shop: CheckedStore) -> None:
+def test_recreated_item_keeps_its_history(shop: CheckedStore) -> None:
     shop.ship({"A": 10})
     shop.delete_item("A")
     shop.put_item("A", name="again")
@@ -98,13 +98,13 @@ def test_an_item_may_return_and_keeps_its_history(shop: CheckedStore) -> None:
     assert [entry.delta for entry in shop.ledger(sku="A")] == [10, -10, 2]
 
 
-def test_main_exists_from_the_start_and_stays(store: CheckedStore) -> None:
+def test_main_location_always_exists(store: CheckedStore) -> None:
     assert store.list_locations() == (Location("main", True, 0),)
     with pytest.raises(InvalidLocation):
         store.delete_location("main")
 
 
-def test_locations(store: CheckedStore) -> None:
+def test_location_can_be_created_updated_and_deleted(store: CheckedStore) -> None:
     assert store.put_location("back", sellable=False) == Location("back", False, 1)
     store.put_item("A")
     store.receive({"A": 1}, location="back")
@@ -123,7 +123,7 @@ def test_locations(store: CheckedStore) -> None:
     assert store.level("A", "back") == Level("A", "back", 3, version=store.seq)
 
 
-def test_the_number_of_locations_is_bounded() -> None:
+def test_number_of_locations_is_limited() -> None:
     with CheckedStore(limits=Limits(locations_max=2)) as store:
         store.put_location("one")
         with pytest.raises(InvalidLocation):

@@ -1,4 +1,4 @@
-"""Bytes in, commands out: nothing but InvalidRequest may come of bad ones."""
+"""Decoding of commands and queries. Invalid input may raise only InvalidRequest."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ SAMPLES: list[calls.Call[Any]] = [
     calls.transfer({"A": 1}, "main", "back"),
     calls.execute([calls.receive({"A": 1}), calls.ship({"A": 1})]),
 ]
-QUESTIONS: list[calls.Ask[Any]] = [
+QUERIES: list[calls.Ask[Any]] = [
     asks.level("A"),
     asks.get_item("A"),
     asks.list_items("A", "AB", 5),
@@ -51,24 +51,24 @@ QUESTIONS: list[calls.Ask[Any]] = [
     asks.resolve("k"),
     asks.digest(),
 ]
-ENCODED = [call.encode() for call in SAMPLES] + [ask.encode() for ask in QUESTIONS]
+ENCODED = [call.encode() for call in SAMPLES] + [ask.encode() for ask in QUERIES]
 
 
 @pytest.mark.parametrize("call", SAMPLES)
-def test_commands_survive_the_trip(call: calls.Call[Any]) -> None:
+def test_command_encoding_round_trips(call: calls.Call[Any]) -> None:
     command = decode_command_untrusted(call.encode())
     assert command.operations == call.operations
     assert command.key == (call.idempotency_key or "")
 
 
-@pytest.mark.parametrize("ask", QUESTIONS)
-def test_questions_survive_the_trip(ask: calls.Ask[Any]) -> None:
+@pytest.mark.parametrize("ask", QUERIES)
+def test_query_encoding_round_trips(ask: calls.Ask[Any]) -> None:
     assert decode_query_untrusted(ask.encode()) == ask.query
 
 
 @settings(max_examples=300)
 @given(st.binary(max_size=60))
-def test_noise(data: bytes) -> None:
+def test_random_bytes_raise_only_invalid_request(data: bytes) -> None:
     for decode in (decode_command_untrusted, decode_query_untrusted, decode_outcome, decode_answer):
         try:
             decode(data)
@@ -78,8 +78,8 @@ def test_noise(data: bytes) -> None:
 
 @settings(max_examples=300)
 @given(st.data())
-def test_damage(data: st.DataObject) -> None:
-    """A byte changed, cut off or put in: a command that passes the checks, or InvalidRequest."""
+def test_damaged_encoding_raises_only_invalid_request(data: st.DataObject) -> None:
+    """Data with changed, missing or inserted bytes either decodes or raises InvalidRequest."""
     sample = data.draw(st.sampled_from(ENCODED))
     at = data.draw(st.integers(0, len(sample) - 1))
     damaged = data.draw(
@@ -114,8 +114,8 @@ NESTED = b"\x91" * 100_000
         msgspec.msgpack.encode([[], ""]),
     ],
 )
-def test_what_is_no_command(data: bytes) -> None:
-    """Deep nesting must not be walked: how deep Python can go differs from call to call."""
+def test_malformed_command_is_rejected(data: bytes) -> None:
+    """The decoder must not descend into deep nesting, as the available stack depth varies."""
     with pytest.raises(InvalidRequest) as caught:
         decode_command_untrusted(data)
     assert type(caught.value) is InvalidRequest
@@ -140,25 +140,25 @@ ABOUT = ["", "", "", None]
         ([["A", 1, None]] * 5_001, TooManyLines),
     ],
 )
-def test_lines_that_no_builder_makes(lines: list[Any], error: type[Exception]) -> None:
-    """One among many is found as well, and told in the same words."""
+def test_decoder_rejects_invalid_lines(lines: list[Any], error: type[Exception]) -> None:
+    """An invalid line among many valid lines is also found, and gets the same message."""
     many = [["B", 1, None]] * 9
-    told = set()
+    messages = set()
     for all_lines in (lines, [*many, *lines], [*lines, *many]) if lines else ([],):
         data = msgspec.msgpack.encode([[[5, all_lines, "main", ABOUT]], ""])
         with pytest.raises(error) as caught:
             decode_command_untrusted(data)
-        told.add(str(caught.value).partition(", not")[0])
-    assert len(told) == 1
+        messages.add(str(caught.value).partition(", not")[0])
+    assert len(messages) == 1
 
 
-def test_a_lone_surrogate_cannot_even_be_decoded() -> None:
+def test_lone_surrogate_is_rejected_by_the_decoder() -> None:
     data = msgspec.msgpack.encode([[[5, [["???", 1, None]], "main", ABOUT]], ""])
     with pytest.raises(InvalidRequest):
         decode_command_untrusted(data.replace(b"???", b"\xed\xa0\x80"))
 
 
-def test_the_size_of_a_command_is_bounded() -> None:
+def test_command_size_is_limited() -> None:
     with pytest.raises(TooManyLines):
         decode_command_untrusted(bytes(2_000), Limits(batch_bytes=1_000))
 
@@ -167,7 +167,7 @@ def test_the_size_of_a_command_is_bounded() -> None:
 
 
 @given(st.integers(0, 2**64 - 1), st.integers(0, 2**60))
-def test_session_keys(session: int, number: int) -> None:
+def test_session_key_round_trips(session: int, number: int) -> None:
     assert parse_session_key(session_key(session, number)) == (session, number)
 
 
@@ -186,7 +186,7 @@ def test_session_keys(session: int, number: int) -> None:
         "s" + "F" * 16 + ":1",
     ],
 )
-def test_other_keys(key: str) -> None:
+def test_parse_session_key_returns_none_for_other_keys(key: str) -> None:
     assert parse_session_key(key) is None
 
 
@@ -214,7 +214,7 @@ def hash_of(call: calls.Call[Any]) -> bytes:
     return payload_hash(decode_command_untrusted(call.encode()))
 
 
-def test_the_payload_is_summed_and_sorted_and_without_its_note() -> None:
+def test_payload_hash_ignores_line_order_splits_and_note() -> None:
     first = calls.ship([Line("A", 1), Line("B", 2), Line("A", 1, "main")], note="x")
     assert hash_of(first) == hash_of(calls.ship({"B": 2, "A": 2}, note="y"))
     elsewhere = calls.ship([Line("A", 2, "back"), Line("B", 2, "back")])
@@ -222,14 +222,12 @@ def test_the_payload_is_summed_and_sorted_and_without_its_note() -> None:
 
 
 @pytest.mark.parametrize(("call", "stored"), PAYLOADS)
-def test_the_hash_of_a_payload_stays_what_stores_have_kept(
-    call: calls.Call[Any], stored: str
-) -> None:
-    """Else a retry that comes after an upgrade is refused."""
+def test_payload_hash_is_stable_across_releases(call: calls.Call[Any], stored: str) -> None:
+    """If the hash changed, a retry after an upgrade would be rejected."""
     assert hash_of(call).hex() == stored
 
 
-def test_everything_else_belongs_to_the_payload() -> None:
+def test_payload_hash_covers_all_other_fields() -> None:
     different = [
         calls.ship({"A": 1}),
         calls.ship({"A": 2}),

@@ -1,4 +1,4 @@
-"""The same log gives the same bytes everywhere, whatever the process."""
+"""The same log produces byte-identical results in every process."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ print(digest.hexdigest(), log.machine.state_digest(), log.machine.seq)
 """
 
 
-def test_the_hash_seed_changes_nothing() -> None:
+def test_results_do_not_depend_on_the_hash_seed() -> None:
     here = Path(__file__).parent
     root = str(here.parent.parent)
     results = []

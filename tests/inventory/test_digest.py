@@ -1,4 +1,4 @@
-"""The two digests: of the stock, which clusters compare, and of the state, which servers do."""
+"""The inventory digest, which compares clusters, and the state digest, which compares servers."""
 
 from __future__ import annotations
 
@@ -17,22 +17,22 @@ from distinv.model import Line
 
 
 def expected(stock: dict[str, int]) -> str:
-    """As the definition says it."""
+    """Compute the inventory digest directly from its definition."""
     pairs = sorted([sku, on_hand] for sku, on_hand in stock.items() if on_hand != 0)
     return sha256(json.dumps(pairs).encode()).hexdigest()[:16]
 
 
 @given(st.dictionaries(st.text(min_size=1), st.integers(0, 2**70)))
-def test_the_digest_is_the_definitions(stock: dict[str, int]) -> None:
+def test_digest_matches_its_definition(stock: dict[str, int]) -> None:
     assert digest_of(sorted((sku, n) for sku, n in stock.items() if n)) == expected(stock)
 
 
-def test_of_nothing(store: CheckedStore) -> None:
+def test_digest_of_an_empty_store(store: CheckedStore) -> None:
     assert store.digest().value == expected({}) == "4f53cda18c2baa0c"
     assert store.digest().seq == 0
 
 
-def test_locations_are_summed_and_zeros_left_out(shop: CheckedStore) -> None:
+def test_digest_sums_locations_and_omits_zeros(shop: CheckedStore) -> None:
     shop.put_item("Tüte 85123A")
     shop.receive([Line("A", 5, "back"), Line("Tüte 85123A", 7), Line("C", 1)])
     shop.ship({"C": 1})
@@ -41,7 +41,7 @@ def test_locations_are_summed_and_zeros_left_out(shop: CheckedStore) -> None:
     assert digest.seq == shop.seq
 
 
-def test_sums_beyond_63_bits(store: CheckedStore) -> None:
+def test_digest_handles_sums_beyond_63_bits(store: CheckedStore) -> None:
     store.put_item("A")
     store.put_location("back")
     store.machine._database.executemany(
@@ -53,7 +53,7 @@ def test_sums_beyond_63_bits(store: CheckedStore) -> None:
     store.machine.abandon()
 
 
-def test_the_reader_gives_the_same_digest(tmp_path: object) -> None:
+def test_digest_reader_returns_the_same_digest(tmp_path: object) -> None:
     for path in (":memory:", f"{tmp_path}/store.db"):
         log = Log(StateMachine(path))
         session = log.open()
@@ -65,7 +65,7 @@ def test_the_reader_gives_the_same_digest(tmp_path: object) -> None:
         log.machine.close()
 
 
-def test_the_state_digest_does_not_depend_on_when_it_was_flushed() -> None:
+def test_state_digest_does_not_depend_on_flush_timing() -> None:
     log = Log()
     often, seldom = StateMachine(), StateMachine()
     session = log.open()
@@ -96,7 +96,7 @@ def test_the_state_digest_does_not_depend_on_when_it_was_flushed() -> None:
         b"",
     ],
 )
-def test_every_change_changes_the_state_digest(call: calls.Call[object] | bytes) -> None:
+def test_every_command_changes_the_state_digest(call: calls.Call[object] | bytes) -> None:
     log = Log()
     session = log.open()
     log.send(session, 1, calls.put_item("A"))

@@ -1,4 +1,4 @@
-"""Several operations as one command: all of them or the first one's refusal."""
+"""`execute` applies several operations atomically, or raises the first rejection."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from distinv.errors import (
 )
 
 
-def test_each_operation_sees_what_the_one_before_left(shop: CheckedStore) -> None:
+def test_each_operation_sees_the_effects_of_earlier_ones(shop: CheckedStore) -> None:
     receipt = shop.execute(
         [
             calls.put_item("D"),
@@ -31,7 +31,7 @@ def test_each_operation_sees_what_the_one_before_left(shop: CheckedStore) -> Non
     assert {level.version for level in receipt.levels} == {receipt.seq}
 
 
-def test_the_first_refusal_takes_everything_back(shop: CheckedStore) -> None:
+def test_rejected_operation_rolls_back_the_whole_command(shop: CheckedStore) -> None:
     before = shop.state_digest()
     with pytest.raises(InsufficientStock) as caught:
         shop.execute(
@@ -50,11 +50,11 @@ def test_the_first_refusal_takes_everything_back(shop: CheckedStore) -> None:
         )
     assert [shortage.sku for shortage in caught.value.shortages] == ["A"]
     assert shop.level("A").on_hand == 10
-    assert before != shop.state_digest(), "the refusal has a seq"
+    assert before != shop.state_digest(), "the rejection consumes a seq"
     assert len(shop.ledger()) == 2
 
 
-def test_deleted_and_put_again_within_one_command(shop: CheckedStore) -> None:
+def test_item_can_be_deleted_and_recreated_in_one_command(shop: CheckedStore) -> None:
     swap = [
         calls.delete_item("C"),
         calls.put_item("C", name="new"),
@@ -82,13 +82,13 @@ def test_deleted_and_put_again_within_one_command(shop: CheckedStore) -> None:
     assert shop.level("C", "back").on_hand == 1
 
 
-def test_a_level_emptied_within_a_command_lets_its_location_go(shop: CheckedStore) -> None:
+def test_location_can_be_emptied_and_deleted_in_one_command(shop: CheckedStore) -> None:
     shop.transfer({"A": 2}, "main", "back")
     shop.execute([calls.transfer({"A": 2}, "back", "main"), calls.delete_location("back")])
-    assert [place.name for place in shop.list_locations()] == ["main", "quarantine"]
+    assert [location.name for location in shop.list_locations()] == ["main", "quarantine"]
 
 
-def test_what_the_ops_do_not_say_is_said_for_all(shop: CheckedStore) -> None:
+def test_execute_options_are_defaults_for_its_operations(shop: CheckedStore) -> None:
     shop.execute(
         [
             calls.ship({"A": 1}, reason="sold", reference="own"),
@@ -104,7 +104,7 @@ def test_what_the_ops_do_not_say_is_said_for_all(shop: CheckedStore) -> None:
     assert len(shop.ledger(reference="swap-1")) == 1
 
 
-def test_execute_takes_calls_without_keys() -> None:
+def test_execute_accepts_only_calls_without_keys() -> None:
     with pytest.raises(InvalidRequest):
         calls.execute([{"A": 1}])  # type: ignore[list-item]
     with pytest.raises(InvalidRequest):
@@ -113,7 +113,7 @@ def test_execute_takes_calls_without_keys() -> None:
         calls.execute([])
 
 
-def test_the_lines_of_all_operations_count() -> None:
+def test_line_limit_applies_to_all_operations_together() -> None:
     half = {f"{number}": 1 for number in range(2_500)}
     calls.execute([calls.receive(half), calls.ship(half)])
     with pytest.raises(TooManyLines):

@@ -1,4 +1,4 @@
-"""Every face of the inventory has the methods that docs/inventory.md shows, and has them alike."""
+"""The async client, sync client and store all have the methods that docs/inventory.md lists."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Parameter: TypeAlias = tuple[str, Any, Any]
 
 PUBLIC = {name for name in dir(AsyncInventory) if not name.startswith("_")}
 ASYNC = distinv.InventoryClient
-FACES = {"async": ASYNC, "sync": distinv.sync.InventoryClient, "store": distinv.InventoryStore}
+CLASSES = {"async": ASYNC, "sync": distinv.sync.InventoryClient, "store": distinv.InventoryStore}
 
 OPTIONS = ("options", inspect.Parameter.VAR_KEYWORD, inspect.Parameter.empty)
 SHARED: dict[str, list[Parameter]] = {
@@ -38,12 +38,12 @@ SHARED: dict[str, list[Parameter]] = {
     "Others": [],
     "Clients": [],
 }
-"""What the methods of a group have besides what is shown, by the first word about the group."""
+"""Parameters that a group's methods share but the page omits, by first word of the heading."""
 
 
 @frozen
-class Told:
-    """A method as the page shows it."""
+class Documented:
+    """A method as it is documented on the page."""
 
     group: str
     name: str
@@ -55,48 +55,50 @@ class Told:
 
 
 def groups() -> dict[str, tuple[str, str]]:
-    """The comment above each group of methods, and the methods."""
+    """Return the heading comment and the method listing of each group."""
     (block,) = _BLOCK.findall(PAGE.read_text("utf-8"))
     parts = [part.partition("\n") for part in block.split("\n# ")[1:]]
     return {title.split()[0].strip("."): (title, methods) for title, _, methods in parts}
 
 
-TOLD = [
-    Told(group, *found) for group, (_, text) in groups().items() for found in _METHOD.findall(text)
+DOCUMENTED = [
+    Documented(group, *found)
+    for group, (_, text) in groups().items()
+    for found in _METHOD.findall(text)
 ]
 
 
 def shape(function: Any) -> list[Parameter]:
-    """The parameters of a function but for `self`."""
+    """Return the parameters of a function, except `self`."""
     parameters = inspect.signature(function).parameters.values()
     return [(each.name, each.kind, each.default) for each in parameters if each.name != "self"]
 
 
 def returns(face: type, method: Any) -> str:
-    """What a method returns, as the page calls it."""
+    """Return a method's return type, spelled as on the page."""
     annotation = str(method.__annotations__["return"])
-    if method.__name__ == "hold":  # A decorator makes a context manager of it.
+    if method.__name__ == "hold":  # A decorator turns `hold` into a context manager.
         annotation = annotation.replace("Iterator", "ContextManager")
     return annotation.removeprefix("Async") if face is ASYNC else annotation
 
 
-@pytest.mark.parametrize("face", FACES.values(), ids=FACES)
-@pytest.mark.parametrize("told", TOLD, ids=str)
-def test_a_method_is_as_it_is_shown(face: type, told: Told) -> None:
-    if told.group == "Clients" and face is distinv.InventoryStore:
-        assert not hasattr(face, told.name)
+@pytest.mark.parametrize("face", CLASSES.values(), ids=CLASSES)
+@pytest.mark.parametrize("documented", DOCUMENTED, ids=str)
+def test_method_matches_its_documented_signature(face: type, documented: Documented) -> None:
+    if documented.group == "Clients" and face is distinv.InventoryStore:
+        assert not hasattr(face, documented.name)
         return
-    method = getattr(face, told.name)
-    shown = shape(eval(f"(lambda {told.parameters}: None)"))
-    assert shape(method) == shown + SHARED[told.group]
-    assert returns(face, method) == told.returns
+    method = getattr(face, documented.name)
+    shown = shape(eval(f"(lambda {documented.parameters}: None)"))
+    assert shape(method) == shown + SHARED[documented.group]
+    assert returns(face, method) == documented.returns
     hints = get_type_hints(method)
     assert hints.keys() == {"return", *(name for name, *_ in shape(method))}
     assert inspect.getdoc(method)
 
 
-@pytest.mark.parametrize("face", FACES.values(), ids=FACES)
-def test_the_client_waits_by_await_and_the_others_block(face: type) -> None:
+@pytest.mark.parametrize("face", CLASSES.values(), ids=CLASSES)
+def test_only_the_async_client_has_async_methods(face: type) -> None:
     for name in sorted(PUBLIC):
         method = getattr(face, name)
         iterates = str(method.__annotations__["return"]).startswith("AsyncIterator")
@@ -104,35 +106,35 @@ def test_the_client_waits_by_await_and_the_others_block(face: type) -> None:
         assert waits == (face is ASYNC), name
 
 
-@pytest.mark.parametrize("face", [*FACES.values(), distinv.sync.PartitionedClient])
-def test_unwrapping_a_method_does_not_change_whether_it_is_awaited(face: type) -> None:
-    """FastAPI, and `Mock(spec=...)` in Python 3.13, unwrap a method before they look at it."""
+@pytest.mark.parametrize("face", [*CLASSES.values(), distinv.sync.PartitionedClient])
+def test_unwrapping_a_method_preserves_whether_it_is_async(face: type) -> None:
+    """FastAPI, and `Mock(spec=...)` in Python 3.13, unwrap a method before inspecting it."""
     for name, method in inspect.getmembers(face, inspect.isfunction):
         is_async = inspect.iscoroutinefunction(method)
         assert inspect.iscoroutinefunction(inspect.unwrap(method)) == is_async, name
 
 
-def test_a_decorator_keeps_the_signature_of_a_bound_method() -> None:
+def test_wraps_preserves_the_signature_of_a_bound_method() -> None:
     with distinv.InventoryStore() as store:
         decorated = wraps(store.level)(lambda *args, **kwargs: None)
         assert inspect.signature(decorated) == inspect.signature(store.level)
 
 
-def test_every_method_is_shown() -> None:
-    assert sorted(told.name for told in TOLD) == sorted({*PUBLIC, "cluster"})
+def test_every_method_is_documented() -> None:
+    assert sorted(documented.name for documented in DOCUMENTED) == sorted({*PUBLIC, "cluster"})
 
 
 @pytest.mark.parametrize(
     ("group", "options"), [("Commands", CommandOptions), ("Questions", ReadOptions)]
 )
-def test_the_options_that_all_take_are_named(group: str, options: Any) -> None:
+def test_shared_options_are_documented(group: str, options: Any) -> None:
     title, _ = groups()[group]
     named = title.partition("Each also takes ")[2].strip(".").split(", ")
     assert sorted(named) == sorted(get_type_hints(options))
 
 
 def test_every_command_builder_is_exported() -> None:
-    """A function in `api/calls.py` that takes the options of a command belongs in `__all__`."""
+    """Every function in `api/calls.py` that takes command options must be in `__all__`."""
     builders = {
         name
         for name, each in inspect.getmembers(calls, inspect.isfunction)
@@ -141,15 +143,15 @@ def test_every_command_builder_is_exported() -> None:
     assert builders == calls.BUILDERS.keys() == {*distinv.calls.__all__} - {"Call"}
 
 
-@pytest.mark.parametrize("face", FACES.values(), ids=FACES)
-def test_every_builder_is_the_method_of_its_name(face: type) -> None:
-    """A builder is named in both classes at the end of its file."""
+@pytest.mark.parametrize("face", CLASSES.values(), ids=CLASSES)
+def test_every_builder_is_exposed_as_a_method(face: type) -> None:
+    """Each builder must be listed in both classes at the end of its file."""
     for name, builder in (calls.BUILDERS | asks.BUILDERS).items():
         assert getattr(face, name).__qualname__ == builder.__qualname__
         assert getattr(face, name).__doc__ == builder.__doc__
 
 
-def test_the_blocking_client_has_every_method_of_the_asynchronous_one() -> None:
+def test_sync_client_has_every_method_of_the_async_client() -> None:
     for name in {name for name in dir(ASYNC) if not name.startswith("_")} - {"open", "aclose"}:
         method = getattr(distinv.sync.InventoryClient, name)
         if not isinstance(method, property):
@@ -157,8 +159,8 @@ def test_the_blocking_client_has_every_method_of_the_asynchronous_one() -> None:
             assert not inspect.iscoroutinefunction(method)
 
 
-@pytest.mark.parametrize("face", FACES.values(), ids=FACES)
-def test_an_autospec_mock_checks_the_arguments_of_a_derived_method(face: type) -> None:
+@pytest.mark.parametrize("face", CLASSES.values(), ids=CLASSES)
+def test_autospec_mock_checks_arguments_of_derived_methods(face: type) -> None:
     mock = create_autospec(face, instance=True)
     mock.ship.return_value = "receipt"
     result = mock.ship({"MUG": 1}, timeout=1.0)

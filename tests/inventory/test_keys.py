@@ -1,4 +1,4 @@
-"""Explicit idempotency keys: each takes effect at most once."""
+"""A command with an explicit idempotency key takes effect at most once."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from distinv.inventory.state.key_filter import KeyFilter
 from distinv.model import Line
 
 
-def test_the_same_key_gives_the_first_receipt_again(shop: CheckedStore) -> None:
+def test_same_key_returns_the_original_receipt(shop: CheckedStore) -> None:
     first = shop.ship({"A": 2, "B": 1}, idempotency_key="order-1")
     shop.ship({"A": 3})
     again = shop.ship(
@@ -31,16 +31,16 @@ def test_the_same_key_gives_the_first_receipt_again(shop: CheckedStore) -> None:
     assert shop.level("A").on_hand == 5
 
 
-def test_a_replayed_put_item_gives_the_first_answer(store: CheckedStore) -> None:
+def test_replayed_put_item_returns_the_original_result(store: CheckedStore) -> None:
     first = store.put_item("A", name="one", idempotency_key="k")
     store.put_item("A", name="two")
     assert store.put_item("A", name="one", idempotency_key="k") == first
     assert store.get_item("A").name == "two"
-    place = store.put_location("back", idempotency_key="l")
-    assert store.put_location("back", idempotency_key="l") == place
+    location = store.put_location("back", idempotency_key="l")
+    assert store.put_location("back", idempotency_key="l") == location
 
 
-def test_another_payload_is_refused(shop: CheckedStore) -> None:
+def test_key_reuse_with_a_different_payload_is_rejected(shop: CheckedStore) -> None:
     first = shop.ship({"A": 2}, idempotency_key="k")
     with pytest.raises(IdempotencyKeyReused) as caught:
         shop.ship({"A": 3}, idempotency_key="k")
@@ -50,7 +50,7 @@ def test_another_payload_is_refused(shop: CheckedStore) -> None:
         shop.purchase({"A": 2}, idempotency_key="k")
 
 
-def test_a_refused_attempt_may_be_tried_again(shop: CheckedStore) -> None:
+def test_rejected_command_can_be_retried_with_its_key(shop: CheckedStore) -> None:
     for _ in range(2):
         with pytest.raises(InsufficientStock):
             shop.ship({"C": 1}, idempotency_key="k")
@@ -60,7 +60,7 @@ def test_a_refused_attempt_may_be_tried_again(shop: CheckedStore) -> None:
     assert shop.ship({"C": 1}, idempotency_key="k").replayed
 
 
-def test_keys_of_every_form_of_execute(shop: CheckedStore) -> None:
+def test_key_replays_an_execute_of_mixed_operations(shop: CheckedStore) -> None:
     ops = [
         calls.put_item("D"),
         calls.receive({"D": 4}),
@@ -73,7 +73,7 @@ def test_keys_of_every_form_of_execute(shop: CheckedStore) -> None:
     assert shop.execute(ops, idempotency_key="k") == evolve(first, replayed=True)
 
 
-def test_keys_are_bounded_and_never_forgotten_early() -> None:
+def test_keys_are_limited_and_never_evicted_early() -> None:
     with CheckedStore(limits=Limits(keys_max=2)) as store:
         store.put_item("A")
         store.receive({"A": 1}, idempotency_key="1")
@@ -88,7 +88,7 @@ def test_keys_are_bounded_and_never_forgotten_early() -> None:
         assert store.receive({"A": 1}, idempotency_key="2").replayed
 
 
-def test_keys_are_kept_for_seven_days_of_the_logs_time() -> None:
+def test_keys_are_kept_for_seven_days_of_log_time() -> None:
     with CheckedStore(limits=Limits(keys_max=2)) as store:
         store.put_item("A")
         store.receive({"A": 1}, idempotency_key="1")
@@ -102,7 +102,7 @@ def test_keys_are_kept_for_seven_days_of_the_logs_time() -> None:
         assert store.level("A").on_hand == 9
 
 
-def test_a_quiet_week_is_forgotten_in_small_steps() -> None:
+def test_backlog_of_due_keys_expires_in_batches() -> None:
     limits = Limits(keys_forgotten=3)
     log = Log(limits=limits)
     session = log.open()
@@ -111,10 +111,10 @@ def test_a_quiet_week_is_forgotten_in_small_steps() -> None:
         log.send(session, 2 + number, calls.receive({"A": 1}, idempotency_key=f"{number}"))
     log.now_us += 8 * DAY_US
     session = log.open(2)
-    # due, and not yet forgotten: it counts as forgotten all the same
-    answer = outcome(log.send(session, 1, calls.receive({"A": 7}, idempotency_key="9")))
-    assert isinstance(answer, Accepted)
-    assert not answer.replayed
+    # This key is overdue, so it counts as expired although it has not been removed yet.
+    result = outcome(log.send(session, 1, calls.receive({"A": 7}, idempotency_key="9")))
+    assert isinstance(result, Accepted)
+    assert not result.replayed
     for number in range(2, 6):
         log.send(session, number, calls.receive({"A": 1}))
     assert log.machine.problems() == []
@@ -123,9 +123,7 @@ def test_a_quiet_week_is_forgotten_in_small_steps() -> None:
 
 
 @pytest.mark.parametrize("older", [False, True])
-def test_what_was_rightly_forgotten_is_no_damage_once_keys_are_kept_longer(
-    tmp_path: Path, older: bool
-) -> None:
+def test_verify_accepts_expired_keys_after_retention_is_raised(tmp_path: Path, older: bool) -> None:
     path = str(tmp_path / "store.db")
     with CheckedStore(path, limits=Limits(keys_kept_us=DAY_US)) as store:
         store.put_item("A")
@@ -133,7 +131,7 @@ def test_what_was_rightly_forgotten_is_no_damage_once_keys_are_kept_longer(
         store.now.now_us += DAY_US
         store.receive({"A": 1}, idempotency_key="2")
         store.receive({"A": 1}, idempotency_key="3")
-    if older:  # the file as a release wrote it that did not say how far keys are forgotten
+    if older:  # Rewrite the file as a release without `keys_forgotten_to` would have written it.
         with closing(sqlite3.connect(path)) as file, file:
             (body,) = file.execute("SELECT body FROM state").fetchone()
             *fields, forgotten_to = msgspec.msgpack.decode(body)[:14]
@@ -142,10 +140,10 @@ def test_what_was_rightly_forgotten_is_no_damage_once_keys_are_kept_longer(
     with closing(StateMachine(path, Limits(keys_kept_us=9 * DAY_US))) as machine:
         assert machine.problems() == []
         machine._database.execute("DELETE FROM keys WHERE key = '3'")
-        assert "the key '3' of seq 4 is forgotten" in machine.problems()
+        assert "key '3' of seq 4 is missing from the key table" in machine.problems()
 
 
-def test_a_key_works_from_another_session_and_after_a_flush() -> None:
+def test_key_is_recognized_in_another_session_after_a_flush() -> None:
     log = Log()
     one, two = log.open(1), log.open(2)
     log.send(one, 1, calls.put_item("A"))
@@ -161,9 +159,11 @@ def test_a_key_works_from_another_session_and_after_a_flush() -> None:
     assert other.seq == log.machine.seq == 3
 
 
-def test_a_key_of_before_the_clock_is_the_same_everywhere_whoever_waits() -> None:
-    """The key's time moved when the log's clock started, the ledger's did not: where a client
-    waited for the answer, its session kept the one, elsewhere the other."""
+def test_replay_of_a_key_from_before_the_clock_is_deterministic() -> None:
+    """Starting the log's clock changes the time of a key, but not of its ledger row.
+
+    The session must store the same time whether or not a client is waiting for the result.
+    """
     log, unasked = Log(), StateMachine()
     log.now_us = 0
     session = log.open()
@@ -195,23 +195,23 @@ def excluded_of_a_thousand(known: KeyFilter) -> int:
     return sum(known.excludes(f"new-{number}") for number in range(1_000))
 
 
-def test_a_filter_excludes_most_keys_that_were_never_used(key_table: sqlite3.Connection) -> None:
+def test_key_filter_excludes_most_unused_keys(key_table: sqlite3.Connection) -> None:
     stored = store_keys(key_table, 1, 5_000)
     known = KeyFilter(key_table, len(stored))
     known.add("used")
-    assert not known.excludes("new"), "it does not know yet what the file holds"
+    assert not known.excludes("new"), "the filter has not loaded the table yet"
     for _ in range(3):
         known.read_more(len(stored))
     assert not any(known.excludes(key) for key in [*stored, "used"])
     assert excluded_of_a_thousand(known) > 950
 
 
-def test_a_filter_of_no_keys_excludes_at_once(key_table: sqlite3.Connection) -> None:
+def test_empty_key_filter_is_ready_immediately(key_table: sqlite3.Connection) -> None:
     assert KeyFilter(key_table, 0).excludes("new")
 
 
-def test_a_filter_keeps_up_with_many_new_keys(key_table: sqlite3.Connection) -> None:
-    """However many come while it reads what was there before."""
+def test_key_filter_keeps_up_with_many_new_keys(key_table: sqlite3.Connection) -> None:
+    """Loading must finish however many keys are added while it is in progress."""
     stored = store_keys(key_table, 1, 5_000)
     known = KeyFilter(key_table, len(stored))
     for first in range(5_001, 20_000, 5_000):
@@ -224,7 +224,7 @@ def test_a_filter_keeps_up_with_many_new_keys(key_table: sqlite3.Connection) -> 
     assert not any(map(known.excludes, stored))
 
 
-def test_a_filter_that_is_full_serves_until_the_next_has_read_the_table(
+def test_full_key_filter_is_used_until_its_replacement_is_loaded(
     key_table: sqlite3.Connection,
 ) -> None:
     stored = store_keys(key_table, 1, 5_000)
@@ -234,7 +234,7 @@ def test_a_filter_that_is_full_serves_until_the_next_has_read_the_table(
     for number in range(600_000):
         known.add(f"forgotten-{number}")
     full = excluded_of_a_thousand(known)
-    known.read_more(5_000)  # the next one begins
+    known.read_more(5_000)  # This starts the replacement filter.
     known.add("used")
     for _ in range(2):
         known.read_more(5_000)

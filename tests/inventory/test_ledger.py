@@ -1,4 +1,4 @@
-"""The ledger: every line of every accepted command, by sku, location, reference, place and time."""
+"""Ledger queries, filtered by SKU, location, reference, seq and time."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from distinv.model import LedgerEntry, Line, Page
 
 
 def all_pages(store: InventoryStore, **filters: Any) -> list[LedgerEntry]:
-    """Every entry, by following `next`; each entry once."""
+    """Return the entries of all pages, following `next`."""
     found: list[LedgerEntry] = []
     after = None
     while True:
@@ -31,7 +31,9 @@ def all_pages(store: InventoryStore, **filters: Any) -> list[LedgerEntry]:
 
 
 def filled(limits: Limits | None = None) -> InventoryStore:
-    """Some 60 commands on four skus and two locations, a few with references."""
+    """Return a store with about 60 commands on four SKUs and two locations, some with
+    references.
+    """
     ticks = iter(range(1_000_000, 10**9, 1_000_000))
     store = InventoryStore(clock=lambda: next(ticks), limits=limits)
     random = Random(5)
@@ -67,7 +69,7 @@ def filled(limits: Limits | None = None) -> InventoryStore:
     ],
 )
 @pytest.mark.parametrize("since", [None, 20])
-def test_every_way_to_ask_gives_what_a_filter_would(
+def test_ledger_filters_match_filtering_the_whole_ledger(
     filters: dict[str, str], newest_first: bool, since: int | None
 ) -> None:
     with filled() as store:
@@ -85,7 +87,7 @@ def test_every_way_to_ask_gives_what_a_filter_would(
             assert found == expected
 
 
-def test_a_page_has_its_limit_and_says_where_to_go_on() -> None:
+def test_ledger_page_respects_its_limit_and_has_a_cursor() -> None:
     with filled() as store:
         page = store.ledger(limit=5)
         assert len(page) == 5
@@ -96,13 +98,13 @@ def test_a_page_has_its_limit_and_says_where_to_go_on() -> None:
         assert store.ledger(limit=len(whole)).next is None
 
 
-def test_after_a_seq_is_after_all_of_its_lines() -> None:
+def test_ledger_after_a_seq_skips_all_its_lines() -> None:
     with filled() as store:
         assert [entry.seq for entry in store.ledger(after=3, limit=1)] == [4]
         assert {entry.seq for entry in store.ledger(after=4, newest_first=True)} == {3}
 
 
-def test_since_a_time() -> None:
+def test_ledger_since_a_time() -> None:
     with filled() as store:
         whole = all_pages(store)
         for entry in whole:
@@ -112,7 +114,7 @@ def test_since_a_time() -> None:
         assert all_pages(store, since=whole[-1].at + timedelta(microseconds=1)) == []
 
 
-def test_a_page_looks_at_a_bounded_number_of_rows() -> None:
+def test_ledger_page_scans_a_bounded_number_of_rows() -> None:
     with filled() as unbounded, filled(Limits(page_scan_rows=4)) as store:
         assert len(store.ledger(reference="doc-3", location="back")) < 10
         for filters in ({}, {"sku": "A"}, {"location": "back"}, {"reference": "doc-3"}):
@@ -121,13 +123,13 @@ def test_a_page_looks_at_a_bounded_number_of_rows() -> None:
                 assert all_pages(store, **options) == all_pages(unbounded, **options)
 
 
-def test_a_page_is_bounded_in_bytes() -> None:
+def test_ledger_page_size_is_limited_in_bytes() -> None:
     with filled(Limits(page_bytes=1_000)) as store:
         assert 1 <= len(store.ledger(limit=1_000)) < 20
         assert len(all_pages(store, limit=1_000)) > 60
 
 
-def test_refusals_leave_no_line(shop: CheckedStore) -> None:
+def test_rejected_command_adds_no_ledger_entry(shop: CheckedStore) -> None:
     before = all_pages(shop)
     with pytest.raises(InsufficientStock):
         shop.ship({"A": 1, "C": 1}, reference="refused")
@@ -135,7 +137,7 @@ def test_refusals_leave_no_line(shop: CheckedStore) -> None:
     assert len(shop.ledger(reference="refused")) == 0
 
 
-def test_the_actor_is_the_sessions_name() -> None:
+def test_ledger_actor_is_the_session_name() -> None:
     log = Log()
     one, two = log.open(1, "till-1"), log.open(2, "till-2")
     log.send(one, 1, calls.put_item("A"))
@@ -147,7 +149,7 @@ def test_the_actor_is_the_sessions_name() -> None:
 
 @settings(max_examples=20)
 @given(st.lists(st.tuples(st.sampled_from("AB"), st.integers(1, 9)), min_size=1, max_size=12))
-def test_running_balances(moves: list[tuple[str, int]]) -> None:
+def test_ledger_entries_have_running_balances(moves: list[tuple[str, int]]) -> None:
     with InventoryStore() as store:
         store.execute([calls.put_item("A"), calls.put_item("B")])
         for sku, quantity in moves:

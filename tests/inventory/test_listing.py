@@ -17,7 +17,7 @@ from distinv.model import Level, Line
 SKUS = ["", "A", "A1", "A2", "B", "a", "Ä", "\ud7ff", "\ue000", "\U0010ffff", "\U0010ffffx"]
 
 
-def test_levels_come_in_one_cut_in_the_order_asked(shop: CheckedStore) -> None:
+def test_levels_are_read_consistently_in_the_requested_order(shop: CheckedStore) -> None:
     levels = shop.levels(["B", ("A", "back"), "A", "A"])
     assert [(level.sku, level.location, level.on_hand) for level in levels] == [
         ("B", "main", 5),
@@ -28,10 +28,10 @@ def test_levels_come_in_one_cut_in_the_order_asked(shop: CheckedStore) -> None:
     assert {level.as_of for level in levels} == {shop.seq}
     assert shop.levels([]) == ()
     with pytest.raises(InvalidRequest, match=r"give a list, \['AB'\]"):
-        shop.levels("AB")  # not A and B
+        shop.levels("AB")  # This must not be read as A and B.
 
 
-def test_a_level_nobody_named_is_zero_at_version_zero(shop: CheckedStore) -> None:
+def test_untouched_level_is_zero_at_version_zero(shop: CheckedStore) -> None:
     assert shop.level("C") == Level("C", "main", 0, version=0)
     with pytest.raises(UnknownItem) as caught:
         shop.level("NOPE")
@@ -61,7 +61,7 @@ def filled() -> InventoryStore:
     store = InventoryStore()
     store.execute([calls.put_item(sku, name=sku * 2) for sku in SKUS if sku])
     store.put_location("back")
-    store.receive([Line(sku, place + 1, "main") for place, sku in enumerate(SKUS) if sku])
+    store.receive([Line(sku, index + 1, "main") for index, sku in enumerate(SKUS) if sku])
     store.receive([Line(sku, 1, "back") for sku in ("A", "A2")])
     return store
 
@@ -81,7 +81,7 @@ def listed(store: InventoryStore, limit: int, **filters: Any) -> list[tuple[str,
 @pytest.mark.parametrize("scan_rows", [20_000, 2])
 @pytest.mark.parametrize("limit", [1, 3, 1_000])
 @pytest.mark.parametrize("prefix", SKUS)
-def test_pages_of_levels(prefix: str, limit: int, scan_rows: int) -> None:
+def test_list_levels_pages_through_all_matches(prefix: str, limit: int, scan_rows: int) -> None:
     with filled() as store:
         store.machine._reader._limits = Limits(page_scan_rows=scan_rows)
         levels = [level for level in store.iter_levels() if level.sku.startswith(prefix)]
@@ -96,7 +96,7 @@ def test_pages_of_levels(prefix: str, limit: int, scan_rows: int) -> None:
 
 @pytest.mark.parametrize("prefix", SKUS)
 @pytest.mark.parametrize("limit", [1, 3, 1_000])
-def test_pages_of_items(prefix: str, limit: int) -> None:
+def test_list_items_pages_through_all_matches(prefix: str, limit: int) -> None:
     with filled() as store:
         found: list[str] = []
         after = None
@@ -109,7 +109,7 @@ def test_pages_of_items(prefix: str, limit: int) -> None:
         assert found == sorted(sku for sku in SKUS if sku and sku.startswith(prefix))
 
 
-def test_pages_are_bounded_in_bytes() -> None:
+def test_item_page_size_is_limited_in_bytes() -> None:
     with InventoryStore(limits=Limits(page_bytes=5_000)) as store:
         for number in range(9):
             store.put_item(f"{number}", attributes={"text": "x" * 1_000})
@@ -118,12 +118,12 @@ def test_pages_are_bounded_in_bytes() -> None:
         assert first.next == first.items[-1].sku
 
 
-def test_a_sku_may_stand_for_the_end_of_its_levels() -> None:
+def test_list_levels_after_a_sku_skips_all_its_levels() -> None:
     with filled() as store:
         assert store.list_levels(after="A", limit=1).items[0].sku == "A1"
 
 
-def test_levels_of_a_place_that_is_not_there() -> None:
+def test_list_levels_rejects_an_unknown_location() -> None:
     with filled() as store, pytest.raises(UnknownLocation):
         store.list_levels(location="nowhere")
 
@@ -142,17 +142,17 @@ def test_prefix_end(prefix: str, end: str | None) -> None:
     assert prefix_end(prefix) == end
 
 
-def test_reads_take_the_clients_options(shop: CheckedStore) -> None:
+def test_store_reads_accept_client_read_options(shop: CheckedStore) -> None:
     assert shop.level("A", read="local", min_seq=3, timeout=1.0).on_hand == 10
     with pytest.raises(InvalidRequest):
         shop.level("A", read="dirty")  # type: ignore[arg-type]
 
 
-def test_a_small_cache_changes_nothing() -> None:
+def test_small_level_cache_gives_the_same_results() -> None:
     with InventoryStore(limits=Limits(levels_cached=2)) as small, filled() as large:
         small.execute([calls.put_item(sku, name=sku * 2) for sku in SKUS if sku])
         small.put_location("back")
-        small.receive([Line(sku, place + 1, "main") for place, sku in enumerate(SKUS) if sku])
+        small.receive([Line(sku, index + 1, "main") for index, sku in enumerate(SKUS) if sku])
         small.receive([Line(sku, 1, "back") for sku in ("A", "A2")])
         for sku in SKUS[1:]:
             assert small.level(sku).on_hand == large.level(sku).on_hand
@@ -164,7 +164,7 @@ def test_a_small_cache_changes_nothing() -> None:
         assert small.digest().value == large.digest().value
 
 
-def test_a_read_between_two_flushes_forgets_no_change() -> None:
+def test_cache_eviction_by_a_read_keeps_unflushed_changes() -> None:
     log = Log(limits=Limits(levels_cached=1))
     session = log.open()
     log.send(session, 1, calls.execute([calls.put_item(sku) for sku in "ABC"]))

@@ -1,4 +1,4 @@
-"""The values users hold."""
+"""The public value classes: items, levels, pages and receipts."""
 
 from __future__ import annotations
 
@@ -40,30 +40,30 @@ def test_from_units_shows_the_scale() -> None:
     "amount",
     [1.25, True, None, "0.0001", "1e-30", "1e30", "nan", "inf", "", "kg", Decimal("NaN")],
 )
-def test_what_is_no_exact_amount_is_refused(amount: Any) -> None:
+def test_to_units_rejects_inexact_amounts(amount: Any) -> None:
     with pytest.raises(InvalidQuantity):
         KILOGRAMS.to_units(amount)
 
 
 @pytest.mark.parametrize("quantity", [1.0, True, "1"])
-def test_from_units_takes_ints(quantity: Any) -> None:
+def test_from_units_accepts_only_ints(quantity: Any) -> None:
     with pytest.raises(InvalidQuantity):
         KILOGRAMS.from_units(quantity)
 
 
 @given(st.integers(-(10**12), 10**12), st.integers(0, 6))
-def test_units_there_and_back(quantity: int, scale: int) -> None:
+def test_unit_conversion_round_trips(quantity: int, scale: int) -> None:
     item = Item("x", scale=scale)
     assert item.to_units(item.from_units(quantity)) == quantity
 
 
-def test_available_is_derived() -> None:
+def test_level_derives_available() -> None:
     level = Level("A", "main", 94, 4, 10)
     assert level.available == 80
     assert "available=80" in repr(level)
 
 
-def test_when_it_was_read_takes_no_part_in_equality() -> None:
+def test_as_of_is_ignored_in_equality() -> None:
     assert Level("A", "main", 1, as_of=3) == Level("A", "main", 1, as_of=9)
     assert Page((1,), None, 3) == Page((1,), None, 9)
 
@@ -75,13 +75,13 @@ def test_values_are_frozen_and_hashable() -> None:
         Level("A", "main", 1).on_hand = 2  # type: ignore[misc]
 
 
-def test_times_beyond_the_calendar_are_capped() -> None:
+def test_datetime_of_clamps_out_of_range_times() -> None:
     assert datetime_of(10**18).year == 9999
     assert datetime_of(-(10**18)).year == 1
     assert datetime_of(1_000_001) == datetime(1970, 1, 1, 0, 0, 1, 1, tzinfo=UTC)
 
 
-def test_the_levels_of_a_receipt_are_made_when_they_are_looked_at() -> None:
+def test_receipt_levels_are_built_on_first_access() -> None:
     made: list[Level] = []
 
     def make() -> tuple[Level, ...]:
@@ -94,7 +94,7 @@ def test_the_levels_of_a_receipt_are_made_when_they_are_looked_at() -> None:
     assert made == [Level("A", "main", 3)]
 
 
-LOOKS: list[Callable[[Receipt], object]] = [
+OBSERVATIONS: list[Callable[[Receipt], object]] = [
     lambda receipt: receipt,
     hash,
     repr,
@@ -105,14 +105,14 @@ LOOKS: list[Callable[[Receipt], object]] = [
 ]
 
 
-@pytest.mark.parametrize("look", LOOKS)
-def test_nobody_can_tell_when_they_were_made(look: Callable[[Receipt], object]) -> None:
+@pytest.mark.parametrize("observe", OBSERVATIONS)
+def test_lazy_receipt_behaves_like_an_eager_one(observe: Callable[[Receipt], object]) -> None:
     levels = (Level("A", "main", 3),)
     receipt = Receipt(1, datetime_of(0), levels)
-    assert look(levels_later(Receipt(1, datetime_of(0)), lambda: levels)) == look(receipt)
+    assert observe(levels_later(Receipt(1, datetime_of(0)), lambda: levels)) == observe(receipt)
 
 
-def test_a_receipt_has_no_other_attributes() -> None:
+def test_lazy_receipt_raises_for_unknown_attributes() -> None:
     receipt: Any = levels_later(Receipt(1, datetime_of(0)), tuple)
     with pytest.raises(AttributeError, match="'Receipt' object has no attribute 'sequence'"):
         _ = receipt.sequence

@@ -1,4 +1,4 @@
-"""What the holder of a credential may do with the inventory, and names that sign nothing more."""
+"""Rights and location restrictions of credentials, and revocation of their names."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ from distinv.wire.batch import Agreement, OpenCommand, Revocation, Revoked, Sess
 
 
 def machine() -> StateMachine:
-    """Two mugs are reserved at each of two shops, and each is being counted."""
+    """Return a machine with two shops, each with two mugs reserved and an open stocktake."""
     log = Log()
     session = log.open()
     setting_up: list[Call[Any]] = [calls.put_item("MUG")]
-    for place in ("shop-1", "shop-2"):
+    for location in ("shop-1", "shop-2"):
         setting_up += [
-            calls.put_location(place),
-            calls.receive({"MUG": 9}, location=place),
-            calls.reserve({"MUG": 2}, location=place, ttl=60),
-            calls.open_count(location=place),
+            calls.put_location(location),
+            calls.receive({"MUG": 9}, location=location),
+            calls.reserve({"MUG": 2}, location=location, ttl=60),
+            calls.open_count(location=location),
         ]
     for number, call in enumerate(setting_up, 1):
         log.send(session, number, call)
@@ -73,12 +73,12 @@ def test_every_operation_needs_a_right() -> None:
 
 
 @pytest.mark.parametrize(("right", "call"), NEEDS)
-def test_a_command_needs_its_right(right: str, call: Call[Any]) -> None:
+def test_command_needs_its_right(right: str, call: Call[Any]) -> None:
     shop, command = machine(), call.encode()
     assert shop.why_not(decode_command_untrusted(command), make_claims("till-7", right)) == ""
     others = [each for each in RIGHTS if each != right]
-    refusal = shop.why_not(decode_command_untrusted(command), make_claims("till-7", others))
-    assert f"till-7 may not do this: it needs the right {right!r}" in refusal
+    denial = shop.why_not(decode_command_untrusted(command), make_claims("till-7", others))
+    assert f"till-7 may not do this: it needs the right {right!r}" in denial
     if right != "catalogue":
         assert (
             shop.why_not(
@@ -90,36 +90,38 @@ def test_a_command_needs_its_right(right: str, call: Call[Any]) -> None:
 
 
 @pytest.mark.parametrize("call", ELSEWHERE)
-def test_a_location_is_where_stock_changes(call: Call[Any]) -> None:
-    """Also by way of a number, and of one that somebody else may be given next."""
+def test_stock_change_at_another_location_is_denied(call: Call[Any]) -> None:
+    """This includes locations implied by an id or seq, even one that has not been issued yet."""
     shop = machine()
     rights = ["sell", "receive", "count"]
     assert shop.why_not(decode_command_untrusted(call.encode()), make_claims("boss", rights)) == ""
-    refusal = shop.why_not(
+    denial = shop.why_not(
         decode_command_untrusted(call.encode()), make_claims("till-7", rights, locations=["shop-1"])
     )
-    assert refusal.startswith("till-7 may change stock at shop-1 only, and ")
+    assert denial.startswith("till-7 may change stock at shop-1 only, and ")
 
 
-def test_a_question_needs_the_right_to_read_but_for_ones_own_commands() -> None:
+def test_query_needs_read_right_except_to_resolve_own_commands() -> None:
     shop, seller, reader = machine(), make_claims("a", "sell"), make_claims("b", "read")
-    question = asks.get_item("MUG").encode()
-    assert "needs the right 'read'" in shop.why_not_ask(question, seller)
-    assert shop.why_not_ask(question, reader) == ""
+    query = asks.get_item("MUG").encode()
+    assert "needs the right 'read'" in shop.why_not_ask(query, seller)
+    assert shop.why_not_ask(query, reader) == ""
     assert shop.why_not_ask(asks.resolve("my-key").encode(), seller) == ""
     (session,) = shop._sessions._sessions
     theirs = asks.resolve(session_key(session, 1)).encode()
     assert "needs the right 'read'" in shop.why_not_ask(theirs, seller)
-    assert shop.why_not_ask(theirs, make_claims("till", "sell")) == "", "who has opened it"
+    assert shop.why_not_ask(theirs, make_claims("till", "sell")) == "", (
+        "the session's owner may resolve it"
+    )
 
 
-def test_what_cannot_be_read_is_refused_for_that() -> None:
+def test_permission_check_leaves_malformed_queries_to_validation() -> None:
     shop, seller = machine(), make_claims("a", "sell")
     assert shop.why_not_ask(b"nonsense", seller) == ""
 
 
-def test_what_was_refused_changed_nothing_anywhere() -> None:
-    """Its reversal is refused for the right reason, and not for a place."""
+def test_reversing_a_rejected_command_passes_the_location_check() -> None:
+    """The reversal should fail because nothing was accepted, not because of a location."""
     log = Log(machine())
     log.entries = [make_entry(log.machine.position, BALLOT, START_US, EntryKind.NOOP, b"")]
     log.machine.apply(log.entries[0])
@@ -137,14 +139,16 @@ def test_what_was_refused_changed_nothing_anywhere() -> None:
 # --- revoked names ----------------------------------------------------------------------------
 
 
-def test_a_revocation_ends_the_sessions_of_the_name() -> None:
+def test_revocation_closes_the_sessions_of_the_name() -> None:
     log = Log()
     till, other = log.open(1, "till-7"), log.open(2, "till-8")
     log.append(Agreement(2))
     revoke = Revocation("till-7", True, "boss")
     command = SessionCommand(till, 1, 1, calls.put_item("MUG").encode())
     results = log.append(revoke, command)
-    assert [each.kind for each in results] == ["expired"], "behind it, in the same entry"
+    assert [each.kind for each in results] == ["expired"], (
+        "the revocation also affects later commands in its entry"
+    )
     assert log.machine.revoked == {"till-7": Revoked(START_US, "boss")}
     assert log.send(other, 1, calls.put_item("MUG")).kind == "result"
     log.append(revoke, Revocation("nobody", False, ""))
@@ -154,7 +158,7 @@ def test_a_revocation_ends_the_sessions_of_the_name() -> None:
     assert log.machine.problems() == []
 
 
-def test_a_revocation_outlasts_the_process(tmp_path: Path) -> None:
+def test_revocation_survives_a_restart(tmp_path: Path) -> None:
     path = str(tmp_path / "store.sqlite3")
     log = Log(StateMachine(path))
     log.append(Agreement(2), Revocation("till-7", True, "boss"))

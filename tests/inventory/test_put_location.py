@@ -1,4 +1,4 @@
-"""`put_location` creates without changing, and warns when its default reopens a location."""
+"""`put_location` can create without updating, and warns if its default reopens a location."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ def settings(locations: tuple[Location, ...]) -> dict[str, bool]:
     return {each.name: each.sellable for each in locations}
 
 
-def test_sellable_none_creates_a_location_and_changes_none(shop: CheckedStore) -> None:
+def test_sellable_none_creates_but_never_updates_a_location(shop: CheckedStore) -> None:
     before = shop.list_locations()
     assert tuple(shop.put_location(each.name, sellable=None) for each in before) == before
     assert shop.list_locations() == before
     assert shop.put_location("new", sellable=None) == Location("new", True, shop.seq)
 
 
-def test_sellable_none_is_undone_with_its_command(shop: CheckedStore) -> None:
+def test_sellable_none_is_rolled_back_with_its_command(shop: CheckedStore) -> None:
     with pytest.raises(UnknownItem):
         shop.execute([calls.put_location("new", sellable=None), calls.receive({"nothing": 1})])
     assert "new" not in settings(shop.list_locations())
@@ -51,7 +51,7 @@ def test_only_sellable_none_needs_protocol_3() -> None:
     assert needed == [1, 1, 3]
 
 
-def test_the_default_warns_its_caller_when_it_reopens_a_location(shop: CheckedStore) -> None:
+def test_put_location_warns_when_the_default_reopens_a_location(shop: CheckedStore) -> None:
     with pytest.warns(LocationReopenedWarning, match="'quarantine' was not sellable") as caught:
         assert shop.put_location("quarantine", idempotency_key="once").sellable
     assert [each.filename for each in caught] == [__file__]
@@ -63,13 +63,13 @@ def test_the_default_warns_its_caller_when_it_reopens_a_location(shop: CheckedSt
 
 
 @pytest.mark.filterwarnings("error")
-def test_put_location_warns_in_no_other_case(shop: CheckedStore) -> None:
+def test_put_location_does_not_warn_otherwise(shop: CheckedStore) -> None:
     assert shop.put_location("new").sellable
     assert shop.put_location("back").sellable
     assert shop.put_location("quarantine", sellable=True).sellable
 
 
-def test_put_item_keeps_what_is_not_given(store: CheckedStore) -> None:
+def test_put_item_keeps_omitted_fields(store: CheckedStore) -> None:
     given = {"name": "Flour", "unit": "kg", "scale": 3, "attributes": {"a": 1}}
     store.put_item("FLOUR", discontinued=True, **given)
     item = store.put_item("FLOUR")
@@ -102,10 +102,11 @@ async def test_sellable_none_works_with_a_leader_that_cannot_decode_it(
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("upgraded", [True, False])
-async def test_put_location_over_partitions(
+async def test_put_location_across_partitions(
     upgraded: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    if not upgraded:  # the leaders refuse it as they do while a follower is older
+    # Make the leaders reject the operation, as they do while a follower runs an older release.
+    if not upgraded:
         monkeypatch.setitem(OPERATION_SINCE, EnsureLocation, 99)
     async with (
         MemoryCluster(1, name="shop-1") as one,

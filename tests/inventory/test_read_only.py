@@ -1,4 +1,4 @@
-"""A sound store is read wherever it lies, and "cannot be opened" is never taken for "damaged"."""
+"""An intact store can be read without write access, and is never reported as damaged."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ SEQ = 2
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
-    """Which another user can reach, unlike `tmp_path`."""
+    """A temporary directory that, unlike `tmp_path`, other users can access."""
     folder = Path(mkdtemp(prefix="distinv-test-"))
     folder.chmod(0o755)
     yield folder
@@ -47,7 +47,7 @@ def running_store(folder: Path) -> Log:
 
 @contextmanager
 def read_only(folder: Path, mode: int = 0o444) -> Iterator[None]:
-    """Root may write anywhere, so it becomes somebody else."""
+    """Make a directory read-only. Root ignores permissions, so switch to another user."""
     for path in folder.iterdir():
         path.chmod(mode)
     folder.chmod(0o555)
@@ -62,11 +62,10 @@ def read_only(folder: Path, mode: int = 0o444) -> Iterator[None]:
 
 
 @pytest.mark.parametrize("beside", [(), ("-wal",), ("-wal", "-shm")], ids="+".join)
-def test_a_store_is_verified_and_backed_up_where_nothing_can_be_written(
+def test_verify_and_backup_work_in_a_read_only_directory(
     folder: Path, beside: tuple[str, ...]
 ) -> None:
-    """The story: SQLite has to make files beside a store to read it. Where it could not, `verify`
-    said "this store is damaged", and that the server needs an empty directory."""
+    """SQLite needs extra files to read a store. Failing to create them does not mean damage."""
     log = running_store(folder / "made")
     if not beside:
         log.machine.close()
@@ -84,7 +83,7 @@ def test_a_store_is_verified_and_backed_up_where_nothing_can_be_written(
     log.machine.close()
 
 
-def test_another_user_reads_the_store_of_a_running_server(folder: Path) -> None:
+def test_another_user_can_read_the_store_of_a_running_server(folder: Path) -> None:
     log = running_store(folder / "node")
     with read_only(folder / "node"):
         assert verify(folder / "node").seq == SEQ
@@ -92,9 +91,7 @@ def test_another_user_reads_the_store_of_a_running_server(folder: Path) -> None:
 
 
 @pytest.mark.parametrize("running", [True, False])
-def test_who_may_not_read_a_store_is_not_told_that_it_is_damaged(
-    folder: Path, running: bool
-) -> None:
+def test_unreadable_store_is_not_reported_as_damaged(folder: Path, running: bool) -> None:
     log = running_store(folder / "node")
     if not running:
         log.machine.close()
@@ -103,8 +100,8 @@ def test_who_may_not_read_a_store_is_not_told_that_it_is_damaged(
     log.machine.close()
 
 
-def test_what_was_read_while_a_server_began_to_write_is_read_again(tmp_path: Path) -> None:
-    """Without a write-ahead log nothing is locked: then the file may change under the reader."""
+def test_read_store_retries_if_a_server_starts_writing(tmp_path: Path) -> None:
+    """Without a write-ahead log, the reader takes no locks and the file can change under it."""
     log = running_store(tmp_path / "node")
     log.machine.close()
     path = tmp_path / "node" / "store.sqlite3"
@@ -123,7 +120,7 @@ def test_what_was_read_while_a_server_began_to_write_is_read_again(tmp_path: Pat
     log.machine.close()
 
 
-def test_a_store_that_changes_all_the_time_is_told_so(tmp_path: Path) -> None:
+def test_read_store_raises_if_file_keeps_being_replaced(tmp_path: Path) -> None:
     path, other = tmp_path / "store.sqlite3", tmp_path / "other"
     with closing(sqlite3.connect(path)) as database:
         database.execute("CREATE TABLE anything (id)")

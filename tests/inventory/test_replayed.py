@@ -1,4 +1,4 @@
-"""A key that is used again: the answer says so, and tells what is true now, not then."""
+"""A retry with a known key is marked as replayed, and reports the current state."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from distinv.inventory.protocol.queries import AskCounts, AskReservations
 MINUTE_US = 60 * 1_000_000
 
 
-def test_an_expired_cart_is_not_held_because_its_key_is_known(shop: CheckedStore) -> None:
-    """It was once answered "held", though its units were another customer's by then."""
+def test_replayed_reserve_reports_that_it_has_expired(shop: CheckedStore) -> None:
+    """Reporting "held" would be wrong, because another customer has bought the units."""
     cart = shop.reserve({"A": 10}, ttl=600, idempotency_key="cart-7")
     assert (cart.state, cart.replayed) == ("held", False)
     shop.now.now_us += 11 * MINUTE_US
@@ -24,14 +24,14 @@ def test_an_expired_cart_is_not_held_because_its_key_is_known(shop: CheckedStore
     assert again.expires_at is None
 
 
-def test_a_held_cart_says_when_it_ends_and_not_when_it_would_have(shop: CheckedStore) -> None:
+def test_replayed_reserve_reports_the_extended_deadline(shop: CheckedStore) -> None:
     cart = shop.reserve({"A": 1}, ttl=600, idempotency_key="cart-7")
     longer = shop.extend(cart, ttl=3_600)
     again = shop.reserve({"A": 1}, ttl=600, idempotency_key="cart-7")
     assert (again.expires_at, again.replayed) == (longer.expires_at, True)
 
 
-def test_every_command_about_a_reservation_tells_how_it_is_now(shop: CheckedStore) -> None:
+def test_replayed_reservation_commands_report_the_current_state(shop: CheckedStore) -> None:
     cart = shop.reserve({"A": 1})
     shop.extend(cart, idempotency_key="longer")
     shop.commit(cart, idempotency_key="firm")
@@ -44,8 +44,8 @@ def test_every_command_about_a_reservation_tells_how_it_is_now(shop: CheckedStor
     assert [(each.state, each.replayed) for each in states] == [("fulfilled", True)] * 3
 
 
-def test_what_was_applied_is_not_called_unavailable(shop: CheckedStore) -> None:
-    """That would say that it was not: the caller would reserve again, with another key."""
+def test_replay_with_failed_read_raises_outcome_unknown(shop: CheckedStore) -> None:
+    """Unavailable would mean "not applied", so the caller would reserve again with a new key."""
 
     def unreadable(ask: Any, asked: Any) -> Any:
         if isinstance(asked.query, AskReservations | AskCounts):
@@ -62,25 +62,25 @@ def test_what_was_applied_is_not_called_unavailable(shop: CheckedStore) -> None:
         shop.open_count(idempotency_key="monday")
 
 
-def test_a_block_does_not_run_with_nothing_set_aside(shop: CheckedStore) -> None:
-    """Its first run raised, so the units went back; or they expired; or they are sold."""
+def test_replayed_hold_does_not_run_its_block_without_a_reservation(shop: CheckedStore) -> None:
+    """The original reservation may have been released, expired or fulfilled in the meantime."""
     with pytest.raises(ZeroDivisionError), shop.hold({"A": 1}, idempotency_key="order-1"):
         raise ZeroDivisionError
     with (
         pytest.raises(ReservationClosed, match="released: reserve anew") as closed,
         shop.hold({"A": 1}, idempotency_key="order-1"),
     ):
-        pytest.fail("nothing is set aside")
+        pytest.fail("the block ran without a reservation")
     assert closed.value.state == "released"
     shop.reserve({"A": 1}, ttl=60, idempotency_key="order-2")
     with shop.hold({"A": 1}, ttl=60, idempotency_key="order-2") as held:
-        assert held.replayed, "still held: the block goes on with it"
+        assert held.replayed, "the block continues with the reservation that is still held"
     shop.now.now_us += 2 * MINUTE_US
     with pytest.raises(ReservationExpired), shop.hold({"A": 1}, ttl=60, idempotency_key="order-2"):
-        pytest.fail("nothing is set aside")
+        pytest.fail("the block ran without a reservation")
 
 
-def test_a_stocktake_is_not_open_because_its_key_is_known(shop: CheckedStore) -> None:
+def test_replayed_open_count_reports_the_current_state(shop: CheckedStore) -> None:
     count = shop.open_count(idempotency_key="monday")
     shop.record_count(count, {"A": 10})
     shop.apply_count(count)
@@ -88,7 +88,7 @@ def test_a_stocktake_is_not_open_because_its_key_is_known(shop: CheckedStore) ->
     assert (again.id, again.state, again.replayed) == (count.id, "applied", True)
 
 
-def test_the_catalogue_says_that_an_answer_is_of_before(shop: CheckedStore) -> None:
+def test_replayed_catalogue_results_are_marked_as_replayed(shop: CheckedStore) -> None:
     shop.put_item("A", name="one", idempotency_key="item")
     shop.put_item("A", name="two")
     again = shop.put_item("A", name="one", idempotency_key="item")

@@ -1,4 +1,4 @@
-"""Reservations: what is set aside nobody else can have, and it comes back by itself."""
+"""Reservations make units unavailable to others, and expire automatically."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def counts(store: CheckedStore, sku: str = "A") -> tuple[int, int, int, int]:
     return level.on_hand, level.reserved, level.committed, level.available
 
 
-def test_a_reservation_tells_what_it_holds_and_until_when(shop: CheckedStore) -> None:
+def test_reserve_returns_lines_and_deadline(shop: CheckedStore) -> None:
     reservation = shop.reserve(
         [Line("A", 2), Line("B", 1), Line("A", 1)], ttl=60, reference="cart-1"
     )
@@ -52,23 +52,23 @@ def test_a_reservation_tells_what_it_holds_and_until_when(shop: CheckedStore) ->
     assert counts(shop) == (10, 3, 0, 7)
 
 
-def test_held_committed_fulfilled(shop: CheckedStore) -> None:
+def test_reservation_can_be_committed_and_fulfilled(shop: CheckedStore) -> None:
     held = shop.reserve({"A": 3}, reference="order-1")
-    firm = shop.commit(held)
-    assert (firm.state, firm.expires_at) == ("committed", None)
+    committed = shop.commit(held)
+    assert (committed.state, committed.expires_at) == ("committed", None)
     assert counts(shop) == (10, 0, 3, 7)
-    assert shop.fulfill(firm.id).state == "fulfilled"
+    assert shop.fulfill(committed.id).state == "fulfilled"
     assert counts(shop) == (7, 0, 0, 7)
     (entry,) = shop.ledger(reference="order-1")
     assert (entry.kind, entry.delta, entry.reason) == ("fulfill", -3, "sold")
 
 
-def test_a_held_one_may_be_fulfilled_at_once(shop: CheckedStore) -> None:
+def test_held_reservation_can_be_fulfilled_directly(shop: CheckedStore) -> None:
     shop.fulfill(shop.reserve({"A": 10}))
     assert counts(shop) == (0, 0, 0, 0)
 
 
-def test_what_is_set_aside_cannot_be_sold_moved_or_counted_away(shop: CheckedStore) -> None:
+def test_reserved_units_cannot_be_sold_moved_or_adjusted(shop: CheckedStore) -> None:
     shop.commit(shop.reserve({"A": 4}))
     shop.reserve({"A": 4})
     commands: list[Any] = [
@@ -88,7 +88,7 @@ def test_what_is_set_aside_cannot_be_sold_moved_or_counted_away(shop: CheckedSto
     shop.ship({"A": 2})
 
 
-def test_all_lines_or_none(shop: CheckedStore) -> None:
+def test_reserve_takes_all_lines_or_none(shop: CheckedStore) -> None:
     with pytest.raises(InsufficientStock) as caught:
         shop.reserve({"A": 11, "B": 5, "C": 1})
     assert [shortage.sku for shortage in caught.value.shortages] == ["A", "C"]
@@ -100,7 +100,7 @@ def test_all_lines_or_none(shop: CheckedStore) -> None:
 # --- time ---------------------------------------------------------------------------------------
 
 
-def test_it_expires_at_its_deadline_and_not_before(shop: CheckedStore) -> None:
+def test_reservation_expires_exactly_at_its_deadline(shop: CheckedStore) -> None:
     reservation = shop.reserve({"A": 3}, ttl=60)
     shop.now.now_us += 60 * SECOND_US - 1
     assert counts(shop) == (10, 3, 0, 7)
@@ -113,13 +113,13 @@ def test_it_expires_at_its_deadline_and_not_before(shop: CheckedStore) -> None:
         assert caught.value.state == "expired"
 
 
-def test_what_is_due_expires_before_the_command_that_comes_then(shop: CheckedStore) -> None:
+def test_due_reservation_expires_before_the_next_command(shop: CheckedStore) -> None:
     shop.reserve({"A": 10}, ttl=5)
     shop.now.now_us += 5 * SECOND_US
     assert shop.ship({"A": 10}).levels[0].on_hand == 0
 
 
-def test_extending_never_shortens(shop: CheckedStore) -> None:
+def test_extend_never_shortens_a_reservation(shop: CheckedStore) -> None:
     reservation = shop.reserve({"A": 1}, ttl=100)
     assert shop.extend(reservation, ttl=1).expires_at == reservation.expires_at
     shop.now.now_us += 99 * SECOND_US
@@ -129,14 +129,14 @@ def test_extending_never_shortens(shop: CheckedStore) -> None:
     assert shop.get_reservation(reservation).state == "held"
 
 
-def test_a_firm_one_has_no_deadline(shop: CheckedStore) -> None:
+def test_committed_reservation_has_no_deadline(shop: CheckedStore) -> None:
     reservation = shop.commit(shop.reserve({"A": 1}, ttl=1))
     assert shop.extend(reservation).expires_at is None
     shop.now.now_us += 400 * 24 * 3600 * SECOND_US
     assert shop.get_reservation(reservation).state == "committed"
 
 
-def test_they_expire_by_deadline_then_by_number(shop: CheckedStore) -> None:
+def test_reservations_expire_in_order_of_deadline_and_id(shop: CheckedStore) -> None:
     for ttl in (30, 10, 20, 10):
         shop.reserve({"A": 1}, ttl=ttl)
     shop.now.now_us += 30 * SECOND_US
@@ -150,8 +150,8 @@ def test_they_expire_by_deadline_then_by_number(shop: CheckedStore) -> None:
     assert expired == [2, 4, 3, 1]
 
 
-def test_what_was_held_before_the_log_knew_the_time_is_held_its_whole_time() -> None:
-    """A new cluster's first entries bear the time 0: nobody's clock is trusted yet."""
+def test_reservation_made_before_the_clock_starts_keeps_its_ttl() -> None:
+    """A new cluster's first entries have time 0, because no server's clock is trusted yet."""
     log = Log()
     log.now_us = 0
     session = log.open()
@@ -164,22 +164,22 @@ def test_what_was_held_before_the_log_knew_the_time_is_held_its_whole_time() -> 
     assert log.machine.problems() == []
 
 
-# --- ends ---------------------------------------------------------------------------------------
+# --- closing ------------------------------------------------------------------------------------
 
 
-def test_releasing_is_idempotent(shop: CheckedStore) -> None:
+def test_release_is_idempotent(shop: CheckedStore) -> None:
     reservation = shop.reserve({"A": 3}, ttl=1)
     assert shop.release(reservation).state == "released"
     assert shop.release(reservation).state == "released"
     expired = shop.reserve({"A": 3}, ttl=1)
     shop.now.now_us += SECOND_US
     assert shop.release(expired).state == "expired"
-    firm = shop.commit(shop.reserve({"A": 3}))
-    assert shop.release(firm).state == "released"
+    committed = shop.commit(shop.reserve({"A": 3}))
+    assert shop.release(committed).state == "released"
     assert counts(shop) == (10, 0, 0, 10)
 
 
-def test_what_is_over_stays_over(shop: CheckedStore) -> None:
+def test_closed_or_unknown_reservation_rejects_commands(shop: CheckedStore) -> None:
     fulfilled = shop.fulfill(shop.reserve({"A": 3}))
     for command in (shop.commit, shop.fulfill, shop.extend, shop.release):
         with pytest.raises(ReservationClosed) as caught:
@@ -191,7 +191,7 @@ def test_what_is_over_stays_over(shop: CheckedStore) -> None:
         shop.get_reservation(2)
 
 
-def test_a_block_that_raises_gives_back_what_it_held(shop: CheckedStore) -> None:
+def test_hold_releases_its_reservation_if_the_block_raises(shop: CheckedStore) -> None:
     def pay() -> None:
         assert counts(shop) == (10, 3, 0, 7)
         raise RuntimeError("the card was declined")
@@ -204,7 +204,7 @@ def test_a_block_that_raises_gives_back_what_it_held(shop: CheckedStore) -> None
     assert counts(shop) == (7, 0, 0, 7)
 
 
-def test_a_hold_outlasts_the_event_loop_in_which_it_began(shop: CheckedStore) -> None:
+def test_hold_outlives_the_event_loop_that_started_it(shop: CheckedStore) -> None:
     with ExitStack() as stack:
 
         async def begin() -> Reservation:
@@ -214,7 +214,7 @@ def test_a_hold_outlasts_the_event_loop_in_which_it_began(shop: CheckedStore) ->
         assert shop.get_reservation(reservation).state == "held"
 
 
-def test_a_hold_uses_the_overrides_of_reserve_and_release(shop: CheckedStore) -> None:
+def test_hold_calls_overridden_reserve_and_release(shop: CheckedStore) -> None:
     with (
         patch.object(shop, "reserve", wraps=shop.reserve) as reserve,
         patch.object(shop, "release", wraps=shop.release) as release,
@@ -225,22 +225,27 @@ def test_a_hold_uses_the_overrides_of_reserve_and_release(shop: CheckedStore) ->
     assert (reserve.call_count, release.call_count) == (1, 1)
 
 
-def test_a_refused_command_of_several_takes_back_its_reservation(shop: CheckedStore) -> None:
-    firm = shop.reserve({"B": 1})
+def test_rejected_execute_rolls_back_its_reservation_changes(shop: CheckedStore) -> None:
+    committed = shop.reserve({"B": 1})
     with pytest.raises(InsufficientStock) as caught:
         shop.execute(
-            [calls.reserve({"A": 3}), calls.commit(firm), calls.release(firm), calls.ship({"C": 1})]
+            [
+                calls.reserve({"A": 3}),
+                calls.commit(committed),
+                calls.release(committed),
+                calls.ship({"C": 1}),
+            ]
         )
     assert caught.value.operation == 3
-    assert shop.get_reservation(firm) == firm
-    receipt = shop.execute([calls.reserve({"A": 3}), calls.commit(firm)])
+    assert shop.get_reservation(committed) == committed
+    receipt = shop.execute([calls.reserve({"A": 3}), calls.commit(committed)])
     assert [(each.id, each.state) for each in receipt.reservations] == [
         (2, "held"),
         (1, "committed"),
     ]
 
 
-def test_a_key_gives_the_first_reservation_again(shop: CheckedStore) -> None:
+def test_same_key_returns_the_original_reservation(shop: CheckedStore) -> None:
     first = shop.reserve({"A": 3}, idempotency_key="cart-7")
     assert shop.reserve({"A": 3}, idempotency_key="cart-7") == first
     assert counts(shop) == (10, 3, 0, 7)
@@ -249,7 +254,7 @@ def test_a_key_gives_the_first_reservation_again(shop: CheckedStore) -> None:
 # --- lists and limits ---------------------------------------------------------------------------
 
 
-def test_they_are_listed_by_state_sku_and_reference(shop: CheckedStore) -> None:
+def test_list_reservations_filters_by_state_sku_and_reference(shop: CheckedStore) -> None:
     one = shop.reserve({"A": 1}, reference="x")
     two = shop.commit(shop.reserve({"B": 1}, reference="y"))
     three = shop.release(shop.reserve({"A": 1, "B": 1}, reference="x"))
@@ -265,7 +270,7 @@ def test_they_are_listed_by_state_sku_and_reference(shop: CheckedStore) -> None:
         shop.list_reservations("open")  # type: ignore[arg-type]
 
 
-def test_there_is_a_limit_to_those_that_are_open() -> None:
+def test_number_of_open_reservation_lines_is_limited() -> None:
     with CheckedStore(limits=Limits(reservations_max=2)) as store:
         store.put_item("A")
         store.receive({"A": 10})
@@ -278,12 +283,12 @@ def test_there_is_a_limit_to_those_that_are_open() -> None:
 
 
 @pytest.mark.parametrize("ttl", [0, -1, float("nan"), float("inf"), True, "60", 400 * 24 * 3600])
-def test_a_time_to_live_is_a_time(shop: CheckedStore, ttl: Any) -> None:
+def test_invalid_ttl_is_rejected(shop: CheckedStore, ttl: Any) -> None:
     with pytest.raises(InvalidRequest):
         calls.reserve({"A": 1}, ttl=ttl)
 
 
-def test_they_outlive_the_process(tmp_path: Any) -> None:
+def test_reservations_survive_a_crash(tmp_path: Any) -> None:
     log = Log(StateMachine(str(tmp_path / "store.db")))
     session = log.open()
     log.send(session, 1, calls.put_item("A"))
@@ -292,19 +297,19 @@ def test_they_outlive_the_process(tmp_path: Any) -> None:
         log.send(session, number, calls.reserve({"A": 1}, ttl=60 * (6 - number)))
     log.machine.flush()
     log.send(session, 6, calls.release(2))
-    log.machine.abandon()  # as a crash does
+    log.machine.abandon()  # Simulate a crash.
     again = StateMachine(str(tmp_path / "store.db"))
     assert again.due_us == START_US + 60 * SECOND_US
     log.replay(again)
     log.machine = again
     log.now_us += 60 * SECOND_US
-    answer = outcome(log.send(session, 7, calls.ship({"A": 8})))
-    assert getattr(answer, "code", None) is None, "one of three is still held"
+    result = outcome(log.send(session, 7, calls.ship({"A": 8})))
+    assert getattr(result, "code", None) is None, "one of three is still held"
     assert again.problems() == []
     again.close()
 
 
-def test_a_store_without_writers_ends_them_when_it_is_read() -> None:
+def test_idle_store_expires_reservations_on_read() -> None:
     now = [START_US]
     with InventoryStore(clock=lambda: now[0]) as store:
         store.put_item("A")

@@ -1,4 +1,4 @@
-"""resolve(key): what became of a command whose answer was lost."""
+"""`resolve(key)` looks up the outcome of a command whose reply was lost."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from distinv.model import Receipt
 
 
 def ask(log: Log, key: str) -> Resolution:
-    question = asks.resolve(key)
-    return question.value(log.machine.query(question.encode()))
+    query = asks.resolve(key)
+    return query.value(log.machine.query(query.encode()))
 
 
 @pytest.fixture
@@ -29,7 +29,7 @@ def log() -> Log:
     return log
 
 
-def test_every_fate_of_a_number(log: Log) -> None:
+def test_resolve_reports_each_status_of_a_session_key(log: Log) -> None:
     session = log.open()
     log.send(session, 1, calls.receive({"A": 1}), lowest=1)
     log.send(session, 2, calls.receive({"A": 1}), lowest=2)
@@ -49,9 +49,9 @@ def test_every_fate_of_a_number(log: Log) -> None:
     assert isinstance(receipt, Receipt)
     assert (receipt.seq, receipt.levels[0].on_hand) == (3, 2)
     assert receipt.idempotency_key == session_key(session, 2)
-    refusal = ask(log, session_key(session, 3)).conclude()
-    assert isinstance(refusal, InsufficientStock)
-    assert (refusal.seq, refusal.shortages[0].requested) == (4, 9)
+    rejection = ask(log, session_key(session, 3)).conclude()
+    assert isinstance(rejection, InsufficientStock)
+    assert (rejection.seq, rejection.shortages[0].requested) == (4, 9)
     assert ask(log, session_key(session, 4)).conclude() is None
     for number in (0, 1, 5):
         with pytest.raises(OutcomeUnknown) as caught:
@@ -59,7 +59,7 @@ def test_every_fate_of_a_number(log: Log) -> None:
         assert caught.value.idempotency_key == session_key(session, number)
 
 
-def test_closing_the_session_decides_what_was_undecided(log: Log) -> None:
+def test_closing_the_session_decides_undecided_commands(log: Log) -> None:
     session = log.open()
     log.send(session, 1, calls.receive({"A": 1}))
     undecided = ask(log, session_key(session, 2))
@@ -74,7 +74,7 @@ def test_closing_the_session_decides_what_was_undecided(log: Log) -> None:
         assert ask(log, session_key(session, number)).fate is Fate.UNKNOWN
 
 
-def test_explicit_keys(shop: CheckedStore) -> None:
+def test_resolve_with_explicit_keys(shop: CheckedStore) -> None:
     receipt = shop.ship({"A": 1}, idempotency_key="order-7")
     shop.ship({"A": 1})
     assert shop.resolve("order-7") == evolve(receipt, replayed=True)
@@ -87,19 +87,19 @@ def test_explicit_keys(shop: CheckedStore) -> None:
     assert shop.resolve("order-7") is None
 
 
-def test_a_store_resolves_the_last_number_of_an_earlier_session(tmp_path: Path) -> None:
+def test_store_resolves_the_last_command_of_an_earlier_session(tmp_path: Path) -> None:
     clock = Clock()
     with InventoryStore(tmp_path / "store.db", clock=clock) as store:
         store.put_item("A")
         receipt = store.receive({"A": 1})
         assert store.resolve(receipt.idempotency_key or "") == receipt
-        with pytest.raises(UnknownItem) as refused:
+        with pytest.raises(UnknownItem) as rejected:
             store.ship({"NOPE": 1})
     session, _, _ = (receipt.idempotency_key or "").partition(":")
     with InventoryStore(tmp_path / "store.db", clock=clock) as store:
         found = store.resolve(f"{session}:3")
         assert isinstance(found, UnknownItem)
-        assert found.seq == refused.value.seq
+        assert found.seq == rejected.value.seq
         with pytest.raises(OutcomeUnknown):
             store.resolve(f"{session}:2")
         assert store.resolve(f"{session}:4") is None
@@ -107,7 +107,7 @@ def test_a_store_resolves_the_last_number_of_an_earlier_session(tmp_path: Path) 
             store.resolve(session_key(77, 1))
 
 
-def test_a_store_that_resolves_its_own_next_number_goes_on_in_a_new_session() -> None:
+def test_store_opens_a_new_session_after_resolving_its_next_number() -> None:
     with InventoryStore() as store:
         store.put_item("A")
         first = store.receive({"A": 1}).idempotency_key or ""
@@ -117,7 +117,7 @@ def test_a_store_that_resolves_its_own_next_number_goes_on_in_a_new_session() ->
         assert not second.startswith(session)
 
 
-def test_a_store_reopens_its_session_after_a_quiet_day() -> None:
+def test_store_reopens_its_session_after_an_idle_day() -> None:
     clock = Clock()
     with InventoryStore(clock=clock) as store:
         store.put_item("A")
@@ -125,4 +125,4 @@ def test_a_store_reopens_its_session_after_a_quiet_day() -> None:
         before = store.receive({"A": 1})
         assert before.seq == 2
         clock.now_us -= DAY_US
-        assert store.receive({"A": 1}).at == before.at, "time does not go back"
+        assert store.receive({"A": 1}).at == before.at, "time must not go backwards"

@@ -1,4 +1,4 @@
-"""Reversals: the opposite movement of an earlier command, once."""
+"""`reverse` undoes the stock movements of an earlier command, at most once."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from distinv.api import calls
 from distinv.errors import AlreadyExists, InsufficientStock, InvalidRequest, NotFound
 
 
-def test_everything_that_moved_moves_back(shop: CheckedStore) -> None:
+def test_reverse_undoes_every_kind_of_movement(shop: CheckedStore) -> None:
     before = shop.digest().value
     moves = [
         shop.receive({"A": 3, "C": 1}),
@@ -26,12 +26,12 @@ def test_everything_that_moved_moves_back(shop: CheckedStore) -> None:
     assert (line.kind, line.reason) == ("reverse", "correction")
 
 
-def test_a_reservation_that_went_out_can_come_back(shop: CheckedStore) -> None:
+def test_fulfilled_reservation_can_be_reversed(shop: CheckedStore) -> None:
     shop.reverse(shop.fulfill(shop.reserve({"A": 3})).version)
     assert shop.available("A") == 10
 
 
-def test_once_only_but_a_reversal_can_be_reversed(shop: CheckedStore) -> None:
+def test_command_is_reversed_only_once_but_a_reversal_is_reversible(shop: CheckedStore) -> None:
     sold = shop.ship({"A": 4})
     undone = shop.reverse(sold.seq)
     with pytest.raises(AlreadyExists, match=f"was reversed at seq {undone.seq}"):
@@ -40,7 +40,7 @@ def test_once_only_but_a_reversal_can_be_reversed(shop: CheckedStore) -> None:
     assert shop.available("A") == 6
 
 
-def test_what_is_gone_cannot_be_taken_back(shop: CheckedStore) -> None:
+def test_reverse_is_rejected_if_the_stock_is_gone(shop: CheckedStore) -> None:
     received = shop.receive({"C": 5})
     shop.ship({"C": 3})
     with pytest.raises(InsufficientStock) as caught:
@@ -51,18 +51,18 @@ def test_what_is_gone_cannot_be_taken_back(shop: CheckedStore) -> None:
     shop.reverse(received.seq)
 
 
-def test_a_refused_command_of_several_does_not_count_as_reversed(shop: CheckedStore) -> None:
+def test_rejected_execute_rolls_back_its_reversal(shop: CheckedStore) -> None:
     sold = shop.ship({"A": 4})
     with pytest.raises(InsufficientStock):
         shop.execute([calls.reverse(sold.seq), calls.ship({"C": 1})])
     shop.reverse(sold.seq)
 
 
-def test_there_must_be_a_movement(shop: CheckedStore) -> None:
-    with pytest.raises(InsufficientStock) as refused:
+def test_reverse_requires_a_command_that_moved_stock(shop: CheckedStore) -> None:
+    with pytest.raises(InsufficientStock) as rejected:
         shop.ship({"C": 1})
-    assert refused.value.seq is not None
-    for seq in (refused.value.seq, shop.seq + 2, 10**9):
+    assert rejected.value.seq is not None
+    for seq in (rejected.value.seq, shop.seq + 2, 10**9):
         with pytest.raises(NotFound, match="No command was accepted"):
             shop.reverse(seq)
     with pytest.raises(InvalidRequest, match="moved no stock"):

@@ -1,4 +1,4 @@
-"""The same log gives the same answers, whatever a server has written, read or forgotten by then."""
+"""The same log gives the same results, regardless of a server's flushes, reads and caches."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import NamedTuple
 import pytest
 from attrs import evolve
 from inventory_kit import START_US, Log, outcome
-from plain_kit import LIMITS, Workload
+from reference_model_kit import LIMITS, Workload
 
 from distinv.api import asks
 from distinv.api.watching import Watch
@@ -24,11 +24,11 @@ from distinv.wire.shared_limits import told as shared_limits
 
 FORGETFUL = evolve(LIMITS, levels_cached=2, store_ahead_rows=1, session_kept_us=10**15)
 LAZY = evolve(FORGETFUL, levels_cached=200_000, store_ahead_rows=500)
-HABITS = ["flush", "digest", "ask", "check", "begin anew"]
+ACTIVITIES = ["flush", "digest", "ask", "check", "restore"]
 
 
 class Batch(NamedTuple):
-    """Commands of one log entry, the seconds until then, and what the busy server does after it."""
+    """The commands of one entry, the delay before it, and the busy server's action after it."""
 
     commands: Sequence[tuple[Sequence[Operation], str | None]]
     seconds: int
@@ -42,21 +42,21 @@ def draw_log(random: Random) -> list[Batch]:
         seconds = random.choice([0] * 9 + [1, 3, 60, 5 * 24 * 3600])
         work.wait(seconds)
         commands = [work.command() for _ in range(random.randint(1, 3))]
-        batches.append(Batch(commands, seconds, random.choice([*[""] * 15, *HABITS])))
+        batches.append(Batch(commands, seconds, random.choice([*[""] * 15, *ACTIVITIES])))
     return batches
 
 
-def whatever_happened(machine: StateMachine) -> list[Change | Progress]:
-    """What somebody is told who watches from the beginning."""
+def all_changes(machine: StateMachine) -> list[Change | Progress]:
+    """Return everything that a watch from the beginning reports."""
     watch, found = Watch(after=0), []
     while not machine.has_nothing_new(watch.ask().encode()):
         found += watch.read(watch.ask().value(machine.query(watch.ask().encode())))
     return found
 
 
-def after(habit: str, machine: StateMachine) -> StateMachine:
-    """What a server does beside applying, or another one that takes its place."""
-    match habit:
+def after(activity: str, machine: StateMachine) -> StateMachine:
+    """Run a side activity on the machine, and return the machine or its replacement."""
+    match activity:
         case "flush":
             machine.flush()
         case "digest":
@@ -65,7 +65,7 @@ def after(habit: str, machine: StateMachine) -> StateMachine:
             machine.query(asks.list_levels().encode())
         case "check":
             assert machine.problems() == []
-        case "begin anew":
+        case "restore":
             snapshot = machine.snapshot_writer(Path())()
             data = snapshot.read(0, snapshot.size_bytes)
             return StateMachine.from_snapshot(data, snapshot.head, FORGETFUL)
@@ -77,19 +77,20 @@ def after(habit: str, machine: StateMachine) -> StateMachine:
     [range(120), pytest.param(range(120, 500), marks=pytest.mark.sweep)],
     ids=["few", "many"],
 )
-def test_the_same_log_gives_the_same_answers(seeds: range) -> None:
+def test_same_log_gives_the_same_results(seeds: range) -> None:
     for seed in seeds:
         print("seed", seed)
         batches = draw_log(Random(seed))
-        habits_change_nothing(batches)
-        who_waits_changes_nothing(batches, timeless=seed % 11)
+        check_side_activities(batches)
+        check_waiting_clients(batches, timeless=seed % 11)
 
 
-def habits_change_nothing(batches: list[Batch]) -> None:
-    """One server does all kinds of things, the other one only what it must."""
+def check_side_activities(batches: list[Batch]) -> None:
+    """Compare a server that runs side activities with one that only applies the log."""
     log, busy, model = Log(limits=LAZY), StateMachine(limits=FORGETFUL), ReferenceModel(LIMITS)
     log.set_voters()
-    log.append(Agreement(SPEAKS[1], shared_limits(LAZY)))  # the model follows the newest rules
+    # The model follows the rules of the newest protocol.
+    log.append(Agreement(SPEAKS[1], shared_limits(LAZY)))
     session, number = log.open(), 0
     log.replay(busy)
     for commands, seconds, then in batches:
@@ -100,23 +101,24 @@ def habits_change_nothing(batches: list[Batch]) -> None:
             number += 1
             command = build(several, key).encode()
             sent.append(SessionCommand(session, number, number, command))
-        answers = log.append(*sent)
-        assert log.replay(busy) == answers
-        for (several, key), answer in zip(commands, map(outcome, answers), strict=True):
+        results = log.append(*sent)
+        assert log.replay(busy) == results
+        for (several, key), result in zip(commands, map(outcome, results), strict=True):
             expected = model.execute(several, key)
-            assert isinstance(answer, Accepted | Refused)
-            code = "" if isinstance(answer, Accepted) else answer.code
-            assert (answer.seq, code) == (expected.receipt["seq"], expected.code)
+            assert isinstance(result, Accepted | Refused)
+            code = "" if isinstance(result, Accepted) else result.code
+            assert (result.seq, code) == (expected.receipt["seq"], expected.code)
         busy = after(then, busy)
-    assert plain(whatever_happened(busy)) == plain(whatever_happened(log.machine)) == model.changes
+    assert plain(all_changes(busy)) == plain(all_changes(log.machine)) == model.changes
     assert busy.state_digest() == log.machine.state_digest()
     assert busy.problems() == log.machine.problems() == []
 
 
-def who_waits_changes_nothing(batches: list[Batch], timeless: int) -> None:
-    """One server has a client for every command, the other one has none, or sometimes one.
+def check_waiting_clients(batches: list[Batch], timeless: int) -> None:
+    """Compare a server that has a client waiting for every command with one that rarely does.
 
-    Every key is used twice. The first entries may have no time: no clock was believed yet.
+    Every key is used twice. The first entries may have time 0, as they do before any clock is
+    trusted.
     """
     log, quiet = Log(limits=LAZY), StateMachine(limits=FORGETFUL)
     log.now_us, number, again = 0, 0, b""

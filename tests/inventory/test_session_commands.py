@@ -1,4 +1,4 @@
-"""Numbered commands through the log: exactly once, in order, with a seq only for what counts."""
+"""Session commands apply exactly once and in order, and only executed commands get a seq."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def on_hand(log: Log) -> int:
     return ask.value(log.machine.query(ask.encode())).on_hand
 
 
-def test_a_sessions_id_is_its_place_in_the_log(log: Log) -> None:
+def test_session_id_is_derived_from_its_log_position(log: Log) -> None:
     log.append_payload(b"", EntryKind.NOOP)
     applied = log.append(OpenCommand(7, "a"), OpenCommand(8, "b"), OpenCommand(7, "a"))
     assert [each.session for each in applied] == [
@@ -56,7 +56,7 @@ def test_a_sessions_id_is_its_place_in_the_log(log: Log) -> None:
     assert log.machine.seq == 0
 
 
-def test_a_second_copy_has_no_effect_and_gets_the_recorded_answer(log: Log, session: int) -> None:
+def test_duplicate_command_only_returns_the_recorded_result(log: Log, session: int) -> None:
     first = log.send(session, 2, RECEIVE)
     log.now_us += 5
     again = log.send(session, 2, calls.receive({"A": 100}))
@@ -67,7 +67,7 @@ def test_a_second_copy_has_no_effect_and_gets_the_recorded_answer(log: Log, sess
     assert log.machine.last_number(session) == 2
 
 
-def test_a_number_out_of_order_waits_for_those_before(log: Log, session: int) -> None:
+def test_out_of_order_command_is_skipped_as_a_gap(log: Log, session: int) -> None:
     assert log.send(session, 3, RECEIVE).kind == "gap"
     assert on_hand(log) == 0
     log.send(session, 2, RECEIVE)
@@ -90,7 +90,7 @@ def test_one_entry_holds_commands_of_many_sessions(log: Log) -> None:
     assert on_hand(log) == 2
 
 
-def test_a_void_takes_its_number_and_nothing_else(log: Log, session: int) -> None:
+def test_cancel_consumes_its_number_but_no_seq(log: Log, session: int) -> None:
     log.now_us += 9
     assert outcome(log.send(session, 2, b"")) == Voided(log.now_us)
     late = log.send(session, 2, RECEIVE)
@@ -98,54 +98,51 @@ def test_a_void_takes_its_number_and_nothing_else(log: Log, session: int) -> Non
     assert (on_hand(log), log.machine.seq) == (0, 1)
 
 
-def test_what_arrived_before_the_void_counts(log: Log, session: int) -> None:
+def test_cancel_after_apply_returns_original_result(log: Log, session: int) -> None:
     first = log.send(session, 2, RECEIVE)
     assert log.send(session, 2, b"").result == first.result
 
 
 @pytest.mark.parametrize("data", [b"\xc1", b"\x92\x91", b"\xd9", bytes(3_000_000)])
-def test_bytes_that_are_no_command_are_refused_with_a_seq(
-    log: Log, session: int, data: bytes
-) -> None:
-    answer = outcome(log.send(session, 2, data))
-    assert isinstance(answer, Refused)
-    assert answer.code in ("invalid_request", "too_many_lines")
-    assert (answer.seq, answer.time_us, log.machine.seq) == (2, log.now_us, 2)
+def test_malformed_command_is_rejected_with_a_seq(log: Log, session: int, data: bytes) -> None:
+    result = outcome(log.send(session, 2, data))
+    assert isinstance(result, Refused)
+    assert result.code in ("invalid_request", "too_many_lines")
+    assert (result.seq, result.time_us, log.machine.seq) == (2, log.now_us, 2)
     assert log.send(session, 3, RECEIVE).kind == "result"
 
 
 OF_LATER_RELEASES = {
-    "an operation": [[[99, "A"]], ""],
-    "an operation's field": [[[2, "A", None, ["", "", "", None], "new"]], ""],
-    "the envelope's field": [[[2, "A"]], "", "new"],
-    "another envelope": [],
+    "new operation": [[[99, "A"]], ""],
+    "new operation field": [[[2, "A", None, ["", "", "", None], "new"]], ""],
+    "new command field": [[[2, "A"]], "", "new"],
+    "new command format": [],
 }
 
 
 @pytest.mark.parametrize("what", OF_LATER_RELEASES)
-def test_a_committed_command_of_a_later_release_stops_the_server(
+def test_committed_command_from_a_later_release_stops_the_server(
     log: Log, session: int, what: str
 ) -> None:
-    """Others carry it out. Passed over here, the stores would differ from then on."""
+    """Other servers apply the command, so skipping it would make this store diverge."""
     before = log.machine.position
     command = msgspec.msgpack.encode(OF_LATER_RELEASES[what])
     with pytest.raises(UpgradeNeeded) as caught:
         log.send(session, 2, command)
     assert str(caught.value) == (
-        f"entry {before.index + 1} holds a command that this release does not know: the cluster "
-        "runs a later one; upgrade this server"
+        f"entry {before.index + 1} contains a command from a later release; upgrade this server"
     )
     assert log.machine.position == before
     with pytest.raises(StorageError):
         log.send(session, 2, RECEIVE)
 
 
-def test_a_committed_batch_of_a_later_release_stops_the_server(log: Log) -> None:
-    with pytest.raises(UpgradeNeeded, match="entry 1 holds a command that this release"):
+def test_committed_batch_from_a_later_release_stops_the_server(log: Log) -> None:
+    with pytest.raises(UpgradeNeeded, match="entry 1 contains a command from a later release"):
         log.append_payload(msgspec.msgpack.encode([[250, 1]]), EntryKind.COMMANDS)
 
 
-def test_seq_counts_accepted_and_refused_commands_only(log: Log, session: int) -> None:
+def test_seq_counts_only_accepted_and_rejected_commands(log: Log, session: int) -> None:
     log.append_payload(b"", EntryKind.NOOP)
     log.append_payload(b"anything", EntryKind.VOTERS)
     log.append_payload(b"\xc1 not a batch", EntryKind.COMMANDS)
@@ -155,17 +152,17 @@ def test_seq_counts_accepted_and_refused_commands_only(log: Log, session: int) -
     log.send(12345, 1, RECEIVE)
     log.close(log.open(5))
     assert log.machine.seq == 1
-    refused = outcome(log.send(session, 3, calls.ship({"A": 1})))
+    rejected = outcome(log.send(session, 3, calls.ship({"A": 1})))
     accepted = outcome(log.send(session, 4, calls.receive({"A": 1}, idempotency_key="k")))
-    assert isinstance(refused, Refused)
+    assert isinstance(rejected, Refused)
     assert isinstance(accepted, Accepted)
-    assert (refused.seq, accepted.seq) == (2, 3)
+    assert (rejected.seq, accepted.seq) == (2, 3)
     log.send(session, 5, calls.receive({"A": 1}, idempotency_key="k"))
     assert log.machine.seq == 3
     assert log.machine.position == log.entries[-1].position
 
 
-def test_an_unknown_or_closed_session_is_expired(log: Log, session: int) -> None:
+def test_unknown_or_closed_session_is_reported_as_expired(log: Log, session: int) -> None:
     assert log.send(999, 1, RECEIVE).kind == "expired"
     first = log.send(session, 2, RECEIVE)
     closed = log.close(session)
@@ -179,7 +176,7 @@ def test_an_unknown_or_closed_session_is_expired(log: Log, session: int) -> None
     assert log.open(1) != session
 
 
-def test_expiry_follows_the_logs_time_even_of_an_entry_without_commands(log: Log) -> None:
+def test_sessions_expire_on_entries_without_commands(log: Log) -> None:
     session = log.open()
     log.now_us += DAY_US
     log.append_payload(b"", EntryKind.NOOP)
@@ -188,7 +185,7 @@ def test_expiry_follows_the_logs_time_even_of_an_entry_without_commands(log: Log
     assert log.machine.problems() == []
 
 
-def test_a_duplicate_whose_result_is_gone_is_told_apart(log: Log, session: int) -> None:
+def test_duplicate_without_a_stored_result_is_reported_as_dropped(log: Log, session: int) -> None:
     log.send(session, 2, RECEIVE)
     log.send(session, 3, RECEIVE, lowest=3)
     applied = log.send(session, 2, RECEIVE, lowest=3)
@@ -196,10 +193,10 @@ def test_a_duplicate_whose_result_is_gone_is_told_apart(log: Log, session: int) 
     assert on_hand(log) == 2
 
 
-# --- results that do not fit ------------------------------------------------------------------
+# --- oversized results ------------------------------------------------------------------------
 
 
-def test_an_answer_that_was_cut_short_is_told_whole_from_the_ledger() -> None:
+def test_trimmed_result_is_rebuilt_from_the_ledger() -> None:
     log = Log(limits=Limits(session_results_bytes=150))
     session = log.open()
     log.send(session, 1, calls.execute([calls.put_item(sku) for sku in "ABCDEF"]), lowest=1)
@@ -213,7 +210,7 @@ def test_an_answer_that_was_cut_short_is_told_whole_from_the_ledger() -> None:
     assert log.send(session, 3, RECEIVE).result == second.result
 
 
-def test_a_refusal_that_was_cut_short_keeps_seq_and_code() -> None:
+def test_trimmed_rejection_keeps_seq_and_code() -> None:
     log = Log(limits=Limits(session_results_bytes=500))
     session = log.open()
     log.send(session, 1, calls.put_item("A" * 100), lowest=2)
@@ -228,20 +225,20 @@ def test_a_refusal_that_was_cut_short_keeps_seq_and_code() -> None:
     assert getattr(caught.value, "seq", None) == 3
 
 
-def test_an_answer_too_large_to_send_is_cut_short_at_once() -> None:
+def test_result_too_large_to_send_is_trimmed_immediately() -> None:
     log = Log(limits=Limits(session_results_bytes=100))
     session = log.open()
-    answer = outcome(
+    result = outcome(
         log.send(session, 1, calls.execute([calls.put_item(f"{n:09}") for n in range(50)]))
     )
-    assert answer == Trimmed(1, log.now_us, "")
+    assert result == Trimmed(1, log.now_us, "")
     assert isinstance(decode_outcome(log.machine.result(session, 1) or b""), Trimmed)
 
 
 # --- the log ----------------------------------------------------------------------------------
 
 
-def test_entries_must_follow_one_another(log: Log) -> None:
+def test_entries_must_be_applied_in_order(log: Log) -> None:
     machine = StateMachine()
     first = make_entry(ORIGIN, log.machine.position.ballot, 1, EntryKind.NOOP, b"")
     second = make_entry(first.position, first.ballot, 1, EntryKind.NOOP, b"")
@@ -254,7 +251,7 @@ def test_entries_must_follow_one_another(log: Log) -> None:
     assert machine.position == second.position
 
 
-def test_when_the_log_learns_the_time_nothing_of_before_expires(log: Log) -> None:
+def test_starting_the_log_clock_expires_no_sessions_or_keys(log: Log) -> None:
     log.now_us, real_us = 0, log.now_us
     session = log.open()
     keyed = calls.receive({"A": 1}, idempotency_key="k")

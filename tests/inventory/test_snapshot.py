@@ -1,4 +1,4 @@
-"""Snapshots: made while commands go on, believed only when sound, installed whole or not at all."""
+"""Snapshots are made without blocking commands, verified on receipt and installed atomically."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ SKUS = [f"sku-{number:03}" for number in range(200)]
 KEYED = calls.receive({"sku-000": 7}, idempotency_key="k")
 
 
-def exchange_for(incoming: Path, store: Path, head: SnapshotHead) -> None:
-    """What a server does with a snapshot that it has received."""
+def verify_and_install(incoming: Path, store: Path, head: SnapshotHead) -> None:
+    """Verify and install a received snapshot, as a server does."""
     look_at_snapshot(incoming, head)
     install_snapshot(incoming, store)
 
 
 def shop(path: str = ":memory:") -> tuple[Log, int]:
-    """A log whose machine has stock, keys, a closed session and an open one, whose id is told."""
+    """Return a log with stock, keys and a closed session, and the id of an open session."""
     log = Log(StateMachine(path))
     log.set_voters()
     closed, session = log.open(1), log.open(2)
@@ -53,38 +53,38 @@ def snapshot_of(log: Log, directory: Path) -> Snapshot:
 
 
 def everything(snapshot: Snapshot) -> bytes:
-    """All of it, in the pieces of a transfer."""
-    pieces = []
+    """Read the whole snapshot in chunks, as a transfer does."""
+    chunks = []
     for offset in range(0, snapshot.size_bytes, 5_000):
-        pieces.append(snapshot.read(offset, 5_000))
+        chunks.append(snapshot.read(offset, 5_000))
     assert snapshot.read(snapshot.size_bytes, 5_000) == b""
-    return b"".join(pieces)
+    return b"".join(chunks)
 
 
 def replayed(log: Log, index: int) -> StateMachine:
-    """What the log says the state at `index` is."""
+    """Return a new machine that has applied the log up to `index`."""
     machine = StateMachine()
     log.replay(machine, index)
     return machine
 
 
 def install(directory: Path, data: bytes, head: SnapshotHead) -> StateMachine:
-    """As another server does, which keeps `directory`."""
+    """Install a snapshot in another server's `directory`, and open the store."""
     directory.mkdir(exist_ok=True)
     incoming = directory / "incoming.sqlite3"
     incoming.write_bytes(data)
     store = directory / "store.db"
-    exchange_for(incoming, store, head)
+    verify_and_install(incoming, store, head)
     assert sorted(path.name for path in directory.iterdir()) == ["store.db", "store.db.lock"]
     return StateMachine(str(store))
 
 
-# --- what it holds ------------------------------------------------------------------------------
+# --- contents -----------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("store", [":memory:", "file"])
 @pytest.mark.parametrize("receiver", [":memory:", "file"])
-def test_a_snapshot_is_the_whole_state_at_its_position(
+def test_snapshot_contains_the_whole_state_at_its_position(
     tmp_path: Path, store: str, receiver: str
 ) -> None:
     log, session = shop(str(tmp_path / "store.db") if store == "file" else store)
@@ -117,7 +117,7 @@ def test_a_snapshot_is_the_whole_state_at_its_position(
     log.machine.close()
 
 
-def test_a_retry_after_the_install_gets_its_recorded_answer(tmp_path: Path) -> None:
+def test_retry_after_snapshot_install_gets_the_recorded_result(tmp_path: Path) -> None:
     log, session = shop(str(tmp_path / "store.db"))
     recorded = [log.machine.result(session, number) for number in (1, 2, 3)]
     closed = log.machine.session_of_nonce(1)
@@ -140,10 +140,10 @@ def test_a_retry_after_the_install_gets_its_recorded_answer(tmp_path: Path) -> N
     log.machine.close()
 
 
-def test_a_store_in_memory_is_copied_where_sqlite_cannot_serialize(
+def test_in_memory_snapshot_works_without_sqlite_serialize(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It cannot on RHEL 8."""
+    """The SQLite build on RHEL 8 cannot serialize."""
     monkeypatch.setattr(inventory_snapshot, "_CAN_SERIALIZE", False)
     log, _ = shop()
     snapshot = snapshot_of(log, tmp_path)
@@ -151,7 +151,7 @@ def test_a_store_in_memory_is_copied_where_sqlite_cannot_serialize(
     assert machine.state_digest() == log.machine.state_digest()
 
 
-def test_commands_go_on_while_it_is_made(tmp_path: Path) -> None:
+def test_commands_continue_while_a_snapshot_is_written(tmp_path: Path) -> None:
     log, session = shop(str(tmp_path / "store.db"))
     made: list[Snapshot] = []
 
@@ -181,25 +181,25 @@ def test_commands_go_on_while_it_is_made(tmp_path: Path) -> None:
     log.machine.close()
 
 
-def test_what_is_committed_between_two_steps_is_not_in_it_and_does_not_hold_it_up(
+def test_snapshot_ignores_commits_between_copy_steps(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     log, session = shop(str(tmp_path / "store.db"))
     writer = log.machine.snapshot_writer(tmp_path / "snapshot.sqlite3")
-    index, rests = log.machine.position.index, 0
+    index, pauses = log.machine.position.index, 0
 
     def commit(*progress: int) -> None:
-        nonlocal rests
-        rests += 1
-        assert rests < 1_000, "it begins anew at every commit"
-        log.send(session, 3 + rests, calls.receive({"sku-003": 1}), lowest=rests)
+        nonlocal pauses
+        pauses += 1
+        assert pauses < 1_000, "the copy restarts after every commit"
+        log.send(session, 3 + pauses, calls.receive({"sku-003": 1}), lowest=pauses)
         log.machine.flush()
 
     monkeypatch.setattr(inventory_snapshot, "_STEP_PAGES", 1)
-    monkeypatch.setattr(inventory_snapshot, "_rest", commit)
+    monkeypatch.setattr(inventory_snapshot, "_pause", commit)
     snapshot = writer()
     assert snapshot.head.position.index == index
-    assert rests == snapshot.size_bytes // 4_096 > 10
+    assert pauses == snapshot.size_bytes // 4_096 > 10
     machine = install(tmp_path / "other", everything(snapshot), snapshot.head)
     log.replay(machine)
     assert machine.state_digest() == log.machine.state_digest()
@@ -207,7 +207,7 @@ def test_what_is_committed_between_two_steps_is_not_in_it_and_does_not_hold_it_u
     log.machine.close()
 
 
-def test_it_may_be_of_a_later_state_than_the_call(tmp_path: Path) -> None:
+def test_snapshot_may_include_commands_flushed_after_the_call(tmp_path: Path) -> None:
     log, session = shop(str(tmp_path / "store.db"))
     writer = log.machine.snapshot_writer(tmp_path / "snapshot.sqlite3")
     log.send(session, 4, calls.ship({"sku-002": 5}))
@@ -217,7 +217,7 @@ def test_it_may_be_of_a_later_state_than_the_call(tmp_path: Path) -> None:
     log.machine.close()
 
 
-def test_without_voters_there_is_none(tmp_path: Path) -> None:
+def test_snapshot_requires_known_voters(tmp_path: Path) -> None:
     for path in (":memory:", str(tmp_path / "store.db")):
         log = Log(StateMachine(path))
         log.open()
@@ -228,7 +228,7 @@ def test_without_voters_there_is_none(tmp_path: Path) -> None:
         log.machine.close()
 
 
-def test_its_file_appears_when_it_is_whole(tmp_path: Path) -> None:
+def test_snapshot_file_appears_only_when_complete(tmp_path: Path) -> None:
     log, _ = shop(str(tmp_path / "store.db"))
     (tmp_path / "snapshot.sqlite3.part").write_bytes(b"of a run that was stopped" * 999)
     snapshot = snapshot_of(log, tmp_path)
@@ -252,11 +252,11 @@ def test_its_file_appears_when_it_is_whole(tmp_path: Path) -> None:
         late()
 
 
-# --- what is not believed -----------------------------------------------------------------------
+# --- verification -------------------------------------------------------------------------------
 
 
 class Target:
-    """A server with a store of its own, which must stay what it is."""
+    """A receiving server whose existing store must stay unchanged."""
 
     def __init__(self, directory: Path) -> None:
         directory.mkdir()
@@ -268,10 +268,10 @@ class Target:
         log.machine.close()
         self._bytes = self.store.read_bytes()
 
-    def refuse(self, data: bytes, head: SnapshotHead, why: str = "snapshot") -> None:
+    def assert_rejected(self, data: bytes, head: SnapshotHead, why: str = "snapshot") -> None:
         self.incoming.write_bytes(data)
         with pytest.raises(StorageError, match=why):
-            exchange_for(self.incoming, self.store, head)
+            verify_and_install(self.incoming, self.store, head)
         assert self.incoming.exists()
         assert self.store.read_bytes() == self._bytes
         with pytest.raises(StorageError, match=why):
@@ -301,20 +301,20 @@ def flipped(data: bytes, offset: int) -> bytes:
 
 
 def restated(data: bytes, head: SnapshotHead) -> SnapshotHead:
-    """The head of what a sender with a damaged store sends: it fits the bytes."""
+    """Return a header that matches the bytes, as a sender with a damaged store would."""
     digest = blake2b(data, digest_size=16).digest()
     return msgspec.structs.replace(head, size_bytes=len(data), digest=digest)
 
 
-def test_what_was_damaged_on_its_way_is_refused(
+def test_snapshot_damaged_in_transit_is_rejected(
     target: Target, made: tuple[bytes, SnapshotHead]
 ) -> None:
     data, head = made
     for offset in range(0, len(data), len(data) // 40):
-        target.refuse(flipped(data, offset), head, "hash differs")
+        target.assert_rejected(flipped(data, offset), head, "hash does not match")
     for size in (0, 1, 100, 4_096, len(data) // 2, len(data) - 1):
-        target.refuse(data[:size], head, "bytes, not")
-    target.refuse(data + b"\0", head, "bytes, not")
+        target.assert_rejected(data[:size], head, "bytes, not")
+    target.assert_rejected(data + b"\0", head, "bytes, not")
     target.check()
 
 
@@ -331,11 +331,11 @@ def test_what_was_damaged_on_its_way_is_refused(
         {"size_bytes": 0},
     ],
 )
-def test_a_head_of_something_else_is_refused(
+def test_snapshot_with_a_mismatched_header_is_rejected(
     target: Target, made: tuple[bytes, SnapshotHead], change: dict[str, Any]
 ) -> None:
     data, head = made
-    target.refuse(data, msgspec.structs.replace(head, **change))
+    target.assert_rejected(data, msgspec.structs.replace(head, **change))
     target.check()
 
 
@@ -348,7 +348,7 @@ def test_a_head_of_something_else_is_refused(
         ("UPDATE items SET name = CAST(x'ff' AS TEXT)", "damaged|state digest"),
         ("UPDATE sessions SET body = x'c1'", "state digest"),
         ("DELETE FROM keys", "state digest"),
-        ("INSERT INTO ledger VALUES (99, 1, '', x'90')", "ledger has seq 99"),
+        ("INSERT INTO ledger VALUES (99, 1, '', x'90')", "ledger contains seq 99"),
         ("DELETE FROM state", "does not know the voters"),
         ("UPDATE state SET body = x'c1'", "damaged"),
         ("UPDATE state SET body = 'text'", "damaged"),
@@ -363,7 +363,7 @@ def test_a_head_of_something_else_is_refused(
         ),
     ],
 )
-def test_a_store_that_was_damaged_at_its_sender_is_refused(
+def test_snapshot_of_a_damaged_store_is_rejected(
     tmp_path: Path, target: Target, made: tuple[bytes, SnapshotHead], statement: str, why: str
 ) -> None:
     path = tmp_path / "damaged.sqlite3"
@@ -373,11 +373,11 @@ def test_a_store_that_was_damaged_at_its_sender_is_refused(
         database.execute(statement)
     database.close()
     data = path.read_bytes()
-    target.refuse(data, restated(data, made[1]), why)
+    target.assert_rejected(data, restated(data, made[1]), why)
     target.check()
 
 
-def test_a_count_of_keys_that_is_wrong_is_refused(
+def test_snapshot_with_a_wrong_key_count_is_rejected(
     tmp_path: Path, target: Target, made: tuple[bytes, SnapshotHead]
 ) -> None:
     path = tmp_path / "damaged.sqlite3"
@@ -390,64 +390,66 @@ def test_a_count_of_keys_that_is_wrong_is_refused(
         database.execute("UPDATE state SET body = ?", (msgspec.msgpack.encode(row),))
     database.close()
     data = path.read_bytes()
-    target.refuse(data, restated(data, made[1]), "there are 1 keys, the state says 2")
+    target.assert_rejected(data, restated(data, made[1]), "has 1 keys, but its state row says 2")
 
 
-def test_damage_at_the_sender_never_becomes_another_stock(
+def test_bit_flips_at_the_sender_never_change_the_stock(
     made: tuple[bytes, SnapshotHead],
 ) -> None:
     data, head = made
     whole = StateMachine.from_snapshot(data, head)
     expected = whole.digest().value
-    refused = 0
+    rejected = 0
     for offset in range(0, len(data), 499):
         damaged = flipped(data, offset)
         try:
             machine = StateMachine.from_snapshot(damaged, restated(damaged, head))
         except StorageError:
-            refused += 1
+            rejected += 1
         else:
             assert machine.digest().value == expected
-    assert refused > 20
+    assert rejected > 20
 
 
-def test_no_store_at_all_is_refused(target: Target, made: tuple[bytes, SnapshotHead]) -> None:
+def test_snapshot_that_is_not_a_database_is_rejected(
+    target: Target, made: tuple[bytes, SnapshotHead]
+) -> None:
     for data in (b"", b"SQLite format 3\0", b"This is no database. " * 500, bytes(8_192)):
-        target.refuse(data, restated(data, made[1]))
+        target.assert_rejected(data, restated(data, made[1]))
     target.incoming.unlink()
     with pytest.raises(StorageError, match="cannot be read"):
-        exchange_for(target.incoming, target.store, made[1])
+        verify_and_install(target.incoming, target.store, made[1])
     target.check()
 
 
 # --- installing ---------------------------------------------------------------------------------
 
 
-def test_a_store_in_use_is_not_exchanged(
+def test_snapshot_is_not_installed_over_a_store_in_use(
     tmp_path: Path, target: Target, made: tuple[bytes, SnapshotHead]
 ) -> None:
     target.incoming.write_bytes(made[0])
     machine = StateMachine(str(target.store))
     with pytest.raises(StorageError, match="in use"):
-        exchange_for(target.incoming, target.store, made[1])
+        verify_and_install(target.incoming, target.store, made[1])
     opened = machine._file
     assert opened is not None
-    with opened.in_use():  # a thread of the closed store is not done yet
+    with opened.in_use():  # A worker thread outlives the store.
         machine.close()
         with pytest.raises(StorageError, match="in use"):
-            exchange_for(target.incoming, target.store, made[1])
+            verify_and_install(target.incoming, target.store, made[1])
     target.check()
-    exchange_for(target.incoming, target.store, made[1])
+    verify_and_install(target.incoming, target.store, made[1])
     machine = StateMachine(str(target.store))
     assert machine.position == made[1].position
     machine.close()
 
 
 class Disk:
-    """What was done to a directory, and so what a crash may leave of it.
+    """Records changes to a directory, to enumerate the states that a crash can leave.
 
-    A change of names is on the disk for sure only behind the next sync of the directory; until
-    then each may be there or not, whatever came first.
+    A rename or unlink is durable only after the next directory sync. Until then, any subset of the
+    changes may survive, regardless of their order.
     """
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -471,7 +473,7 @@ class Disk:
         monkeypatch.setattr(file, "sync_directory", record_sync)
 
     def crashes(self) -> list[list[tuple[str, ...]]]:
-        """Every set of steps that may be all that is left after a crash."""
+        """Return every subset of the steps that could survive a crash."""
         found: list[list[tuple[str, ...]]] = [[]]
         safe: list[tuple[str, ...]] = []
         open_: list[tuple[str, ...]] = []
@@ -485,7 +487,7 @@ class Disk:
         return [left for number, left in enumerate(found) if left not in found[:number]]
 
 
-def test_a_crash_at_any_step_leaves_the_old_store_or_the_new_one(
+def test_crash_during_install_leaves_the_old_or_the_new_store(
     tmp_path: Path, made: tuple[bytes, SnapshotHead]
 ) -> None:
     log, session = shop(str(tmp_path / "old.db"))
@@ -494,7 +496,8 @@ def test_a_crash_at_any_step_leaves_the_old_store_or_the_new_one(
     log.machine.flush()
     before = tmp_path / "before"
     before.mkdir()
-    for beside in ("", "-wal", "-shm"):  # killed: its log was not copied into its file
+    # The old server was killed before it checkpointed its write-ahead log.
+    for beside in ("", "-wal", "-shm"):
         shutil.copy(tmp_path / f"old.db{beside}", before / f"store.db{beside}")
     (before / "incoming.sqlite3").write_bytes(made[0])
     old = log.machine.state_digest()
@@ -506,7 +509,7 @@ def test_a_crash_at_any_step_leaves_the_old_store_or_the_new_one(
     shutil.copytree(before, rehearsal)
     with pytest.MonkeyPatch.context() as monkeypatch:
         disk = Disk(monkeypatch)
-        exchange_for(rehearsal / "incoming.sqlite3", rehearsal / "store.db", made[1])
+        verify_and_install(rehearsal / "incoming.sqlite3", rehearsal / "store.db", made[1])
     crashes = disk.crashes()
     ends = []
     for number, left in enumerate(crashes):
@@ -524,14 +527,15 @@ def test_a_crash_at_any_step_leaves_the_old_store_or_the_new_one(
         machine.close()
         assert not (directory / "store.db-install").exists()
     assert ends == [old] + [new] * (len(crashes) - 1)
-    assert len(crashes) == 10  # nothing; the name; 7 of three files beside the old; the exchange
+    # No change (1), the first rename (1), subsets of three unlinks (7), and the final rename (1).
+    assert len(crashes) == 10
 
 
-@pytest.mark.parametrize("refused", range(1, 9))
-def test_an_exchange_that_the_disk_refuses_is_completed_by_the_next_opening(
+@pytest.mark.parametrize("failing_call", range(1, 9))
+def test_install_interrupted_by_a_disk_error_completes_on_open(
     target: Target,
     made: tuple[bytes, SnapshotHead],
-    refused: int,
+    failing_call: int,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     target.incoming.write_bytes(made[0])
@@ -541,7 +545,7 @@ def test_an_exchange_that_the_disk_refuses_is_completed_by_the_next_opening(
     def may_fail() -> None:
         nonlocal calls_made
         calls_made += 1
-        if calls_made == refused:
+        if calls_made == failing_call:
             raise OSError(5, "Input/output error")
 
     def failing_replace(source: Path, to: str | Path) -> None:
@@ -555,13 +559,13 @@ def test_an_exchange_that_the_disk_refuses_is_completed_by_the_next_opening(
     with monkeypatch.context() as patched:
         patched.setattr(os, "replace", failing_replace)
         patched.setattr(os, "fsync", failing_sync)
-        if refused <= 6:
+        if failing_call <= 6:
             with pytest.raises(StorageError, match="cannot be installed"):
-                exchange_for(target.incoming, target.store, made[1])
+                verify_and_install(target.incoming, target.store, made[1])
         else:
-            exchange_for(target.incoming, target.store, made[1])
+            verify_and_install(target.incoming, target.store, made[1])
     began = not target.incoming.exists()
-    assert began == (refused > 2)
+    assert began == (failing_call > 2)
     machine = StateMachine(str(target.store))
     if began:
         assert machine.position == made[1].position
@@ -571,14 +575,14 @@ def test_an_exchange_that_the_disk_refuses_is_completed_by_the_next_opening(
     machine.close()
 
 
-def test_a_blank_server_and_another_directory(
+def test_snapshot_installs_from_another_directory_into_an_empty_one(
     tmp_path: Path, made: tuple[bytes, SnapshotHead]
 ) -> None:
     (tmp_path / "in").mkdir()
     (tmp_path / "at").mkdir()
     incoming = tmp_path / "in" / "incoming.sqlite3"
     incoming.write_bytes(made[0])
-    exchange_for(incoming, tmp_path / "at" / "store.db", made[1])
+    verify_and_install(incoming, tmp_path / "at" / "store.db", made[1])
     machine = StateMachine(str(tmp_path / "at" / "store.db"))
     assert (machine.position, machine.problems()) == (made[1].position, [])
     assert not incoming.exists()

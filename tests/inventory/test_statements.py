@@ -1,4 +1,4 @@
-"""What stands in the store's SQL, which some Python or some SQLite would not take."""
+"""The store's SQL avoids features that some supported Python or SQLite versions lack."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _NEWER = re.compile(
     r"\b(sqlite_schema|RETURNING|STRICT|MATERIALIZED|DROP COLUMN|(FULL|RIGHT) JOIN|iif\(|"
     r"UPDATE \w+ SET [^;]* FROM|IS (NOT )?DISTINCT FROM|NULLS (FIRST|LAST)|unixepoch\()|->>"
 )
-"""Since 3.27 or later."""
+"""SQL features that require SQLite 3.27 or later."""
 
 
 @cache
 def texts() -> list[tuple[str, str]]:
-    """Every text in the source that may be SQL, and where it stands."""
+    """Return (source location, text) for every string literal, since any of them may be SQL."""
     package = Path(distinv.__file__).parent
     return [
         (f"{path.relative_to(package)}:{node.lineno}", node.value)
@@ -33,17 +33,19 @@ def texts() -> list[tuple[str, str]]:
     ]
 
 
-def test_no_placeholder_has_a_number() -> None:
-    """`?2` counts as a name. Of a name in a tuple Python 3.12.0 to 3.12.3 warns, for every value of
-    every row, which made a flush seven times as dear."""
-    assert [place for place, text in texts() if _NUMBERED.search(text)] == []
+def test_sql_has_no_numbered_placeholders() -> None:
+    """Python 3.12.0 to 3.12.3 treat `?2` as a named placeholder and warn if given a tuple.
+
+    The warning is issued for every value of every row, which makes a flush seven times slower.
+    """
+    assert [source for source, text in texts() if _NUMBERED.search(text)] == []
 
 
-def test_the_oldest_sqlite_knows_every_word() -> None:
-    assert [place for place, text in texts() if _NEWER.search(text)] == []
+def test_sql_is_supported_by_the_oldest_sqlite() -> None:
+    assert [source for source, text in texts() if _NEWER.search(text)] == []
 
 
-def test_an_older_sqlite_is_refused_by_its_version(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_too_old_sqlite_version_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("sqlite3.sqlite_version_info", (3, 25, 3))
     monkeypatch.setattr("sqlite3.sqlite_version", "3.25.3")
     with pytest.raises(StorageError, match=r"SQLite 3\.26 or later.*3\.25\.3"):

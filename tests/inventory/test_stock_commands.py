@@ -1,6 +1,6 @@
-"""Each stock command: what it does, what it refuses, and that a refusal does nothing.
+"""The effects and rejections of each stock command.
 
-`CheckedStore` asserts all invariants around every command.
+`CheckedStore` checks all invariants after every command, and that a rejection changes nothing.
 """
 
 from __future__ import annotations
@@ -46,10 +46,10 @@ def on_hand(store: CheckedStore, sku: str, location: str = "main") -> int:
     return store.level(sku, location).on_hand
 
 
-# --- what they do -----------------------------------------------------------------------------
+# --- effects ----------------------------------------------------------------------------------
 
 
-def test_a_receipt_tells_seq_time_levels_and_key(store: CheckedStore) -> None:
+def test_receipt_has_seq_time_levels_and_key(store: CheckedStore) -> None:
     store.put_item("A")
     receipt = store.receive({"A": 100})
     assert receipt.seq == 2
@@ -62,7 +62,7 @@ def test_a_receipt_tells_seq_time_levels_and_key(store: CheckedStore) -> None:
     assert not receipt.replayed
 
 
-def test_receive_adds_and_ship_takes(shop: CheckedStore) -> None:
+def test_receive_adds_stock_and_ship_removes_it(shop: CheckedStore) -> None:
     shop.receive({"A": 3, "C": 1})
     shop.ship({"A": 13})
     assert [on_hand(shop, sku) for sku in "ABC"] == [0, 5, 1]
@@ -109,18 +109,18 @@ def test_lines_of_one_level_are_summed_before_they_are_checked(shop: CheckedStor
     with pytest.raises(InsufficientStock) as caught:
         shop.ship([Line("B", 2), Line("B", 3)])
     assert caught.value.shortages == (Shortage("B", "main", 5, 4),)
-    # -20 by itself would fall short
+    # On its own, -20 would exceed the stock.
     shop.adjust([Line("B", -20), Line("B", 20)])
     assert on_hand(shop, "B") == 4
 
 
-def test_a_shipment_may_take_the_last_unit_and_no_more(shop: CheckedStore) -> None:
+def test_ship_can_take_the_last_unit_but_no_more(shop: CheckedStore) -> None:
     shop.ship({"B": 5})
     with pytest.raises(InsufficientStock):
         shop.ship({"B": 1})
 
 
-def test_a_discontinued_item_may_still_be_sold(shop: CheckedStore) -> None:
+def test_discontinued_item_can_be_sold_but_not_received(shop: CheckedStore) -> None:
     shop.put_item("A", discontinued=True)
     with pytest.raises(ItemDiscontinued):
         shop.receive({"B": 1, "A": 1})
@@ -129,7 +129,7 @@ def test_a_discontinued_item_may_still_be_sold(shop: CheckedStore) -> None:
     shop.receive({"A": 1})
 
 
-def test_a_place_that_is_not_sellable_ships_nothing_but_adjusts_and_transfers(
+def test_unsellable_location_allows_adjust_and_transfer_but_not_ship(
     shop: CheckedStore,
 ) -> None:
     shop.receive({"A": 5}, location="quarantine")
@@ -144,7 +144,7 @@ def test_a_place_that_is_not_sellable_ships_nothing_but_adjusts_and_transfers(
 # --- set_on_hand ------------------------------------------------------------------------------
 
 
-def test_set_on_hand_compares_the_version(shop: CheckedStore) -> None:
+def test_set_on_hand_checks_if_version(shop: CheckedStore) -> None:
     level = shop.level("A")
     shop.set_on_hand("A", 7, if_version=level.version)
     with pytest.raises(StaleVersion) as caught:
@@ -153,7 +153,7 @@ def test_set_on_hand_compares_the_version(shop: CheckedStore) -> None:
     assert on_hand(shop, "A") == 7
 
 
-def test_set_on_hand_compares_on_hand(shop: CheckedStore) -> None:
+def test_set_on_hand_checks_if_on_hand(shop: CheckedStore) -> None:
     shop.set_on_hand("A", 12, if_on_hand=10)
     with pytest.raises(StaleVersion) as caught:
         shop.set_on_hand("A", 8, if_on_hand=10)
@@ -162,13 +162,13 @@ def test_set_on_hand_compares_on_hand(shop: CheckedStore) -> None:
     assert current.on_hand == 12
 
 
-def test_set_on_hand_by_force_to_nothing_and_on_a_level_never_named(shop: CheckedStore) -> None:
+def test_set_on_hand_can_zero_a_level_or_create_one(shop: CheckedStore) -> None:
     shop.set_on_hand("A", 0, force=True)
     shop.set_on_hand("C", 3, location="back", if_version=0)
     assert (on_hand(shop, "A"), on_hand(shop, "C", "back")) == (0, 3)
 
 
-def test_setting_what_is_there_counts_as_a_change(shop: CheckedStore) -> None:
+def test_set_on_hand_to_the_same_value_counts_as_a_change(shop: CheckedStore) -> None:
     receipt = shop.set_on_hand("A", 10, if_on_hand=10)
     assert receipt.levels[0].version == receipt.seq
     assert [entry.delta for entry in shop.ledger(sku="A")] == [10, 0]
@@ -185,16 +185,16 @@ def test_set_on_hand_needs_exactly_one_condition(
         calls.set_on_hand("A", 1, **conditions)
 
 
-# --- refusals ---------------------------------------------------------------------------------
+# --- rejections -------------------------------------------------------------------------------
 
 
 @every_move
-def test_an_unknown_item_is_refused(shop: CheckedStore, move: Move) -> None:
+def test_unknown_item_is_rejected(shop: CheckedStore, move: Move) -> None:
     with pytest.raises(UnknownItem, match="NOPE"):
         move(shop, {"A": 1, "NOPE": 1})
 
 
-def test_a_sku_is_kept_as_given(shop: CheckedStore) -> None:
+def test_sku_is_not_normalized(shop: CheckedStore) -> None:
     with pytest.raises(UnknownItem):
         shop.ship({"a": 1})
     composed, decomposed = "caf\u00e9", "cafe\u0301"
@@ -204,7 +204,7 @@ def test_a_sku_is_kept_as_given(shop: CheckedStore) -> None:
     assert (on_hand(shop, composed), on_hand(shop, decomposed)) == (1, 0)
 
 
-def test_an_unknown_location_is_refused(shop: CheckedStore) -> None:
+def test_unknown_location_is_rejected(shop: CheckedStore) -> None:
     commands: list[Callable[[], Receipt]] = [
         lambda: shop.receive({"A": 1}, location="nowhere"),
         lambda: shop.ship({"A": 1}, location="nowhere"),
@@ -219,7 +219,7 @@ def test_an_unknown_location_is_refused(shop: CheckedStore) -> None:
         assert caught.value.seq == shop.seq
 
 
-def test_all_shortages_are_told(shop: CheckedStore) -> None:
+def test_insufficient_stock_lists_all_shortages(shop: CheckedStore) -> None:
     wanted = {"A": 11, "B": 5, "C": 1}
     expected = (Shortage("A", "main", 11, 10), Shortage("C", "main", 1, 0))
     commands: list[Callable[[], Receipt]] = [
@@ -234,13 +234,13 @@ def test_all_shortages_are_told(shop: CheckedStore) -> None:
         assert caught.value.shortages == expected
 
 
-def test_shortages_come_in_the_order_of_the_lines(shop: CheckedStore) -> None:
+def test_shortages_are_listed_in_line_order(shop: CheckedStore) -> None:
     with pytest.raises(InsufficientStock, match="and 1 more") as caught:
         shop.ship({"C": 1, "B": 6})
     assert [shortage.sku for shortage in caught.value.shortages] == ["C", "B"]
 
 
-def test_a_level_stays_within_63_bits() -> None:
+def test_level_cannot_exceed_level_max() -> None:
     limits = Limits(level_max=15)
     with CheckedStore(limits=limits) as store:
         store.put_item("A")
@@ -258,22 +258,22 @@ def test_a_level_stays_within_63_bits() -> None:
             assert caught.value.seq == store.seq
 
 
-def test_the_largest_level_is_kept_exactly() -> None:
+def test_largest_level_is_stored_exactly() -> None:
     log = Log(limits=Limits(quantity_max=2**63 - 1))
     session = log.open()
     log.send(session, 1, calls.put_item("A"))
     everything = encode_command(Command((Receive((LineRow("A", 2**63 - 1),), "main"),)))
     assert isinstance(outcome(log.send(session, 2, everything)), Accepted)
     log.machine.flush()
-    refused = outcome(log.send(session, 3, calls.receive({"A": 1})))
-    assert isinstance(refused, Refused)
-    assert refused.code == "invalid_quantity"
+    rejected = outcome(log.send(session, 3, calls.receive({"A": 1})))
+    assert isinstance(rejected, Refused)
+    assert rejected.code == "invalid_quantity"
     ask = asks.level("A")
     assert ask.value(log.machine.query(ask.encode())).available == 2**63 - 1
     assert log.machine.problems() == []
 
 
-def test_as_many_lines_as_allowed(store: CheckedStore) -> None:
+def test_commands_accept_the_maximum_number_of_lines(store: CheckedStore) -> None:
     skus = [f"{number:05}" for number in range(5_000)]
     store.execute([calls.put_item(sku) for sku in skus])
     store.receive(dict.fromkeys(skus, 2))
@@ -283,7 +283,7 @@ def test_as_many_lines_as_allowed(store: CheckedStore) -> None:
     assert all(level.on_hand == 1 for level in receipt.levels)
 
 
-def test_the_ledger_keeps_what_was_said(shop: CheckedStore) -> None:
+def test_ledger_records_the_command_metadata(shop: CheckedStore) -> None:
     occurred = datetime(2010, 12, 1, 8, 26, tzinfo=UTC)
     shop.ship(
         {"A": 6}, reason="sold", reference="536365", note="gift", occurred_at=occurred, timeout=1.0

@@ -1,4 +1,4 @@
-"""Stocktakes: the shop stays open, and what happens between counting and applying survives."""
+"""Stocktakes preserve the stock movements that happen between counting and applying."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from distinv.errors import (
 from distinv.model import CountLine, Line
 
 
-def test_sales_between_counting_and_applying_survive(shop: CheckedStore) -> None:
+def test_stocktake_preserves_sales_made_after_counting(shop: CheckedStore) -> None:
     count = shop.open_count(reference="2026-Q4")
     assert (count.id, count.location, count.state) == (1, "main", "open")
     shop.ship({"A": 2})
@@ -39,7 +39,7 @@ def test_sales_between_counting_and_applying_survive(shop: CheckedStore) -> None
     assert (line.kind, line.delta, line.reason) == ("apply_count", -1, "count")
 
 
-def test_counting_changes_nothing_by_itself(shop: CheckedStore) -> None:
+def test_discarded_stocktake_leaves_the_stock_unchanged(shop: CheckedStore) -> None:
     before = shop.digest().value
     count = shop.open_count()
     shop.record_count(count, {"A": 0})
@@ -48,7 +48,7 @@ def test_counting_changes_nothing_by_itself(shop: CheckedStore) -> None:
     assert shop.get_count(count).state == "discarded"
 
 
-def test_what_is_counted_again_replaces_what_was(shop: CheckedStore) -> None:
+def test_recount_replaces_the_earlier_line(shop: CheckedStore) -> None:
     count = shop.open_count()
     shop.record_count(count, {"B": 4, "A": 9})
     shop.ship({"A": 1})
@@ -56,7 +56,7 @@ def test_what_is_counted_again_replaces_what_was(shop: CheckedStore) -> None:
     assert shop.get_count(count).lines == (CountLine("A", 9, 9), CountLine("B", 4, 5))
 
 
-def test_each_location_is_counted_by_itself(shop: CheckedStore) -> None:
+def test_stocktake_covers_only_its_own_location(shop: CheckedStore) -> None:
     shop.transfer({"A": 4}, "main", "back")
     count = shop.open_count(location="back")
     assert shop.record_count(count, {"A": 5, "C": 1}) == (
@@ -71,10 +71,10 @@ def test_each_location_is_counted_by_itself(shop: CheckedStore) -> None:
         shop.open_count(location="attic")
 
 
-# --- less than is set aside -----------------------------------------------------------------------
+# --- counts below the reserved quantity -----------------------------------------------------------
 
 
-def test_what_is_firmly_promised_is_not_counted_away(shop: CheckedStore) -> None:
+def test_stocktake_cannot_go_below_the_committed_quantity(shop: CheckedStore) -> None:
     shop.commit(shop.reserve({"A": 6, "B": 1}))
     count = shop.open_count()
     shop.record_count(count, {"A": 5, "B": 1})
@@ -85,7 +85,7 @@ def test_what_is_firmly_promised_is_not_counted_away(shop: CheckedStore) -> None
         assert (shortage.sku, shortage.requested, shortage.available) == ("A", 5, 4)
 
 
-def test_holds_are_respected_or_the_newest_released(shop: CheckedStore) -> None:
+def test_stocktake_shortage_is_rejected_or_releases_newest_holds(shop: CheckedStore) -> None:
     for lines in ({"A": 3}, {"A": 3, "B": 2}, {"B": 1}, {"A": 3}):
         shop.reserve(lines)
     count = shop.open_count()
@@ -104,7 +104,7 @@ def test_holds_are_respected_or_the_newest_released(shop: CheckedStore) -> None:
     assert (level.on_hand, level.reserved, level.available) == (5, 3, 2)
 
 
-def test_one_that_cannot_be_applied_with_others_stays_open(shop: CheckedStore) -> None:
+def test_rejected_execute_leaves_its_stocktake_open(shop: CheckedStore) -> None:
     shop.reserve({"A": 10})
     count = shop.open_count()
     shop.record_count(count, {"A": 4})
@@ -114,10 +114,10 @@ def test_one_that_cannot_be_applied_with_others_stays_open(shop: CheckedStore) -
     assert shop.get_reservation(1).state == "held"
 
 
-# --- refusals and limits --------------------------------------------------------------------------
+# --- rejections and limits ------------------------------------------------------------------------
 
 
-def test_a_closed_one_is_closed(shop: CheckedStore) -> None:
+def test_closed_or_unknown_stocktake_rejects_commands(shop: CheckedStore) -> None:
     count = shop.open_count()
     shop.apply_count(count)
     for command in (
@@ -137,7 +137,7 @@ def test_a_closed_one_is_closed(shop: CheckedStore) -> None:
         shop.apply_count(count, on_shortage="clamp")  # type: ignore[arg-type]
 
 
-def test_there_are_limits() -> None:
+def test_stocktakes_are_limited_in_number_and_size() -> None:
     with CheckedStore(limits=Limits(counts_max=1, lines_per_command=2)) as store:
         for sku in "ABC":
             store.put_item(sku)

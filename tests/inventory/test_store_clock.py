@@ -1,4 +1,4 @@
-"""An `InventoryStore` whose clock is wrong for a while, or begins at nought."""
+"""An `InventoryStore` whose clock is temporarily wrong, or starts at zero."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ NOON_US = 1_800_000_000 * 1_000_000
 
 
 @define
-class Hands:
-    """A clock to turn."""
+class ManualClock:
+    """A clock that the test sets manually."""
 
     at_us: int = NOON_US
 
@@ -27,42 +27,42 @@ class Hands:
 
 
 @pytest.fixture
-def hands() -> Hands:
-    return Hands()
+def clock() -> ManualClock:
+    return ManualClock()
 
 
 @pytest.fixture
-def shop(hands: Hands) -> Iterator[InventoryStore]:
-    with InventoryStore(clock=hands) as store:
+def shop(clock: ManualClock) -> Iterator[InventoryStore]:
+    with InventoryStore(clock=clock) as store:
         store.put_item("mug")
         store.receive({"mug": 5})
         yield store
 
 
-def test_a_reservation_ends_though_the_clock_was_a_day_ahead(
-    shop: InventoryStore, hands: Hands
+def test_reservation_expires_on_time_after_the_clock_was_ahead(
+    shop: InventoryStore, clock: ManualClock
 ) -> None:
-    """It was held until the clock had come so far again."""
-    hands.at_us += DAY_US
+    """The reservation must not stay held until the clock catches up with its wrong value."""
+    clock.at_us += DAY_US
     shop.receive({"mug": 1})
-    hands.at_us -= DAY_US
+    clock.at_us -= DAY_US
     held = shop.reserve({"mug": 2}, ttl=600)
-    hands.at_us += 9 * MINUTE_US
+    clock.at_us += 9 * MINUTE_US
     assert shop.get_reservation(held).state == "held"
-    hands.at_us += 3 * MINUTE_US
+    clock.at_us += 3 * MINUTE_US
     assert shop.get_reservation(held).state == "expired"
 
 
-def test_a_clock_that_comes_back_from_1970_takes_no_time_along(
-    shop: InventoryStore, hands: Hands
+def test_clock_returning_from_1970_does_not_advance_store_time(
+    shop: InventoryStore, clock: ManualClock
 ) -> None:
-    hands.at_us = 0
+    clock.at_us = 0
     shop.receive({"mug": 1})
-    hands.at_us = NOON_US
+    clock.at_us = NOON_US
     assert shop.receive({"mug": 1}).at.timestamp() < (NOON_US + DAY_US) / 1e6
 
 
-def test_the_machines_clock_may_be_wrong_for_seconds(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_brief_system_clock_jump_is_ignored(monkeypatch: pytest.MonkeyPatch) -> None:
     with InventoryStore() as store:
         store.put_item("mug")
         store.receive({"mug": 5})
@@ -74,15 +74,15 @@ def test_the_machines_clock_may_be_wrong_for_seconds(monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.parametrize("begins_us", [0, 1])
-def test_a_clock_may_begin_at_nought(begins_us: int) -> None:
-    """What was reserved at 0 was held for as long again, and could be committed."""
-    hands = Hands(begins_us)
-    with InventoryStore(clock=hands) as store:
+def test_store_clock_can_start_at_zero(begins_us: int) -> None:
+    """A reservation made at time 0 must not get its TTL a second time when the clock advances."""
+    clock = ManualClock(begins_us)
+    with InventoryStore(clock=clock) as store:
         store.put_item("mug")
         store.receive({"mug": 5})
         held = store.reserve({"mug": 2}, ttl=600)
         late = store.reserve({"mug": 2}, ttl=601)
-        hands.at_us += 10 * MINUTE_US
+        clock.at_us += 10 * MINUTE_US
         assert store.get_reservation(held).state == "expired"
         assert store.get_reservation(late).state == "held"
         with pytest.raises(ReservationExpired):

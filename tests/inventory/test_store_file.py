@@ -1,4 +1,4 @@
-"""A store in a file: crashes, restarts, and files that are no stores."""
+"""File-backed stores: crashes, restarts, checkpoints and invalid files."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from distinv.inventory.database.schema import OLDEST_READ, SCHEMA_VERSION, TABLE
 
 
 def busy_log(machine: StateMachine, flush_every: int) -> Log:
-    """Commands of every sort, flushed now and then."""
+    """Apply a variety of commands, flushing after every `flush_every` of them."""
     log = Log(machine)
     session = log.open()
     sent: list[calls.Call[Any] | bytes] = [
@@ -52,10 +52,10 @@ def busy_log(machine: StateMachine, flush_every: int) -> Log:
 
 @pytest.mark.parametrize("ahead", [1, 2, 500])
 @pytest.mark.parametrize("flush_every", [1, 2, 3, 5, 7, 100])
-def test_what_was_not_flushed_is_lost_with_its_position_and_applied_again(
+def test_unflushed_entries_are_reapplied_after_a_crash(
     tmp_path: Path, flush_every: int, ahead: int
 ) -> None:
-    """So is what was written ahead of the flush."""
+    """Ledger rows written ahead of the flush are also rolled back and reapplied."""
     path = str(tmp_path / "store.db")
     log = busy_log(StateMachine(path, Limits(store_ahead_rows=ahead)), flush_every)
     before = log.machine.state_digest(), log.machine.digest(), log.machine.position
@@ -99,7 +99,7 @@ def test_close_flushes_and_may_be_called_twice(tmp_path: Path) -> None:
     reopened.close()
 
 
-def test_an_embedded_store_has_everything_it_answered(tmp_path: Path) -> None:
+def test_standalone_store_keeps_acknowledged_commands_after_a_crash(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     clock = Clock()
     store = InventoryStore(path, clock=clock)
@@ -116,7 +116,7 @@ def test_an_embedded_store_has_everything_it_answered(tmp_path: Path) -> None:
         assert store.machine.problems() == []
 
 
-def test_one_process_at_a_time_holds_the_file(tmp_path: Path) -> None:
+def test_store_file_can_be_opened_only_once_at_a_time(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     with InventoryStore(path), pytest.raises(StorageError, match="in use"):
         InventoryStore(path)
@@ -124,7 +124,7 @@ def test_one_process_at_a_time_holds_the_file(tmp_path: Path) -> None:
 
 
 def in_a_fork(check: Callable[[], None]) -> bool:
-    """Whether `check` raises nothing in a forked process."""
+    """Return whether `check` succeeds in a forked process."""
     process = os.fork()
     if not process:
         code = 1
@@ -136,8 +136,8 @@ def in_a_fork(check: Callable[[], None]) -> bool:
     return os.waitstatus_to_exitcode(os.waitpid(process, 0)[1]) == 0
 
 
-def test_a_forked_process_leaves_the_store_to_its_opener(tmp_path: Path) -> None:
-    """Both had sold the last one, each by a memory of its own."""
+def test_forked_process_cannot_use_its_parents_store(tmp_path: Path) -> None:
+    """Otherwise both processes could sell the last unit, each from its own cache."""
     path = tmp_path / "store.db"
     store = InventoryStore(path)
     store.put_item("A")
@@ -157,7 +157,7 @@ def test_a_forked_process_leaves_the_store_to_its_opener(tmp_path: Path) -> None
     store.close()
 
 
-def test_in_memory_each_process_has_its_own() -> None:
+def test_forked_process_gets_its_own_copy_of_an_in_memory_store() -> None:
     store = InventoryStore()
     store.put_item("A")
 
@@ -169,14 +169,14 @@ def test_in_memory_each_process_has_its_own() -> None:
 
 
 @pytest.mark.parametrize("name", [5, "x\ud800", "x" * 256])
-def test_a_name_that_the_ledger_cannot_keep_is_refused(tmp_path: Path, name: Any) -> None:
+def test_invalid_store_name_is_rejected(tmp_path: Path, name: Any) -> None:
     path = tmp_path / "store.db"
-    with pytest.raises(InvalidRequest, match="A name is text"):
+    with pytest.raises(InvalidRequest, match="name must be text"):
         InventoryStore(path, name=name)
     assert not path.exists()
 
 
-def test_files_that_cannot_be_used(tmp_path: Path) -> None:
+def test_unusable_store_files_raise_storage_error(tmp_path: Path) -> None:
     with pytest.raises(StorageError):
         InventoryStore(tmp_path / "missing" / "store.db")
     with pytest.raises(StorageError):
@@ -196,11 +196,13 @@ def test_files_that_cannot_be_used(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("version", "way"),
     [
-        (SCHEMA_VERSION + 1, "later release.*upgrade distinv here"),
+        (SCHEMA_VERSION + 1, "later release.*upgrade distinv on this machine"),
         (OLDEST_READ - 1, "older version.*open it with that version"),
     ],
 )
-def test_another_version_says_the_way_forward(tmp_path: Path, version: int, way: str) -> None:
+def test_unsupported_schema_version_error_explains_the_fix(
+    tmp_path: Path, version: int, way: str
+) -> None:
     path = tmp_path / "store.db"
     InventoryStore(path).close()
     database = sqlite3.connect(path)
@@ -211,7 +213,7 @@ def test_another_version_says_the_way_forward(tmp_path: Path, version: int, way:
             InventoryStore(path)
 
 
-def test_after_a_failure_nothing_goes_on(tmp_path: Path) -> None:
+def test_store_is_unusable_after_a_failure(tmp_path: Path) -> None:
     store = InventoryStore(tmp_path / "store.db")
     store.put_item("A")
     store.machine._database.execute("DROP TABLE ledger")
@@ -224,7 +226,7 @@ def test_after_a_failure_nothing_goes_on(tmp_path: Path) -> None:
     store.close()
 
 
-def test_a_digest_is_read_in_another_thread_while_the_store_goes_on(tmp_path: Path) -> None:
+def test_digest_reader_runs_in_a_thread_while_commands_continue(tmp_path: Path) -> None:
     log = busy_log(StateMachine(str(tmp_path / "store.db")), 100)
     expected = log.machine.digest()
     read = log.machine.digest_reader()
@@ -239,10 +241,10 @@ def test_a_digest_is_read_in_another_thread_while_the_store_goes_on(tmp_path: Pa
     log.machine.close()
 
 
-# --- the voters ---------------------------------------------------------------------------------
+# --- voters -------------------------------------------------------------------------------------
 
 
-def test_the_voters_in_force_are_kept_with_the_position(tmp_path: Path) -> None:
+def test_voters_are_stored_with_the_position(tmp_path: Path) -> None:
     path = str(tmp_path / "store.db")
     log = Log(StateMachine(path))
     assert log.machine.voters is None
@@ -269,7 +271,7 @@ def test_the_voters_in_force_are_kept_with_the_position(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     "payload", [b"", b"\xc1", b"anything", b"\x93\xa1\xff\x01\x90", b"\x91" * 9_999]
 )
-def test_voters_that_cannot_be_read_change_nothing(payload: bytes) -> None:
+def test_unreadable_voter_entry_is_ignored(payload: bytes) -> None:
     log = Log()
     log.set_voters()
     log.append_payload(payload, EntryKind.VOTERS)
@@ -278,7 +280,7 @@ def test_voters_that_cannot_be_read_change_nothing(payload: bytes) -> None:
 
 
 def make_older(path: Path) -> None:
-    """The file as version 1 wrote it: without the voters, and what came with version 3."""
+    """Downgrade the file to schema version 1, without voters or the tables of version 3."""
     database = sqlite3.connect(path)
     for table in ("expiries", "reservations", "counts", "thresholds", "reversals"):
         database.execute(f"DROP TABLE {table}")
@@ -290,7 +292,7 @@ def make_older(path: Path) -> None:
     database.close()
 
 
-def test_a_file_from_before_voters_were_kept_is_read_and_goes_on(tmp_path: Path) -> None:
+def test_schema_version_1_file_is_upgraded_and_learns_its_voters(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     log = Log(StateMachine(str(path)))
     log.set_voters()
@@ -321,7 +323,7 @@ def test_a_file_from_before_voters_were_kept_is_read_and_goes_on(tmp_path: Path)
     database.close()
 
 
-def test_a_damaged_state_is_an_error(tmp_path: Path) -> None:
+def test_damaged_state_row_raises_storage_error(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     log = busy_log(StateMachine(str(path)), 1)
     log.machine.close()
@@ -333,11 +335,11 @@ def test_a_damaged_state_is_an_error(tmp_path: Path) -> None:
         StateMachine(str(path))
 
 
-# --- what is durable ----------------------------------------------------------------------------
+# --- durability ---------------------------------------------------------------------------------
 
 
 def position_in_file(path: Path, copies: Path, *, log: bool = False) -> int:
-    """The index that the database file holds, with or without its log; it must be sound."""
+    """Check a copy of the file, with or without its write-ahead log, and return its index."""
     copy = copies / "copy.db"
     shutil.copy(path, copy)
     if log:
@@ -349,7 +351,7 @@ def position_in_file(path: Path, copies: Path, *, log: bool = False) -> int:
     return index
 
 
-def test_a_checkpoint_brings_everything_into_the_file(tmp_path: Path) -> None:
+def test_checkpoint_copies_everything_into_the_database_file(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     log = busy_log(StateMachine(str(path)), 5)
     assert position_in_file(path, tmp_path) == 0
@@ -360,9 +362,11 @@ def test_a_checkpoint_brings_everything_into_the_file(tmp_path: Path) -> None:
     log.machine.close()
 
 
-def test_checkpoints_beside_the_commits_keep_the_write_ahead_log_short(tmp_path: Path) -> None:
-    """The story: copied by the commit that was one too many it stopped the loop for a tenth of a
-    second; copied beside it, it never began anew, since a transaction was always open."""
+def test_concurrent_checkpoints_keep_the_write_ahead_log_short(tmp_path: Path) -> None:
+    """Checkpoints run in a thread, because an automatic one blocks the loop for 100 ms.
+
+    The log is then reset only if the machine does not always keep a transaction open.
+    """
     path = tmp_path / "store.db"
     log = Log(StateMachine(str(path), Limits(store_checkpoint_rows=100)))
     session = log.open()
@@ -376,28 +380,32 @@ def test_checkpoints_beside_the_commits_keep_the_write_ahead_log_short(tmp_path:
             due += 1
             checkpoint = log.machine.checkpointer()
             assert not log.machine.checkpoint_due
-            log.send(session, number, calls.receive({"A": 1}))  # a duplicate: applied meanwhile
+            # Apply a duplicate while the checkpoint is pending.
+            log.send(session, number, calls.receive({"A": 1}))
             assert checkpoint() == log.entries[-2].position
         longest = max(longest, Path(f"{path}-wal").stat().st_size)
     assert 10 < due < 60
-    assert longest < 1_000_000  # some 30 pages would do; without the checkpoints it is 7 MB
+    # About 30 pages are needed. Without checkpoints, the log grows to 7 MB.
+    assert longest < 1_000_000
     assert log.machine.problems() == []
     log.machine.close()
     assert not StateMachine().checkpoint_due
 
 
-def test_what_only_read_leaves_no_transaction_open(tmp_path: Path) -> None:
-    """Else the write-ahead log would not begin anew until the next flush."""
+def test_reads_leave_no_transaction_open(tmp_path: Path) -> None:
+    """An open transaction would prevent a reset of the write-ahead log until the next flush."""
     path = str(tmp_path / "store.db")
     log = busy_log(StateMachine(path), 5)
     log.machine.close()
-    log.machine = StateMachine(path)  # nothing of it is in memory
+    log.machine = StateMachine(path)  # Reopen with empty caches.
     for command in (calls.ship({"A": 1}), calls.ship({"C": 1}), calls.put_item("A", name="new")):
         log.send(log.open(), 1, command)
         assert not log.machine._database.in_transaction
     log.machine.query(asks.get_item("C").encode())
     assert not log.machine._database.in_transaction
-    assert log.machine.problems() == [], "what was read and is written counts once in the digest"
+    assert log.machine.problems() == [], (
+        "a row that was loaded and rewritten counts once in the digest"
+    )
     log.machine.close()
 
 
@@ -414,10 +422,10 @@ def test_what_only_read_leaves_no_transaction_open(tmp_path: Path) -> None:
         calls.receive({"A": 1}, idempotency_key="k"),
     ],
 )
-def test_what_changes_is_written_when_its_ledger_row_was_written_ahead(
+def test_flush_writes_changes_whose_ledger_row_was_written_ahead(
     call: calls.Call[object],
 ) -> None:
-    """The story: a stocktake was lost, since nothing but its row in the ledger told of it."""
+    """A change such as a new stocktake must be flushed even if no ledger row is pending."""
     log = Log(StateMachine(limits=Limits(store_ahead_rows=1)))
     session = log.open()
     log.send(session, 1, calls.put_item("A"))
@@ -428,8 +436,8 @@ def test_what_changes_is_written_when_its_ledger_row_was_written_ahead(
     assert log.machine.problems() == []
 
 
-def test_nothing_is_written_ahead_while_the_log_of_the_store_is_copied(tmp_path: Path) -> None:
-    """The story: a transaction was open when the copy was done, so the log never began anew."""
+def test_no_rows_are_written_ahead_during_a_checkpoint(tmp_path: Path) -> None:
+    """If a transaction is open when the checkpoint ends, the write-ahead log is never reset."""
     path = tmp_path / "store.db"
     log = Log(StateMachine(str(path), Limits(store_ahead_rows=1)))
     session, number, sizes = log.open(), 0, []
@@ -448,10 +456,8 @@ def test_nothing_is_written_ahead_while_the_log_of_the_store_is_copied(tmp_path:
 
 
 @pytest.mark.parametrize("ahead", [1, 3, 500])
-def test_a_flush_is_due_after_so_many_rows_not_after_so_many_commands(
-    tmp_path: Path, ahead: int
-) -> None:
-    """What is sold often is one row; each command has one in the ledger, and one for its key."""
+def test_flush_due_counts_rows_rather_than_commands(tmp_path: Path, ahead: int) -> None:
+    """A level counts once however often it changes. Each command and each key adds a row."""
     limits = Limits(store_flush_rows=20, store_ahead_rows=ahead)
     log = Log(StateMachine(str(tmp_path / "store.db"), limits))
     session = log.open()
@@ -468,8 +474,8 @@ def test_a_flush_is_due_after_so_many_rows_not_after_so_many_commands(
     log.machine.close()
 
 
-def test_items_and_reservations_are_rows_too(tmp_path: Path) -> None:
-    """The story: each command counted as one, so thousands of items waited for one flush."""
+def test_flush_due_counts_items_and_reservations(tmp_path: Path) -> None:
+    """If each command counted as one row, thousands of items could pile up for a single flush."""
     log = Log(StateMachine(str(tmp_path / "store.db"), Limits(store_flush_rows=20)))
     session = log.open()
     log.send(session, 1, calls.execute([calls.put_item(f"S{each}") for each in range(25)]))
@@ -484,8 +490,8 @@ def test_items_and_reservations_are_rows_too(tmp_path: Path) -> None:
     log.machine.close()
 
 
-def test_keys_are_forgotten_together_with_their_place_in_the_log(tmp_path: Path) -> None:
-    """What forgets them is in the transaction of its entry: a crash before the flush undoes it."""
+def test_key_expiry_is_committed_together_with_the_log_position(tmp_path: Path) -> None:
+    """Keys expire in their entry's transaction, so a crash before the flush restores them."""
     path = str(tmp_path / "store.db")
     limits = Limits(keys_kept_us=1_000_000)
     log = Log(StateMachine(path, limits))
@@ -506,7 +512,7 @@ def test_keys_are_forgotten_together_with_their_place_in_the_log(tmp_path: Path)
     reopened.close()
 
 
-def test_commands_behind_the_call_are_not_in_its_answer(tmp_path: Path) -> None:
+def test_checkpoint_position_excludes_later_commands(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     log = busy_log(StateMachine(str(path)), 5)
     checkpoint, position = log.machine.checkpointer(), log.machine.position
@@ -515,12 +521,12 @@ def test_commands_behind_the_call_are_not_in_its_answer(tmp_path: Path) -> None:
     second = later()
     log.open(3)
     assert second() == log.entries[-2].position
-    assert checkpoint() == log.entries[-2].position  # known by now; it never falls
+    assert checkpoint() == log.entries[-2].position  # The durable position never decreases.
     assert position.index < position_in_file(path, tmp_path) < log.machine.position.index
     log.machine.close()
 
 
-def test_while_somebody_reads_an_older_state_the_answer_is_older(tmp_path: Path) -> None:
+def test_checkpoint_reports_an_older_position_while_a_reader_lags(tmp_path: Path) -> None:
     path = tmp_path / "store.db"
     log = busy_log(StateMachine(str(path)), 5)
     first = log.machine.checkpointer()()
@@ -539,18 +545,18 @@ def test_while_somebody_reads_an_older_state_the_answer_is_older(tmp_path: Path)
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_the_answer_is_never_ahead_of_the_file(tmp_path: Path, seed: int) -> None:
+def test_checkpoint_position_is_never_ahead_of_the_file(tmp_path: Path, seed: int) -> None:
     path = tmp_path / "store.db"
-    chance = Random(seed)
+    random = Random(seed)
     log = Log(StateMachine(str(path)))
     session = log.open()
     log.send(session, 1, calls.put_item("A"))
     readers: list[sqlite3.Connection] = []
     waiting: list[Callable[[], Position]] = []
-    answers = [0, 0]
+    indexes = [0, 0]
     for number in range(2, 80):
         log.send(session, number, calls.receive({"A": number}), lowest=number)
-        step = chance.randrange(6)
+        step = random.randrange(6)
         if step == 0:
             waiting.append(log.machine.checkpointer())
         elif step == 1:
@@ -560,27 +566,26 @@ def test_the_answer_is_never_ahead_of_the_file(tmp_path: Path, seed: int) -> Non
             readers[-1].execute("BEGIN")
             readers[-1].execute("SELECT * FROM state").fetchall()
         elif step == 3 and readers:
-            readers.pop(chance.randrange(len(readers))).close()
+            readers.pop(random.randrange(len(readers))).close()
         elif step == 4 and waiting:
-            answers.append(waiting.pop(chance.randrange(len(waiting)))().index)
-            assert answers[-1] >= answers[-2]
-            assert position_in_file(path, tmp_path, log=True) >= answers[-1]
-            if answers[-1] > answers[-2]:  # one that stopped half-way needs its log
-                assert position_in_file(path, tmp_path) >= answers[-1]
-    assert answers[-1] > 0
+            indexes.append(waiting.pop(random.randrange(len(waiting)))().index)
+            assert indexes[-1] >= indexes[-2]
+            assert position_in_file(path, tmp_path, log=True) >= indexes[-1]
+            # After a partial checkpoint, the file is valid only together with its log.
+            if indexes[-1] > indexes[-2]:
+                assert position_in_file(path, tmp_path) >= indexes[-1]
+    assert indexes[-1] > 0
     for reader in readers:
         reader.close()
     log.machine.close()
 
 
-def test_in_memory_everything_applied_counts() -> None:
+def test_in_memory_checkpoint_returns_the_applied_position() -> None:
     log = busy_log(StateMachine(), 5)
     assert log.machine.checkpointer()() == log.machine.position
 
 
-def test_a_failed_sync_is_not_made_good_by_a_second(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_failed_sync_is_permanent(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     log = busy_log(StateMachine(str(tmp_path / "store.db")), 5)
     one, two = log.machine.checkpointer(), log.machine.checkpointer()
 
@@ -591,17 +596,18 @@ def test_a_failed_sync_is_not_made_good_by_a_second(
         patched.setattr("distinv.inventory.database.file.os.fsync", fail)
         with pytest.raises(StorageError, match="cannot be synced"):
             one()
-    with pytest.raises(StorageError, match="could not be synced before"):
+    with pytest.raises(StorageError, match="earlier sync failure"):
         two()
     with pytest.raises(StorageError, match="cannot be synced"):
-        log.open(2)  # the first to notice in a server may be another task: it has to say why
+        # Another task may notice the failure first, so it must also get the original cause.
+        log.open(2)
     log.machine.close()
 
 
-def test_what_fails_first_is_told_ever_after(
+def test_first_failure_is_raised_by_all_later_calls(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A checkpoint failed in its thread while the loop was about to fail because of it."""
+    """A checkpoint fails in its thread just before the same cause makes a flush fail."""
     log = busy_log(StateMachine(str(tmp_path / "store.db")), 5)
     checkpoint = log.machine.checkpointer()
 
@@ -620,13 +626,13 @@ def test_what_fails_first_is_told_ever_after(
         with pytest.raises(StorageError, match="disk I/O error"):
             log.machine.flush()
     for _ in range(3):
-        with pytest.raises(StorageError, match="No space left") as refusal:
+        with pytest.raises(StorageError, match="No space left") as failure:
             log.machine.flush()
-        assert len(refusal.traceback) < 6, "it does not grow with each call"
+        assert len(failure.traceback) < 6, "the traceback must not grow with each call"
     log.machine.close()
 
 
-def test_threads_find_a_closed_store_closed(tmp_path: Path) -> None:
+def test_worker_functions_raise_after_the_store_is_closed(tmp_path: Path) -> None:
     log = busy_log(StateMachine(str(tmp_path / "store.db")), 5)
     checkpoint, digest = log.machine.checkpointer(), log.machine.digest_reader()
     log.machine.close()
@@ -635,7 +641,7 @@ def test_threads_find_a_closed_store_closed(tmp_path: Path) -> None:
             call()
 
 
-def test_the_file_is_given_back_when_the_last_thread_is_done(tmp_path: Path) -> None:
+def test_file_lock_is_released_when_the_last_thread_finishes(tmp_path: Path) -> None:
     path = str(tmp_path / "store.db")
     log = busy_log(StateMachine(path), 5)
     file = log.machine._file
@@ -647,7 +653,7 @@ def test_the_file_is_given_back_when_the_last_thread_is_done(tmp_path: Path) -> 
     StateMachine(path).close()
 
 
-def test_threads_take_turns() -> None:
+def test_store_serializes_calls_from_several_threads() -> None:
     with InventoryStore() as store:
         store.put_item("A")
         threads = [

@@ -1,4 +1,4 @@
-"""Thresholds: who asked for it is told once when an item runs low, out, or is there again."""
+"""An item with a reorder point is signalled once when it runs low, runs out or is restocked."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from distinv.wire.batch import Agreement
 SIGNALS = ("low_stock", "out_of_stock", "back_in_stock")
 
 
-def told(store: CheckedStore, after: int) -> list[tuple[int, str, int]]:
-    """Seq, signal and what was available, since `after`."""
+def signals(store: CheckedStore, after: int) -> list[tuple[int, str, int]]:
+    """Return (seq, kind, available) for each signal after the seq `after`."""
     changes = takewhile(
         lambda change: isinstance(change, Change), store.watch(after=after, kinds=SIGNALS)
     )
@@ -29,7 +29,7 @@ def told(store: CheckedStore, after: int) -> list[tuple[int, str, int]]:
     ]
 
 
-def test_each_crossing_is_told_once(shop: CheckedStore) -> None:
+def test_each_threshold_crossing_is_signalled_once(shop: CheckedStore) -> None:
     start = shop.set_thresholds("A", reorder_point=4).seq
     shop.ship({"A": 5})
     low = shop.ship({"A": 1}).seq
@@ -38,7 +38,7 @@ def test_each_crossing_is_told_once(shop: CheckedStore) -> None:
     back = shop.receive({"A": 1}).seq
     shop.receive({"A": 9})
     again = shop.ship({"A": 10}).seq
-    assert told(shop, start) == [
+    assert signals(shop, start) == [
         (low, "low_stock", 4),
         (out, "out_of_stock", 0),
         (back, "back_in_stock", 1),
@@ -47,56 +47,56 @@ def test_each_crossing_is_told_once(shop: CheckedStore) -> None:
     ]
 
 
-def test_what_is_low_already_is_told_at_once(shop: CheckedStore) -> None:
-    assert told(shop, shop.set_thresholds("A", reorder_point=9).seq - 1) == []
+def test_already_low_item_is_signalled_immediately(shop: CheckedStore) -> None:
+    assert signals(shop, shop.set_thresholds("A", reorder_point=9).seq - 1) == []
     raised = shop.set_thresholds("A", reorder_point=10).seq
-    assert told(shop, raised - 1) == [(raised, "low_stock", 10)]
+    assert signals(shop, raised - 1) == [(raised, "low_stock", 10)]
     empty = shop.set_thresholds("C", reorder_point=0).seq
-    assert told(shop, empty - 1) == [(empty, "low_stock", 0), (empty, "out_of_stock", 0)]
+    assert signals(shop, empty - 1) == [(empty, "low_stock", 0), (empty, "out_of_stock", 0)]
     changed = shop.set_thresholds("A", reorder_point=20).seq
-    assert told(shop, changed - 1) == [], "it was low before"
+    assert signals(shop, changed - 1) == [], "the item was already low"
 
 
-def test_units_set_aside_are_not_there_and_come_back(shop: CheckedStore) -> None:
+def test_reserve_and_expiry_raise_stock_signals(shop: CheckedStore) -> None:
     shop.set_thresholds("A", reorder_point=0)
     held = shop.reserve({"A": 10}, ttl=1)
     shop.now.now_us += 1_000_000
     shop.put_location("elsewhere")
-    assert told(shop, held.version - 1) == [
+    assert signals(shop, held.version - 1) == [
         (held.version, "low_stock", 0),
         (held.version, "out_of_stock", 0),
         (held.version, "back_in_stock", 10),
     ]
 
 
-def test_all_sellable_locations_count_together(shop: CheckedStore) -> None:
+def test_threshold_applies_to_the_sum_of_sellable_locations(shop: CheckedStore) -> None:
     start = shop.set_thresholds("A", reorder_point=3).seq
     shop.transfer({"A": 8}, "main", "back")
-    assert told(shop, start) == []
+    assert signals(shop, start) == []
     low = shop.transfer({"A": 7}, "back", "quarantine").seq
-    assert told(shop, start) == [(low, "low_stock", 3)]
+    assert signals(shop, start) == [(low, "low_stock", 3)]
     assert shop.list_low_stock().items == (LowStock("A", 3, 3),)
     shop.put_location("back", sellable=False)
     assert shop.list_low_stock().items == (LowStock("A", 2, 3),)
     out = shop.ship({"A": 2}).seq
-    assert told(shop, low) == [(out, "out_of_stock", 0)]
+    assert signals(shop, low) == [(out, "out_of_stock", 0)]
 
 
-def test_a_refused_command_tells_nothing(shop: CheckedStore) -> None:
+def test_rejected_command_raises_no_signal(shop: CheckedStore) -> None:
     start = shop.set_thresholds("A", reorder_point=3).seq
     with pytest.raises(InsufficientStock):
         shop.execute([calls.ship({"A": 9}), calls.ship({"C": 1})])
     shop.ship({"A": 1})
-    assert told(shop, start) == []
+    assert signals(shop, start) == []
     shop.ship({"A": 6})
-    assert len(told(shop, start)) == 1
+    assert len(signals(shop, start)) == 1
 
 
-def test_they_end_with_none_and_with_the_item(shop: CheckedStore) -> None:
+def test_threshold_is_removed_by_none_or_with_its_item(shop: CheckedStore) -> None:
     start = shop.set_thresholds("A", reorder_point=20).seq
     shop.set_thresholds("A", reorder_point=None)
     shop.ship({"A": 10})
-    assert told(shop, start) == []
+    assert signals(shop, start) == []
     shop.set_thresholds("A", reorder_point=1)
     shop.delete_item("A")
     shop.put_item("A")
@@ -107,7 +107,7 @@ def test_they_end_with_none_and_with_the_item(shop: CheckedStore) -> None:
         shop.set_thresholds("A", reorder_point=-1)
 
 
-def test_the_list_has_pages(store: CheckedStore) -> None:
+def test_list_low_stock_is_paged(store: CheckedStore) -> None:
     for sku in ("A1", "A2", "A3", "B1"):
         store.put_item(sku)
         store.set_thresholds(sku, reorder_point=5)
@@ -121,7 +121,7 @@ MANY = 2_100
 
 
 def crossed_by_a_location(log: Log, session: int) -> None:
-    """More items than fit into one row of the ledger run out at once, and some were out before."""
+    """Close a location, so that more items run out than one ledger row can signal."""
     skus = [f"S{number:04}" for number in range(MANY)]
     log.send(session, 1, calls.execute([calls.put_item(sku) for sku in skus]))
     log.send(session, 2, calls.put_location("back", sellable=False))
@@ -141,26 +141,28 @@ def low_stock(machine: StateMachine) -> int:
             return count
 
 
-@pytest.mark.parametrize("agreed", ["before", "behind"])
-def test_every_item_that_a_location_makes_low_is_listed(agreed: str) -> None:
-    """The story: of 1,500 items that ran out with their location, the list had 1,000. Servers of
-    earlier releases go on so, and their ledger must be the same, until all have been upgraded."""
+@pytest.mark.parametrize("agreed", ["before", "after"])
+def test_all_items_made_low_by_closing_a_location_are_listed(agreed: str) -> None:
+    """Protocol 1 signals only the first 1,000 items, and protocol 2 signals all of them.
+
+    Until every server is upgraded, the ledger must match that of the earlier releases.
+    """
     log = Log()
     session = log.open()
     if agreed == "before":
         log.append(Agreement(2))
     crossed_by_a_location(log, session)
-    if agreed == "behind":
+    if agreed == "after":
         assert low_stock(log.machine) == 1_000
         log.append(Agreement(2))
     assert low_stock(log.machine) == MANY
-    told = [
+    signals = [
         row
-        for line in log.machine._tables.ledger.behind((log.machine.seq - 1, 0))
+        for line in log.machine._tables.ledger.rows_after((log.machine.seq - 1, 0))
         for row in decode_effects(line[0], line[4])
         if row.kind == Kind.OUT_OF_STOCK
     ]
-    assert len(told) == MANY
+    assert len(signals) == MANY
     assert log.machine.problems() == []
     log.send(session, 6, calls.put_location("main", sellable=True))
     assert low_stock(log.machine) == 0

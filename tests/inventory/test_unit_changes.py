@@ -1,4 +1,4 @@
-"""No quantity changes its meaning when its item gets another unit or scale."""
+"""Changing an item's unit or scale never changes the meaning of a stored quantity."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def each_of(changes: dict[str, Changes]) -> Callable[..., Any]:
 
 @pytest.fixture
 def mill() -> Iterator[CheckedStore]:
-    """Flour in whole kilograms, sold out at seq 3."""
+    """A store with flour in whole kilograms, which sold out at seq 3."""
     with CheckedStore() as store:
         store.put_item("FLOUR", unit="kg")
         store.receive({"FLOUR": 5})
@@ -57,7 +57,7 @@ def reorder_point(store: CheckedStore) -> int | None:
     ("before", "point", "after", "expected"),
     [(0, 20, 3, 20_000), (3, 20_500, 0, 20), (0, 2**62, 12, 2**63 - 1)],
 )
-def test_a_new_scale_converts_the_reorder_point(
+def test_new_scale_converts_the_reorder_point(
     mill: CheckedStore, before: int, point: int, after: int, expected: int
 ) -> None:
     mill.put_item("FLOUR", scale=before)
@@ -71,9 +71,9 @@ def test_a_new_scale_converts_the_reorder_point(
     assert copy.reorder_points == {"FLOUR": expected}
 
 
-def test_a_new_unit_is_rejected_while_there_is_a_reorder_point(mill: CheckedStore) -> None:
+def test_new_unit_is_rejected_while_there_is_a_reorder_point(mill: CheckedStore) -> None:
     mill.set_thresholds("FLOUR", reorder_point=20)
-    with pytest.raises(Rejected, match="reorder point of 'FLOUR' is in 'kg'"):
+    with pytest.raises(Rejected, match="reorder point of 'FLOUR' is measured in 'kg'"):
         mill.put_item("FLOUR", unit="g")
     mill.execute(
         [
@@ -85,7 +85,7 @@ def test_a_new_unit_is_rejected_while_there_is_a_reorder_point(mill: CheckedStor
     assert mill.list_low_stock().items == (LowStock("FLOUR", 0, 20_000),)
 
 
-def test_a_rejected_command_leaves_no_trace_of_its_new_scale(mill: CheckedStore) -> None:
+def test_rejected_command_rolls_back_its_scale_change(mill: CheckedStore) -> None:
     mill.set_thresholds("FLOUR", reorder_point=20)
     there_and_back = [calls.put_item("FLOUR", scale=scale) for scale in (3, 1)]
     with pytest.raises(UnknownItem):
@@ -96,7 +96,7 @@ def test_a_rejected_command_leaves_no_trace_of_its_new_scale(mill: CheckedStore)
 
 
 @each_of(CHANGES)
-def test_a_reservation_blocks_the_change(mill: CheckedStore, changes: Changes) -> None:
+def test_reservation_blocks_a_unit_change(mill: CheckedStore, changes: Changes) -> None:
     mill.receive({"FLOUR": 1})
     mill.reserve({"FLOUR": 1})
     with pytest.raises(ItemNotEmpty):
@@ -104,7 +104,7 @@ def test_a_reservation_blocks_the_change(mill: CheckedStore, changes: Changes) -
 
 
 @each_of(CHANGES)
-def test_a_stocktake_line_must_be_counted_again(mill: CheckedStore, changes: Changes) -> None:
+def test_unit_change_requires_a_recount(mill: CheckedStore, changes: Changes) -> None:
     count = mill.open_count()
     mill.record_count(count, {"FLOUR": 7})
     mill.execute(changes)
@@ -115,7 +115,7 @@ def test_a_stocktake_line_must_be_counted_again(mill: CheckedStore, changes: Cha
 
 
 @each_of(CHANGES)
-def test_reverse_is_rejected_across_the_change(mill: CheckedStore, changes: Changes) -> None:
+def test_reverse_is_rejected_across_a_unit_change(mill: CheckedStore, changes: Changes) -> None:
     with pytest.raises(StaleVersion, match="has changed since seq 3"):
         mill.execute([*changes, calls.reverse(3)])
     later = mill.execute([*changes, calls.receive({"FLOUR": 9})])
@@ -132,7 +132,9 @@ def test_reverse_is_rejected_if_the_command_itself_changed_the_scale(mill: Check
 
 
 @each_of(HARMLESS)
-def test_other_changes_block_nothing(mill: CheckedStore, changes: Changes) -> None:
+def test_other_item_changes_allow_reverse_and_apply_count(
+    mill: CheckedStore, changes: Changes
+) -> None:
     count = mill.open_count()
     mill.record_count(count, {"FLOUR": 7})
     mill.execute(changes)
@@ -140,7 +142,7 @@ def test_other_changes_block_nothing(mill: CheckedStore, changes: Changes) -> No
     assert mill.apply_count(count).levels[0].on_hand == 12
 
 
-def test_the_old_rules_hold_until_protocol_3_and_both_histories_verify() -> None:
+def test_unit_rules_start_with_protocol_3() -> None:
     log = Log()
     log.append(Agreement(2))
     session, numbers = log.open(), iter(range(1, 100))
@@ -180,4 +182,6 @@ def test_verify_finds_a_gap_in_the_index_of_changed_units(tmp_path: Path) -> Non
     with closing(sqlite3.connect(path)) as database, database:
         database.execute("DELETE FROM ledger_references WHERE seq = 3")
     with CheckedStore(path) as store:
-        assert store.machine.problems() == ["the index of changed units does not match seq 3"]
+        assert store.machine.problems() == [
+            "the index of unit changes does not match the ledger at seq 3"
+        ]

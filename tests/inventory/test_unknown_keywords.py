@@ -1,4 +1,4 @@
-"""No method ignores a keyword that it does not know."""
+"""No method silently ignores an unknown keyword argument."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ARGUMENTS = {
     "destination": "back",
     "key": "order-1",
 }
-"""Valid values for required parameters; for all others 1 will do."""
+"""Valid values for required parameters. All other required parameters get the value 1."""
 
 
 def methods_of(owner: Any) -> dict[str, Callable[..., Any]]:
@@ -44,7 +44,7 @@ OWNERS: dict[str, Callable[[], Any]] = {
     "sync live": lambda: distinv.sync.LiveStock(distinv.sync.InventoryClient("shop")),
     "calls": lambda: calls,
 }
-"""None of the clients is opened: the keyword is refused before anything is sent."""
+"""The clients are never opened, because the keyword is rejected before anything is sent."""
 
 
 async def run(method: Callable[..., Any], **arguments: Any) -> None:
@@ -60,7 +60,7 @@ async def run(method: Callable[..., Any], **arguments: Any) -> None:
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
 @pytest.mark.parametrize("owner", OWNERS)
-async def test_every_method_refuses_an_unknown_keyword(owner: str, anyio_backend: str) -> None:
+async def test_every_method_rejects_an_unknown_keyword(owner: str, anyio_backend: str) -> None:
     methods = methods_of(OWNERS[owner]())
     expected = LiveReads if "live" in owner else calls if owner == "calls" else AsyncInventory
     assert methods.keys() >= methods_of(expected).keys() > set()
@@ -74,7 +74,7 @@ async def test_every_method_refuses_an_unknown_keyword(owner: str, anyio_backend
             await run(method, **required, colour="red")
 
 
-def test_the_store_accepts_the_read_options_of_a_client(shop: CheckedStore) -> None:
+def test_store_accepts_the_read_options_of_a_client(shop: CheckedStore) -> None:
     assert shop.available("A", read="local", min_seq=1, timeout=1.0) == 10
 
 

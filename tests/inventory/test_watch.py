@@ -1,4 +1,4 @@
-"""Watching: everything that happens, in order, once, from any place on."""
+"""A watch reports every change once and in order, starting from any position."""
 
 from __future__ import annotations
 
@@ -17,28 +17,28 @@ from distinv.errors import InsufficientStock, InvalidRequest, WatchCompacted
 from distinv.inventory.apply.machine import StateMachine
 from distinv.model import Change, Count, Item, Level, Line, Location, Progress, Reservation
 
-Told = Change | Progress
+Event = Change | Progress
 
 
-def follow(machine: StateMachine, **options: Any) -> list[Told]:
-    """Everything there is to tell now, and the progress at its end."""
+def follow(machine: StateMachine, **options: Any) -> list[Event]:
+    """Return all changes so far, followed by the final progress marker."""
     watch = Watch(**options)
-    told: list[Told] = []
+    reported: list[Event] = []
     while True:
         ask = watch.ask()
-        told += watch.read(ask.value(machine.query(ask.encode())))
-        if isinstance(told[-1], Progress):
-            return told
+        reported += watch.read(ask.value(machine.query(ask.encode())))
+        if isinstance(reported[-1], Progress):
+            return reported
 
 
 def changes(store: CheckedStore, **options: Any) -> list[Change]:
-    told = follow(store.machine, **{"after": 0, **options})
-    return [change for change in told if isinstance(change, Change)]
+    reported = follow(store.machine, **{"after": 0, **options})
+    return [change for change in reported if isinstance(change, Change)]
 
 
 @pytest.fixture
 def busy(shop: CheckedStore) -> CheckedStore:
-    """A shop where something of every kind has happened."""
+    """A shop whose history contains changes of every kind."""
     shop.set_thresholds("A", reorder_point=5)
     shop.execute([calls.ship({"A": 2}), calls.receive({"A": 1, "B": 1})], reference="swap")
     held = shop.reserve({"A": 6}, ttl=1, reference="cart")
@@ -55,9 +55,9 @@ def busy(shop: CheckedStore) -> CheckedStore:
     return shop
 
 
-def test_one_change_for_each_command_and_each_signal(busy: CheckedStore) -> None:
-    told = [(change.kind, change.reference) for change in changes(busy, after=6)]
-    assert told == [
+def test_watch_reports_one_change_per_command_and_signal(busy: CheckedStore) -> None:
+    reported = [(change.kind, change.reference) for change in changes(busy, after=6)]
+    assert reported == [
         ("set_thresholds", None),
         ("execute", "swap"),
         ("reserve", "cart"),
@@ -75,7 +75,7 @@ def test_one_change_for_each_command_and_each_signal(busy: CheckedStore) -> None
     ]
 
 
-def test_levels_follow_from_the_changes(busy: CheckedStore) -> None:
+def test_levels_can_be_rebuilt_from_watch_changes(busy: CheckedStore) -> None:
     levels = {}
     for change in changes(busy):
         for line in change.lines:
@@ -85,7 +85,7 @@ def test_levels_follow_from_the_changes(busy: CheckedStore) -> None:
     }
 
 
-def test_it_goes_on_from_every_token(busy: CheckedStore) -> None:
+def test_watch_resumes_from_every_token(busy: CheckedStore) -> None:
     whole = changes(busy)
     for at, change in enumerate(whole, 1):
         assert changes(busy, after=change.token) == whole[at:]
@@ -95,7 +95,7 @@ def test_it_goes_on_from_every_token(busy: CheckedStore) -> None:
     assert [change.kind for change in changes(busy, after=end.token)] == ["ship"]
 
 
-def test_it_goes_on_whether_or_not_the_rows_are_written(busy: CheckedStore) -> None:
+def test_watch_reads_both_written_and_buffered_rows(busy: CheckedStore) -> None:
     whole = changes(busy)
     for write in (busy.machine.flush, busy.machine.state_digest):
         write()
@@ -104,7 +104,7 @@ def test_it_goes_on_whether_or_not_the_rows_are_written(busy: CheckedStore) -> N
         assert changes(busy, after=whole[5].token)[: len(whole) - 6] == whole[6:]
 
 
-def test_a_change_says_what_it_is_about(busy: CheckedStore) -> None:
+def test_change_includes_its_subject(busy: CheckedStore) -> None:
     about = {change.kind: change.subject for change in changes(busy)}
     assert isinstance(about["put_item"], Item)
     assert isinstance(about["delete_location"], Location)
@@ -126,7 +126,7 @@ def test_a_change_says_what_it_is_about(busy: CheckedStore) -> None:
         ),
     ],
 )
-def test_only_some_levels(
+def test_watch_filters_by_prefix_and_location(
     busy: CheckedStore, options: dict[str, str], passes: Callable[[Any], bool]
 ) -> None:
     found = [line for change in changes(busy, **options) for line in change.lines]
@@ -134,15 +134,15 @@ def test_only_some_levels(
     assert found
 
 
-def test_only_some_kinds(busy: CheckedStore) -> None:
+def test_watch_filters_by_kind(busy: CheckedStore) -> None:
     assert {change.kind for change in changes(busy, kinds="transfer")} == {"transfer"}
     assert {change.kind for change in changes(busy, kinds=["ship", "expire"])} == {
         "execute",
         "expire",
     }
-    told = follow(busy.machine, after=0, kinds=["ship"])
-    assert isinstance(told[-1], Progress)
-    assert told[-1].seq == busy.seq
+    reported = follow(busy.machine, after=0, kinds=["ship"])
+    assert isinstance(reported[-1], Progress)
+    assert reported[-1].seq == busy.seq
 
 
 @pytest.mark.parametrize(
@@ -159,12 +159,12 @@ def test_only_some_kinds(busy: CheckedStore) -> None:
         {"location": ""},
     ],
 )
-def test_wrong_options_are_refused(options: Any) -> None:
+def test_invalid_watch_options_are_rejected(options: Any) -> None:
     with pytest.raises(InvalidRequest):
         Watch(**options)
 
 
-def test_who_is_too_far_behind_is_told_where_to_begin() -> None:
+def test_lagging_watch_raises_watch_compacted_with_oldest_token() -> None:
     with CheckedStore(limits=Limits(watch_commands=3)) as store:
         token = follow(store.machine)[-1].token
         for _ in range(4):
@@ -174,15 +174,15 @@ def test_who_is_too_far_behind_is_told_where_to_begin() -> None:
         assert len(changes(store, after=caught.value.oldest_token)) == 3
 
 
-def test_a_place_that_is_yet_to_come_is_refused(busy: CheckedStore) -> None:
-    """It waited without a word, for ever."""
+def test_watch_from_a_future_seq_is_rejected(busy: CheckedStore) -> None:
+    """Otherwise the watch could wait silently forever."""
     with pytest.raises(InvalidRequest, match=f"seq {busy.seq + 1} yet: the last one is {busy.seq}"):
         next(iter(busy.watch(after=busy.seq + 1)))
     assert isinstance(next(iter(busy.watch(after=busy.seq))), Progress)
 
 
-def test_a_token_means_nothing_in_another_history() -> None:
-    """After a restoration the seqs begin again where the backup ends: others stand there now."""
+def test_watch_token_from_another_cluster_is_rejected() -> None:
+    """After a restore, the same seqs may belong to different commands."""
     log = Log()
     log.set_voters()
     session = log.open()
@@ -194,7 +194,7 @@ def test_a_token_means_nothing_in_another_history() -> None:
         follow(log.machine, after=token)
 
 
-def test_a_watch_of_a_file_goes_on_after_it_was_opened_again(tmp_path: Path) -> None:
+def test_watch_resumes_after_the_store_is_reopened(tmp_path: Path) -> None:
     with CheckedStore(str(tmp_path / "store.db")) as store:
         store.put_item("A")
         store.receive({"A": 2})
@@ -210,7 +210,7 @@ def test_a_watch_of_a_file_goes_on_after_it_was_opened_again(tmp_path: Path) -> 
         assert isinstance(level, Level)
 
 
-def test_entries_attribute_each_order_of_one_execute(shop: CheckedStore) -> None:
+def test_change_entries_keep_the_reference_of_each_operation(shop: CheckedStore) -> None:
     start = shop.seq
     shop.execute(
         [
@@ -221,13 +221,13 @@ def test_entries_attribute_each_order_of_one_execute(shop: CheckedStore) -> None
     )
     entries = shop.ledger(after=start).items
 
-    def told(**filters: Any) -> tuple[Any, ...]:
+    def reported(**filters: Any) -> tuple[Any, ...]:
         (change,) = changes(shop, after=start, **filters)
         return change.reason, change.reference, change.entries
 
     assert [each.reference for each in entries] == ["order-1", "order-2", "order-2", "PO-1"]
-    assert told() == told(kinds=["execute"]) == ("", None, entries)
-    assert told(kinds=["ship"]) == ("", None, entries[:3])
-    assert told(location="main") == ("sold", None, entries[:3])
-    assert told(prefix="B") == ("sold", "order-2", entries[2:3])
-    assert told(location="back") == ("received", "PO-1", entries[3:])
+    assert reported() == reported(kinds=["execute"]) == ("", None, entries)
+    assert reported(kinds=["ship"]) == ("", None, entries[:3])
+    assert reported(location="main") == ("sold", None, entries[:3])
+    assert reported(prefix="B") == ("sold", "order-2", entries[2:3])
+    assert reported(location="back") == ("received", "PO-1", entries[3:])

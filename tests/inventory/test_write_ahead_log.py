@@ -1,4 +1,4 @@
-"""The write-ahead log is copied beside the commits: what may happen at the same time."""
+"""Races between commits and concurrent checkpoints of the write-ahead log."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 
 
 class Watched(sqlite3.Connection):
-    """Calls somebody before each checkpoint."""
+    """A connection that calls a hook before each checkpoint."""
 
     before: ClassVar[Callable[[], None]]
 
@@ -30,24 +30,27 @@ class Watched(sqlite3.Connection):
 
 
 def salt(path: Path) -> bytes:
-    """Another one each time that the log is begun anew."""
+    """Return the salt of the write-ahead log, which changes each time the log is reset."""
     return Path(f"{path}-wal").read_bytes()[16:24]
 
 
 def frames_copied(path: Path) -> int:
-    """By a checkpoint that runs now."""
+    """Run a checkpoint, and return the number of frames that it copied."""
     with closing(sqlite3.Connection(path)) as database:
         _, _, copied = database.execute(CHECKPOINT).fetchone()
     return int(copied)
 
 
 @pytest.mark.parametrize("call", [1, 2, 3])
-def test_no_checkpoint_can_copy_when_a_commit_has_begun_the_log_anew_under_it(
+def test_checkpoint_copies_nothing_after_a_concurrent_wal_reset(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, call: int
 ) -> None:
-    """The story: everything is copied, and the next checkpoint has just read how long the log is.
-    If a commit now begins it anew, SQLite up to 3.51.2 copies frames that are not there any more,
-    and leaves out later ones: the file is damaged, and nobody says so."""
+    """Guard against the WAL-reset bug in SQLite up to 3.51.2.
+
+    Everything has been copied, and the next checkpoint has just read the length of the log. If a
+    commit resets the log at that moment, SQLite copies frames that no longer exist and skips later
+    frames, which silently corrupts the file.
+    """
     path = tmp_path / "store.db"
     log = Log(StateMachine(str(path)))
     session = log.open()
@@ -68,7 +71,7 @@ def test_no_checkpoint_can_copy_when_a_commit_has_begun_the_log_anew_under_it(
     while len(seen) < call:
         log.machine.checkpointer()()
     monkeypatch.undo()
-    assert seen[call - 1] == (True, 0), "begun anew, and nothing can be copied"
+    assert seen[call - 1] == (True, 0), "the log was reset, and no frames can be copied"
     log.send(session, 3, calls.receive({"A": 1}))
     assert log.machine.checkpointer()() == log.machine.position
     assert log.machine.problems() == []

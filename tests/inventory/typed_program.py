@@ -1,6 +1,6 @@
-"""A program that mypy checks with the package, to test the types of derived methods.
+"""A program that mypy checks along with the package, to test the types of derived methods.
 
-Each `type: ignore` marks a mistake that must be reported: an unused one is an error.
+Each `type: ignore` marks a mistake that mypy must detect, since an unused ignore is an error.
 """
 
 from typing import Protocol, Unpack, assert_type

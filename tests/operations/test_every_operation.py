@@ -1,7 +1,7 @@
-"""Checks that hold for every command and query, so that a new one cannot leave a part out.
+"""Checks that apply to every command and query, so that a new one cannot be left incomplete.
 
-The examples come from the reference model. What an operation really changes is read from the
-ledger, and compared with what it declares.
+The examples come from the reference model. An operation's actual effects are read from the ledger
+and compared with its declaration.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from distinv import InvalidRequest, InventoryStore, PartitionedClient
 from distinv.api import asks, calls
 from distinv.config import Limits
 from distinv.credentials import RIGHTS, make_claims
-from distinv.inventory.permissions import why_not_read
+from distinv.inventory.permissions import check_read
 from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import NOTHING, About, Command, Kind
@@ -48,7 +48,7 @@ def anyio_backend():
 
 @cache
 def examples(name):
-    """Lists of accepted commands that end with one of `name`."""
+    """Return sequences of accepted commands that each end with a `name` command."""
     assert name in MODELLED, f"add {name} to testing/reference/operations.py"
     found = []
     for seed in range(8):
@@ -70,7 +70,7 @@ def operation_of(steps):
 
 
 def run_in_store(steps):
-    """Return a store before the last step, and the effects of that step."""
+    """Return a store in the state before the last step, and the ledger record of that step."""
     before, after = InventoryStore(":memory:"), InventoryStore(":memory:")
     for store, own_steps in (before, steps[:-1]), (after, steps):
         for name, arguments in own_steps:
@@ -81,14 +81,16 @@ def run_in_store(steps):
 
 def test_every_operation_has_an_example():
     drawn = {type(operation_of(steps)) for name in COMMANDS for steps in examples(name)}
-    assert set(d.OPERATION_SINCE) - drawn == set(), "no builder in api/calls.py's __all__ makes it"
+    assert set(d.OPERATION_SINCE) - drawn == set(), (
+        "no builder in __all__ of api/calls.py creates these operations"
+    )
 
 
 # --- credentials ----------------------------------------------------------------------------------
 
 
 @every_command
-def test_a_command_needs_its_right_and_no_other(name):
+def test_command_needs_exactly_its_declared_right(name):
     for steps in examples(name)[:2]:
         operation = operation_of(steps)
         others = [each for each in RIGHTS if each != operation.right]
@@ -111,12 +113,12 @@ def changed_locations(record):
 
 
 @every_command
-def test_a_foreign_location_is_denied(name):
+def test_command_is_denied_at_a_foreign_location(name):
     for steps in examples(name):
         operation = operation_of(steps)
         store, record = run_in_store(steps)
         changed = changed_locations(record)
-        # A credential that may change the catalogue cannot be limited to locations.
+        # A credential with the catalogue right cannot be restricted to locations.
         is_catalogue = operation.right == "catalogue"
         with store:
             assert bool(changed) != is_catalogue
@@ -127,11 +129,11 @@ def test_a_foreign_location_is_denied(name):
                 assert (f"not at {foreign}" in denial) == (foreign in changed), steps[-1]
 
 
-# --- the declaration ------------------------------------------------------------------------------
+# --- declarations ---------------------------------------------------------------------------------
 
 
 @every_command
-def test_the_ledger_has_the_declared_kind_and_reason(name):
+def test_ledger_has_the_declared_kind_and_reason(name):
     for steps in examples(name):
         operation = operation_of(steps)
         store, record = run_in_store(steps)
@@ -144,7 +146,7 @@ def test_the_ledger_has_the_declared_kind_and_reason(name):
 
 
 def spoiled(value):
-    """Yield copies of a struct or a tuple in which one text or number is far out of range."""
+    """Yield copies of a struct or tuple, each with one string or number far out of range."""
     if isinstance(value, msgspec.Struct):
         for field in value.__struct_fields__:
             for bad in () if field == "about" else spoiled(getattr(value, field)):
@@ -158,15 +160,15 @@ def spoiled(value):
 
 
 @every_command
-def test_a_command_checks_every_field(name):
+def test_command_validates_every_field(name):
     for steps in examples(name):
         for operation in spoiled(operation_of(steps)):
             with pytest.raises(InvalidRequest):
                 operation.check(Limits())
 
 
-def test_an_incomplete_declaration_is_refused():
-    declared = {"since": 3, "kind": Kind.SHIP, "reason": None, "across": d.Across.REFUSED}
+def test_incomplete_declaration_is_rejected():
+    declared = {"since": 3, "kind": Kind.SHIP, "reason": None, "across": d.Across.REJECTED}
 
     class Untouching(d.BaseOperation, frozen=True, tag=200):
         about: About = NOTHING
@@ -183,7 +185,7 @@ def test_an_incomplete_declaration_is_refused():
 
     for right, cls, message in (
         ("sell", Untouching, "must define the method `touches`"),
-        ("steal", Shadowing, "must need one of these rights"),
+        ("steal", Shadowing, "must require one of these rights"),
         ("sell", Shadowing, "cannot have a field named `kind`"),
     ):
         with pytest.raises(TypeError, match=message):
@@ -193,7 +195,7 @@ def test_an_incomplete_declaration_is_refused():
 
 
 @every_command
-def test_the_manual_says_what_is_declared(name):
+def test_manual_matches_the_declaration(name):
     operation, route = operation_of(examples(name)[0]), route_of(name)
     across = operation.across.name.lower().replace("_", " ")
     row = f"| `{name}` | `{operation.right}` | `{route.method} {route.path}` | {across} |"
@@ -219,7 +221,7 @@ async def inventory_with(steps, partitions=0):
 
 
 async def contents(client):
-    """What a command can change, without the ids, versions and times that differ between runs."""
+    """Return the inventory state, without the ids, versions and times that vary between runs."""
     return (
         [
             (each.sku, each.name, each.scale, each.discontinued)
@@ -262,7 +264,7 @@ async def by_route(http, name, arguments):
 
 @pytest.mark.anyio
 @every_command
-async def test_http_does_what_the_method_does(name):
+async def test_http_request_has_the_same_effect_as_the_method(name):
     *steps, (_, arguments) = examples(name)[0]
     async with inventory_with(examples(name)[0]) as client:
         expected = await contents(client)
@@ -275,19 +277,19 @@ async def test_http_does_what_the_method_does(name):
             assert await contents(client) == expected
 
 
-def may_be_refused(operation):
-    """Whether a client with two partitions may refuse it, by the manual."""
+def may_be_rejected(operation):
+    """Return whether the manual allows a client with two partitions to reject the operation."""
     targets = operation.touches()
     if any(isinstance(each, d.OfStocktake | d.NewStocktake | d.OfCommand) for each in targets):
         return True
     numbers = {partition_number(each.sku, 2) for each in targets if hasattr(each, "sku")}
-    return operation.across is d.Across.REFUSED and len(numbers) > 1
+    return operation.across is d.Across.REJECTED and len(numbers) > 1
 
 
 @pytest.mark.anyio
 @every_command
-async def test_partitions_apply_a_command_whole_or_refuse_it(name):
-    """Versions differ between partitions, so an example that names one is left out."""
+async def test_partitions_apply_a_command_fully_or_reject_it(name):
+    """Examples that use `if_version` are skipped, because versions differ between partitions."""
     assert len({partition_number(sku, 2) for sku in "ABC"}) == 2
     usable = [each for each in examples(name) if not each[-1][1].get("if_version")]
     for steps in usable[:3]:
@@ -299,14 +301,15 @@ async def test_partitions_apply_a_command_whole_or_refuse_it(name):
                 try:
                     value = await getattr(client, method)(**arguments)
                 except InvalidRequest:
-                    assert may_be_refused(operation_of(steps[: done + 1]))
+                    assert may_be_rejected(operation_of(steps[: done + 1]))
                     steps = steps[:done]
                     break
                 if method == "reserve":
                     ids[len(ids) + 1] = value.id
             found = await contents(client)
         async with inventory_with(steps) as client:
-            assert found[:-1] == (await contents(client))[:-1]  # an order has its own references
+            # Skip the ledger, since a cross-partition order uses its own references.
+            assert found[:-1] == (await contents(client))[:-1]
     assert usable
 
 
@@ -315,7 +318,7 @@ async def test_partitions_apply_a_command_whole_or_refuse_it(name):
 
 @cache
 def query_examples():
-    """The queries of every method, and those that only the library itself sends."""
+    """Return example queries for every method, plus those that only the library sends."""
     model, draw = ReferenceModel(), Draw(Random(0))
     for step in OPENING:
         model.execute([step])
@@ -332,13 +335,13 @@ def query_examples():
 
 
 @pytest.mark.parametrize("kind", d.QUERIES, ids=lambda kind: kind.__name__)
-def test_a_query_needs_its_right_and_checks_every_field(kind):
+def test_query_needs_its_right_and_validates_every_field(kind):
     found = [each for each in query_examples() if type(each) is kind]
     assert found, f"add {kind.__name__} to the reference model"
     others = make_claims("till", [each for each in RIGHTS if each != kind.right])
     for query in found:
-        assert why_not_read(query, others, lambda session: "another") != ""
-        assert why_not_read(query, make_claims("till", kind.right), lambda session: "") == ""
+        assert check_read(query, others, lambda session: "another") != ""
+        assert check_read(query, make_claims("till", kind.right), lambda session: "") == ""
         for bad in spoiled(query):
             with pytest.raises(InvalidRequest):
                 bad.check(Limits())

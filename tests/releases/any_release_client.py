@@ -1,6 +1,6 @@
-"""A client of whichever release is on the path: it works with the stock and checks what it sees.
+"""A client script for any release on the path, which runs commands and checks their results.
 
-Its arguments are the name of the cluster and the address of a `later_server`.
+The arguments are the name of the cluster and the address of a `later_server`.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import distinv
 from distinv import Change, InsufficientStock, InventoryClient
 
 STOCK = {("A", "main"): (3, 1, 2), ("A", "back"): (5, 0, 0)}
-"""On hand, reserved and committed at the end."""
+"""Expected final on-hand, reserved and committed quantities."""
 KINDS = (
     "put_item put_location adjust adjust set_thresholds adjust low_stock reserve commit adjust "
     "reserve release reserve commit reserve record_count record_count adjust"

@@ -1,8 +1,8 @@
-"""`distinv serve` as a later release might be: today's code, with formats that have grown.
+"""A simulated future release of `distinv serve`: the current code with extended formats.
 
-Every struct of outcomes, answers and the history has one more field. Every effect that may have a
-new kind has one, and a subject of a new type if it had none. A reservation with the reference
-"waiting" is reported in a new state.
+Every struct in outcomes, query results and the history gets an extra field. Every effect that is
+allowed to have a new kind gets one, plus a subject of a new type if it had no subject. A
+reservation with the reference "waiting" is reported in a new state.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ GROWN = [f"distinv.inventory.protocol.{name}" for name in ("outcomes", "queries"
 SUBJECT = "\nSubject: TypeAlias = "
 NEW_SUBJECT = f"\nclass NewSubject(ArrayStruct, frozen=True, tag=99): pass{SUBJECT}NewSubject | "
 NEW = 100
-"""Added to the number of a kind or of a state."""
+"""Offset that turns an existing kind or state into an unknown one."""
 
 
 class GrowingLoader(SourceFileLoader):
@@ -52,13 +52,13 @@ def record_new_kinds() -> None:
 
     def record_as_new(transaction, *arguments, **keywords) -> None:
         record(transaction, *arguments, **keywords)
-        kind, about, lines, item, place, subject = (*transaction.effects.pop(), None)[:6]
+        kind, about, lines, item, location, subject = (*transaction.effects.pop(), None)[:6]
         if getattr(subject, "reference", "") == "waiting":
             subject = transaction.subjects[-1] = replace(subject, state=NEW)
         kind = kind if kind in kept else kind + NEW
         lines = [(*line, 7) for line in lines]
         transaction.effects.append(
-            (kind, about, lines, item, place, subject or history.NewSubject(), 7)
+            (kind, about, lines, item, location, subject or history.NewSubject(), 7)
         )
 
     Transaction.record = record_as_new

@@ -1,4 +1,4 @@
-"""Real clients of today and of the earlier releases, against a server whose formats have grown."""
+"""Real clients of the current and earlier releases, against a server with extended formats."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from distinv.testing.processes import ServerProcesses
 
 HERE = Path(__file__).parent
 REPOSITORY = os.environ.get("DISTINV_REPOSITORY", HERE.parents[1])
-"""CI tests a copy without the history, and names the original."""
+"""The git repository. CI tests a copy without history, and sets this to the original."""
 
 
 @pytest.fixture
@@ -25,20 +25,20 @@ def anyio_backend() -> str:
 
 @pytest.fixture(params=["today", "2a9a5a6", "9110217"])
 def release(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
-    """The directory that holds the package of a release."""
+    """The directory that contains the package of a release."""
     if request.param == "today":
         return Path(distinv.__file__).parents[1]
     command = ["git", "-C", REPOSITORY, "archive", request.param, "distinv"]
     try:
         archive = subprocess.run(command, capture_output=True, check=True).stdout
     except (OSError, subprocess.CalledProcessError):
-        pytest.skip(f"needs the commit {request.param} of the git history")
+        pytest.skip(f"commit {request.param} is not in the git history")
     subprocess.run(["tar", "-x", "-C", tmp_path], input=archive, check=True)
     return tmp_path
 
 
 @pytest.mark.anyio
-async def test_client_computes_the_right_stock_from_a_later_server(release: Path) -> None:
+async def test_client_computes_correct_stock_from_a_later_server(release: Path) -> None:
     async with ServerProcesses(1, program=(str(HERE / "later_server.py"),)) as servers:
         arguments = servers.cluster, str(servers.servers[0].place.bind)
         with anyio.fail_after(120):

@@ -1,4 +1,4 @@
-"""Kinds, states, subjects and fields that are newer than the client which meets them."""
+"""Handling of kinds, states, subjects and fields that are newer than the client."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ from distinv.inventory.protocol.queries import Counts, History, HistoryRow, deco
 from distinv.inventory.protocol.refusals import Reason
 
 NEW = 99
-"""The number of a kind, a state or a tag that no release has."""
+"""A kind, state or tag number that no release uses."""
 MOVED = (LineEffect("A", "main", -2, 8, 1, 3, 0),)
 UNMOVED = (LineEffect("A", "main", 0, 8, 1, 3, 0),)
 ITEM = ItemRow("A", "Apple", "each", 0, {}, False, 1)
@@ -67,12 +67,12 @@ def in_the_client(effect: Effect) -> tuple[Effect, ...]:
 
 
 def for_protocol_2(effect: Effect) -> tuple[Effect, ...]:
-    """Return what a server sends that knows the new kind, and its default reason."""
+    """Return the effects sent to a protocol 2 client by a server that knows the new kind."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(history.KIND_NAMES, NEW, "write_off")
         patch.setitem(history.DEFAULT_REASONS, NEW, "damaged")
-        answer = decode_answer(answer_for_protocol_2(encode(history_of(effect))))
-    return decode_effects(1, answer.rows[0].body)
+        result = decode_answer(answer_for_protocol_2(encode(history_of(effect))))
+    return decode_effects(1, result.rows[0].body)
 
 
 both_ways = pytest.mark.parametrize("seen", [in_the_client, for_protocol_2])
@@ -95,14 +95,14 @@ both_ways = pytest.mark.parametrize("seen", [in_the_client, for_protocol_2])
         ((), None, []),
     ],
 )
-def test_new_kind_is_replaced_by_the_closest_and_keeps_its_lines(seen, lines, subject, kinds):
+def test_new_kind_maps_to_the_closest_known_kind(seen, lines, subject, kinds):
     effects = seen(Effect(NEW, About(reference="order"), lines, None, None, subject))
     assert [effect.kind for effect in effects] == kinds
     assert all((each.lines, each.about.reference) == (lines, "order") for each in effects)
 
 
 @both_ways
-def test_new_kind_that_moves_stock_and_changes_the_catalogue_does_both_in_a_copy(seen) -> None:
+def test_stock_copy_applies_both_lines_and_item_of_a_new_kind(seen) -> None:
     copy = StockCopy()
     copy.apply(history_of(*seen(Effect(NEW, NOTHING, MOVED, ITEM, LocationRow("main", True, 1)))))
     assert (copy.items["A"].name, copy.available("A")) == ("Apple", 4)
@@ -112,7 +112,7 @@ def test_new_kind_that_moves_stock_and_changes_the_catalogue_does_both_in_a_copy
     ("seen", "given", "reason"),
     [(in_the_client, "", "other"), (for_protocol_2, "", "damaged"), (for_protocol_2, "x", "x")],
 )
-def test_substitute_kind_does_not_bring_its_default_reason(seen, given: str, reason: str) -> None:
+def test_substitute_kind_does_not_use_its_default_reason(seen, given: str, reason: str) -> None:
     (effect,) = seen(Effect(NEW, About(given), MOVED, None, None))
     assert effect.about.reason == reason
 
@@ -142,7 +142,7 @@ def test_store_rejects_an_outcome_that_a_client_tolerates() -> None:
 
 
 @pytest.mark.parametrize("body", [b"\xc1", encode([[1]]), encode([[1, [], [[1]], None, None]])])
-def test_damaged_row_is_reported_by_the_client_and_does_not_stop_the_server(body: bytes) -> None:
+def test_damaged_row_fails_in_the_client_instead_of_the_server(body: bytes) -> None:
     damaged = History(1, 7, 0, (1, 0), (HistoryRow(1, 0, 1, "till", body),))
     (row,) = decode_answer(answer_for_protocol_2(encode(damaged))).rows
     with pytest.raises(VersionMismatch, match="upgrade this client"):
@@ -150,27 +150,27 @@ def test_damaged_row_is_reported_by_the_client_and_does_not_stop_the_server(body
 
 
 @pytest.mark.parametrize("data", [encode([NEW, 1]), encode([1, "seq"]), b"\x91" * 100_000])
-def test_tolerant_decoding_still_rejects_what_is_no_outcome(data: bytes) -> None:
+def test_tolerant_decoding_still_rejects_invalid_outcomes(data: bytes) -> None:
     with pytest.raises(InvalidRequest):
         decode_outcome(data)
 
 
-def test_rejection_of_a_later_release_is_raised_without_its_detail() -> None:
+def test_rejection_from_a_later_release_is_raised_without_detail() -> None:
     outcome = encode(Declined(5, 1, "new_code", NEW, (), (NEW, "detail")))
     with pytest.raises(Rejected) as raised:
         calls.ship({"A": 1}).value(outcome)
     assert raised.value.seq == 5
 
 
-def test_new_states_are_open_ones_that_set_nothing_aside() -> None:
+def test_new_states_appear_as_open_without_reserved_lines() -> None:
     outcome = encode(Accepted(1, 1, reservations=(reservation(NEW),)))
     (row,) = decode_recorded(outcome_for_protocol_2(outcome)).reservations
     found = calls.commit(1).value(outcome)
     assert (row.state, row.lines, found.state, found.lines) == (State.HELD, (), "held", ())
 
-    answer = encode(Counts(1, (count(NEW),)))
-    assert decode_answer(answer_for_protocol_2(answer)).counts == (count(CountState.OPEN),)
-    assert asks.get_count(1).value(answer).state == "open"
+    result = encode(Counts(1, (count(NEW),)))
+    assert decode_answer(answer_for_protocol_2(result)).counts == (count(CountState.OPEN),)
+    assert asks.get_count(1).value(result).state == "open"
 
     closed = encode(Refused(1, 1, ReservationClosed.code, "Closed.", ClosedState(NEW)))
     assert decode_recorded(outcome_for_protocol_2(closed)).detail is None
@@ -178,15 +178,17 @@ def test_new_states_are_open_ones_that_set_nothing_aside() -> None:
         calls.commit(1).value(closed)
 
 
-def test_protocol_2_gets_the_text_of_a_newer_reason() -> None:
-    declined = Declined(1, 1, "stale_version", Reason.UNIT_CHANGED, ("A",))
-    assert "another unit" in decode_recorded(outcome_for_protocol_2(encode(declined))).message
+def test_protocol_2_client_gets_the_message_of_a_newer_reason() -> None:
+    coded = Declined(1, 1, "stale_version", Reason.UNIT_CHANGED, ("A",))
+    assert (
+        "unit of 'A' has changed" in decode_recorded(outcome_for_protocol_2(encode(coded))).message
+    )
 
 
-def test_fields_of_protocol_2_never_change() -> None:
-    """A struct may grow at its end only. Compute the checksum again only after a rename."""
+def test_protocol_2_fields_never_change() -> None:
+    """New fields may only be appended. Update the checksum only when a field is renamed."""
     layout = sorted(
-        (cls.__name__, cls.__struct_config__.tag, cls.__struct_fields__[:number])
+        (cls.__struct_config__.tag or 0, cls.__struct_fields__[:number])
         for cls, number in PROTOCOL_2_FIELDS.items()
     )
-    assert crc32(encode(layout)) == 4076221017
+    assert crc32(encode(layout)) == 4180462106

@@ -1,1 +1,1 @@
-"""Log entries in, outcomes out: the state machine."""
+"""The state machine, which applies log entries and produces outcomes."""

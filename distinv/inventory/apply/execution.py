@@ -1,6 +1,7 @@
-"""Commands in, outcomes out: each all or nothing, in one order, and once for each key.
+"""Command execution: atomic, in log order, and at most once per idempotency key.
 
-`execute` gives what every server keeps of an outcome, `tell` what one of them answers with.
+`execute` returns the part of an outcome that every server stores. `build_outcome` returns the full
+outcome that one server sends to the client.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import msgspec
 from distinv.config import Limits
 from distinv.errors import NotFound, StorageError
 from distinv.inventory.apply import holds, operations, stocktake  # noqa: F401 (they fill APPLY)
-from distinv.inventory.apply.transaction import APPLY, Refusal, Transaction
+from distinv.inventory.apply.transaction import APPLY, OperationRejected, Transaction
 from distinv.inventory.protocol.commands import NOTHING, OPERATION_SINCE, Command
 from distinv.inventory.protocol.declarations import require_all
 from distinv.inventory.protocol.hashes import payload_hash
@@ -23,7 +24,7 @@ from distinv.inventory.protocol.outcomes import (
     OriginalSeq,
     Refused,
     ReservationRow,
-    in_words,
+    with_message,
 )
 from distinv.inventory.protocol.refusals import Reason, Value, code_of, reason_of
 from distinv.inventory.state.keys import KeyRow, KeyTable
@@ -33,7 +34,7 @@ require_all(OPERATION_SINCE, APPLY, "write a function with @applies(...) in inve
 
 _encode = msgspec.msgpack.Encoder().encode
 _FEW_LINES = 100
-"""Whatever they name, what is done to so few fits into every limit."""
+"""A command with at most this many lines cannot exceed the size limits on its effects."""
 
 
 class Execution:
@@ -61,21 +62,21 @@ class Execution:
         self._keys = keys
         self._limits = limits
         self.seq = seq
-        """The last that was given."""
+        """The last seq that was assigned."""
         self.skipped_to = 0
-        """The next seq is above this one as well: see `numbering`."""
+        """End of the seq range that a restore skipped; see `numbering`."""
         self.time_us = time_us
-        """The log's; whoever applies an entry moves it first."""
+        """Current log time. The caller updates it before applying an entry."""
         self.protocol = protocol
-        """From 2 on a refusal is recorded without words; from 3 on see `units`."""
+        """Protocol version in force. Version 2 stores rejections as codes; for 3, see `units`."""
         self._transaction: Transaction | None = None
-        """What the last accepted command did; None when it had been done before."""
+        """Transaction of the last accepted command, or None if that command was a replay."""
 
     def expire(self) -> None:
-        """What is due, in the order of (deadline, number): it bears the last seq.
+        """Expire due reservations in order of (deadline, id), under the seq of the last command.
 
-        After an outage that may be every reservation there is. Then the rest follows with the next
-        entries, and is no longer anybody's: see `holds`.
+        After an outage, every reservation may be due at once. Those beyond the limit expire with
+        later entries, and `holds` treats them as expired in the meantime.
         """
         if self._next_due() is None:
             return
@@ -87,7 +88,7 @@ class Execution:
         self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
 
     def _between_commands(self) -> Transaction:
-        """A transaction for effects that belong to no command."""
+        """Return a transaction for effects that do not belong to a command."""
         return Transaction(
             self._tables, self._limits, self.seq, self.time_us, "", False, self.protocol
         )
@@ -97,10 +98,11 @@ class Execution:
         return row if row is not None and row.deadline_us <= self.time_us else None
 
     def execute(self, command: Command, actor: str) -> Executed:
-        """Carry out the next command. Of an accepted one only its place is told: see `tell`.
+        """Execute the next command.
 
-        The outcome is replicated, so it may depend on nothing but the log: not on who waits for
-        it, and not on what is in memory here.
+        If it is accepted, the outcome contains only its seq and time; `build_outcome` adds the
+        details. The outcome is replicated, so it must depend only on the log, and not on waiting
+        clients or on cached data.
         """
         key, payload = command.key, b""
         if key:
@@ -108,7 +110,7 @@ class Execution:
             if (outcome := self._look_up(key, payload)) is not None:
                 return outcome
         limits, first = self._limits, command.operations[0]
-        # One by itself is taken back only if it turns out to be too much.
+        # A single operation needs an undo log only if its effects might turn out too large.
         undoable = (
             len(command.operations) > 1
             or not first.bounded
@@ -126,19 +128,19 @@ class Execution:
         try:
             for transaction.at, operation in enumerate(command.operations):
                 if transaction.weight > 4 * limits.lines_per_command:
-                    raise Refusal(Reason.DOES_TOO_MUCH)
+                    raise OperationRejected(Reason.TOO_MUCH_WORK)
                 APPLY[type(operation)](transaction, operation)
             if undoable and len(_encode(transaction.effects)) > limits.effects_bytes:
-                raise Refusal(Reason.DOES_TOO_MUCH)
-        except Refusal as refusal:
+                raise OperationRejected(Reason.TOO_MUCH_WORK)
+        except OperationRejected as rejection:
             transaction.undo()
-            return self.refuse(refusal.reason, refusal.values, refusal.detail, transaction.at)
+            return self.reject(rejection.reason, rejection.values, rejection.detail, transaction.at)
         except NotFound as error:
             transaction.undo()
-            return self.refuse(*reason_of(error), operation=transaction.at)
+            return self.reject(*reason_of(error), operation=transaction.at)
         self.seq = transaction.seq
         thresholds = self._tables.thresholds
-        last = self._tables.find_crossed() if thresholds.places_changed else ""
+        last = self._tables.find_crossed() if thresholds.locations_changed else ""
         if thresholds.crossed:
             self._add_signals(transaction)
         if key:
@@ -146,48 +148,49 @@ class Execution:
             self._keys.put(KeyRow(key, self.seq, self.time_us, payload))
         self._tables.ledger.add(self.seq, self.time_us, actor, transaction.effects)
         if last and self.protocol >= 2:
-            self.tell_crossed(last)
+            self.emit_pending_signals(last)
         self._transaction = transaction
         return Accepted(self.seq, self.time_us)
 
     def _look_up(self, key: str, payload: bytes) -> Executed | None:
-        """What comes of a command whose key was used before, or has no room; else None."""
+        """Return the outcome if the key was already used or the key table is full, else None."""
         known = self._keys.get(key, self.time_us)
         if known is None:
             full = self._keys.full
-            return self.refuse(Reason.KEYS_FULL, (self._limits.keys_max,)) if full else None
+            return self.reject(Reason.KEYS_FULL, (self._limits.keys_max,)) if full else None
         if known.hash != payload:
-            return self.refuse(Reason.KEY_REUSED, (key, known.seq), OriginalSeq(known.seq))
+            return self.reject(Reason.KEY_REUSED, (key, known.seq), OriginalSeq(known.seq))
         self._transaction = None
         return Accepted(known.seq, known.time_us, replayed=True)
 
-    def tell(self, accepted: Accepted) -> Accepted:
-        """All that the command did which `execute` has just accepted, for whoever waits for it.
+    def build_outcome(self, accepted: Accepted) -> Accepted:
+        """Build the full outcome of the command that `execute` has just accepted.
 
-        Raises StorageError for a store that is damaged.
+        Raises StorageError if the store is damaged.
         """
         transaction = self._transaction
         if transaction is None:
             record = self._tables.ledger.record(accepted.seq)
             if record is None:
-                message = f"The store is damaged: a key leads to no ledger row {accepted.seq}."
+                message = f"the store is damaged: a key refers to missing ledger row {accepted.seq}"
                 raise StorageError(message)
             return accepted_again(record)
-        places = transaction.locations
+        locations = transaction.locations
         whole = Accepted(
             accepted.seq,
             accepted.time_us,
             tuple([cell.row() for cell in {shift[0]: None for shift in transaction.shifts}]),
             tuple([cell.row() for cell in transaction.items]) if transaction.items else (),
-            (*transaction.reopened, *[cell.row() for cell in places]) if places else (),
+            (*transaction.reopened, *[cell.row() for cell in locations]) if locations else (),
         )
         return with_subjects(whole, transaction.subjects) if transaction.subjects else whole
 
-    def tell_crossed(self, last: str = "") -> None:
-        """Tell of all other items, behind the sku `last`, that crossed a threshold unnoticed.
+    def emit_pending_signals(self, last: str = "") -> None:
+        """Emit the pending threshold signals of all items after the SKU `last`.
 
-        The signals have rows of their own behind the last command, like what expires. By protocol 1
-        a command told of the first thousand only, and of the others when their stock changed.
+        Like expiries, these signals get their own rows after the last command. Under protocol 1, a
+        command signalled only the first thousand items, and the others were signalled when their
+        stock next changed.
         """
         more = True
         while more:
@@ -199,11 +202,11 @@ class Execution:
                 self._tables.ledger.add_expiry(self.seq, self.time_us, _encode(transaction.effects))
 
     def _add_signals(self, transaction: Transaction) -> None:
-        """Tell of the items that crossed a threshold by what was done."""
+        """Record a signal for each item that crossed a threshold in this transaction."""
         for kind, row in self._tables.thresholds.take_signals():
             transaction.record(kind, NOTHING, subject=row)
 
-    def refuse(
+    def reject(
         self,
         reason: Reason,
         values: tuple[Value, ...],
@@ -211,11 +214,11 @@ class Execution:
         operation: int = 0,
         code: str = "",
     ) -> Refused | Declined:
-        """The next command has no effect; it has a place in the order all the same.
+        """Reject the next command. It has no effect, but is still assigned a seq.
 
-        `code`: of a reason that does not say it.
+        `code` is the error code to use when the reason does not determine one.
         """
         self.seq = max(self.seq, self.skipped_to) + 1
         code = code or code_of(reason)
-        declined = Declined(self.seq, self.time_us, code, reason, values, detail, operation)
-        return declined if self.protocol >= 2 else in_words(declined)
+        rejection = Declined(self.seq, self.time_us, code, reason, values, detail, operation)
+        return rejection if self.protocol >= 2 else with_message(rejection)

@@ -1,7 +1,7 @@
-"""What is done with reservations: held, committed, fulfilled, released, expired.
+"""Reservation operations: reserve, extend, commit, fulfill, release and expire.
 
-Units that are set aside stay in on_hand and are no longer available. `fulfill` takes them out, and
-cannot fail for want of stock.
+Reserved units remain in `on_hand` but are no longer available. `fulfill` removes them, so it can
+never fail for lack of stock.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Any
 import msgspec
 
 from distinv.inventory.apply.transaction import (
-    Refusal,
+    OperationRejected,
     Transaction,
     applies,
     check_for_sale,
@@ -37,18 +37,18 @@ def _reserve(transaction: Transaction, operation: Reserve) -> None:
     wanted = transaction.tables.summed(operation.lines, operation.location)
     check_for_sale(wanted)
     if reservations.lines + len(wanted) > transaction.limits.reservations_max:
-        raise Refusal(Reason.RESERVATIONS_FULL, reservations.lines)
+        raise OperationRejected(Reason.RESERVATIONS_FULL, reservations.lines)
     row = ReservationRow(
         reservations.rows.last + 1,
         State.HELD,
-        tuple([(cell.item.sku, cell.place.name, quantity) for cell, quantity in wanted]),
+        tuple([(cell.item.sku, cell.location.name, quantity) for cell, quantity in wanted]),
         transaction.time_us + operation.ttl_us,
         transaction.time_us,
         operation.about.reference,
         transaction.actor,
         transaction.seq,
     )
-    transaction.remember(reservations.restore, row.id, None, reservations.rows.last)
+    transaction.add_undo(reservations.restore, row.id, None, reservations.rows.last)
     reservations.put(row)
     shifts = [(cell, 0, quantity, 0) for cell, quantity in wanted]
     transaction.record(operation.kind, operation.about, shifts, row)
@@ -76,11 +76,11 @@ def _commit(transaction: Transaction, operation: Commit) -> None:
 @applies(Release)
 def _release(transaction: Transaction, operation: Release) -> None:
     row = _find(transaction, operation.reservation)
-    if row.state in (State.RELEASED, State.EXPIRED):  # the units are back already
+    if row.state in (State.RELEASED, State.EXPIRED):  # The units were already returned.
         transaction.record(operation.kind, operation.about, subject=row)
         return
     if row.state == State.FULFILLED:
-        row = _open(transaction, operation.reservation)  # which says so
+        row = _open(transaction, operation.reservation)  # This raises the appropriate rejection.
     release(transaction, row, operation.about)
 
 
@@ -97,14 +97,14 @@ def _fulfill(transaction: Transaction, operation: Fulfill) -> None:
 
 
 def release(transaction: Transaction, row: ReservationRow, about: About) -> None:
-    """Give the units of an open reservation back."""
+    """Release an open reservation, making its units available again."""
     held = row.state == State.HELD
     row = _change(transaction, row, state=State.RELEASED, deadline_us=0)
     transaction.record(Kind.RELEASE, about, _shifts(transaction, row, 0, -held, -(not held)), row)
 
 
 def expire(transaction: Transaction, row: ReservationRow) -> None:
-    """The time of a held one is over."""
+    """Expire a held reservation whose deadline has passed."""
     row = _change(transaction, row, state=State.EXPIRED, deadline_us=0)
     transaction.record(Kind.EXPIRE, NOTHING, _shifts(transaction, row, 0, -1, 0), row)
 
@@ -112,26 +112,29 @@ def expire(transaction: Transaction, row: ReservationRow) -> None:
 def _find(transaction: Transaction, number: int) -> ReservationRow:
     row = transaction.tables.reservations.rows.get(number)
     if row is None:
-        raise Refusal(Reason.NO_RESERVATION, number)
+        raise OperationRejected(Reason.NO_RESERVATION, number)
     return row
 
 
 def _open(transaction: Transaction, number: int) -> ReservationRow:
-    """One that is held or committed."""
+    """Return a held or committed reservation, or reject the command."""
     row = _find(transaction, number)
-    due = row.state == State.HELD and row.deadline_us <= transaction.time_us  # there were too many
+    # An overdue reservation can still be held if too many were due at once.
+    due = row.state == State.HELD and row.deadline_us <= transaction.time_us
     if row.state == State.EXPIRED or due:
-        raise Refusal(Reason.RESERVATION_EXPIRED, number, detail=ClosedState(State.EXPIRED))
+        raise OperationRejected(
+            Reason.RESERVATION_EXPIRED, number, detail=ClosedState(State.EXPIRED)
+        )
     if row.state >= State.FULFILLED:
         fulfilled = row.state == State.FULFILLED
         reason = Reason.RESERVATION_FULFILLED if fulfilled else Reason.RESERVATION_RELEASED
-        raise Refusal(reason, number, detail=ClosedState(row.state))
+        raise OperationRejected(reason, number, detail=ClosedState(row.state))
     return row
 
 
 def _change(transaction: Transaction, row: ReservationRow, **fields: Any) -> ReservationRow:
     reservations = transaction.tables.reservations
-    transaction.remember(reservations.restore, row.id, row, reservations.rows.last)
+    transaction.add_undo(reservations.restore, row.id, row, reservations.rows.last)
     changed: ReservationRow = msgspec.structs.replace(row, version=transaction.seq, **fields)
     reservations.put(changed)
     return changed
@@ -140,9 +143,9 @@ def _change(transaction: Transaction, row: ReservationRow, **fields: Any) -> Res
 def _shifts(
     transaction: Transaction, row: ReservationRow, on_hand: int, reserved: int, committed: int
 ) -> list[Shift]:
-    """Each line's quantity so many times (-1, 0 or 1) to each count of its level."""
+    """Return a level shift for each line: its quantity times the given factors (-1, 0 or 1)."""
     level = transaction.tables.level
     return [
-        (level(sku, place), on_hand * many, reserved * many, committed * many)
-        for sku, place, many in row.lines
+        (level(sku, location), on_hand * quantity, reserved * quantity, committed * quantity)
+        for sku, location, quantity in row.lines
     ]

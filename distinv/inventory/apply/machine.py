@@ -1,11 +1,11 @@
-"""The replicated state machine: committed log entries in, the state of the inventory out.
+"""The replicated state machine, which applies committed log entries to the inventory.
 
-A deterministic function of the log: the same entries give the same results, byte for byte, and
-the same state digest on every server. It never reads a clock, random numbers or a plugin.
+The state is a deterministic function of the log: the same entries produce byte-identical results
+and the same state digest on every server. The machine never uses a clock, random numbers or a
+plugin.
 
-What is applied stands in memory and in one open SQLite transaction until `flush`; the place in
-the log is written in the same transaction as the effects, so whatever a crash loses is applied
-again from the journal.
+Applied changes stay in memory and in one open SQLite transaction until `flush`. The log position is
+written in the same transaction, so any changes lost in a crash are applied again from the journal.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ from distinv.inventory.database.snapshot import (
     snapshot_of,
     write_snapshot,
 )
-from distinv.inventory.permissions import why_not, why_not_read, why_not_there
+from distinv.inventory.permissions import check_locations, check_read, check_right
 from distinv.inventory.protocol import compatibility
 from distinv.inventory.protocol.commands import (
     Command,
@@ -89,7 +89,7 @@ from distinv.inventory.state import numbering
 from distinv.inventory.state.cells import DIGEST_MODULUS
 from distinv.inventory.state.digest import stock_digest
 from distinv.inventory.state.keys import KeyTable
-from distinv.inventory.state.ledger_table import Place, read_last_record
+from distinv.inventory.state.ledger_table import HistoryPosition, read_last_record
 from distinv.inventory.state.reading import Reader
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import Tables
@@ -112,56 +112,66 @@ from distinv.wire.shared_limits import agreed, are_known, told
 
 
 class Applied(NamedTuple):
-    """What became of one log command."""
+    """The result of applying one log command."""
 
     session: int
     number: int
-    """0 for an opened or closed session."""
+    """Command number, or 0 when a session was opened or closed."""
     nonce: int
-    """Of an opened session, else 0."""
+    """Nonce of a newly opened session, otherwise 0."""
     result: bytes
-    """The encoded outcome; empty when there is none, or it is no longer kept."""
+    """The encoded outcome, or empty if there is none or it is no longer stored."""
     kind: str
-    """opened, result, expired, gap, closed, or dropped: a duplicate without its result."""
+    """One of opened, result, expired, gap, closed and dropped (a duplicate whose result is
+    gone).
+    """
 
 
 _encode = msgspec.msgpack.Encoder().encode
 _ENVELOPE_BYTES = 1_000
-"""Ample for what a message holds besides an answer."""
+"""Generous allowance for the parts of a message other than the query result."""
 _DROPPED_KEYS_MAX = 1_000
-"""Enough for a new key every week for nineteen years."""
-_DIGEST_QUESTION = encode_query(AskDigest())
+"""Enough for a weekly key rotation over nineteen years."""
+_DIGEST_QUERY = encode_query(AskDigest())
 
 
 class StateMachine:
-    """One server's inventory, in a file or in memory (`":memory:"`).
+    """One server's inventory, stored in a file or in memory (`":memory:"`).
 
-    The limits belong to the log: all servers of a cluster must use the same. After any
-    StorageError the machine refuses every further call, in the same words; open the file again.
+    The limits affect how the log is applied, so all servers of a cluster must use the same limits.
+    After a StorageError, every further call raises the same error until the file is reopened.
     """
 
     def __init__(
         self, path: str = MEMORY, limits: Limits | None = None, *, durable: bool = False
     ) -> None:
-        """`durable`: see `schema.open_database`. Raises StorageError."""
+        """Open the store, or raise StorageError. For `durable`, see `schema.open_database`."""
         self.path = path
         self._configured = limits or LIMITS
-        self._refusal: DistinvError | None = None
-        """Why nothing more is taken: a failure, or it is closed."""
+        self._fatal_error: DistinvError | None = None
+        """Error raised by every call once the machine has failed or been closed."""
         self._changed = False
-        """Something was applied since the last flush. The transaction begins only when it is
-        written: while none is open SQLite can begin its write-ahead log anew."""
+        """Whether an entry was applied since the last flush.
+
+        The transaction begins only with the first write, because SQLite cannot reset its
+        write-ahead log while a transaction is open.
+        """
         self._written_ahead = 0
-        """How many rows of the open transaction are written already."""
-        self._copying = False
-        """The write-ahead log is being copied: it begins anew with the first transaction behind
-        that, so none may be left open meanwhile."""
+        """Number of rows already written in the open transaction."""
+        self._checkpointing = False
+        """Whether a checkpoint is running.
+
+        The first transaction after the checkpoint resets the write-ahead log, so no transaction may
+        be left open in the meantime.
+        """
         self._changes_checkpointed = 0
         self._digest: Digest | None = None
-        """The last that was computed: while nothing changes, it holds."""
+        """The last computed digest, which stays valid until the next command."""
         self._file = None if path == MEMORY else StoreFile(path)
         self._durable_file = self._file if durable else None
-        """What is flushed is told to be in it."""
+        """The file, if a flush promises durability and must therefore check that it still
+        exists.
+        """
         try:
             self._database = open_database(path, durable=durable)
             if self._file is not None:
@@ -176,24 +186,26 @@ class StateMachine:
         database = self._database
         state = read_state(database)
         self.agreement = Agreement(state.protocol, state.limits)
-        """What the log says of how commands are carried out."""
+        """The protocol version and shared limits that the log has set."""
         limits = self._configured
         if state.protocol > 1:
             limits = agreed(limits, state.limits)
         self.limits = LIMITS if limits == LIMITS else limits
-        """In force: those that servers share are the log's, as soon as it has an `Agreement`. The
-        very object by which commands are checked as they come: what was read then is found again
-        without comparing sixty numbers."""
+        """The limits in force. Shared limits come from the log once it contains an `Agreement`.
+
+        Default limits are the very `LIMITS` object used to validate incoming commands, so that a
+        lookup in the decode cache does not have to compare sixty numbers.
+        """
         self.position = state.position
         self._voters = (state.voters_index, state.voters_ballot, state.voters)
         digest_sum = int.from_bytes(state.digest_sum, "big")
         self._tables = Tables(database, limits, digest_sum, state.seq)
         self.revoked = dict(state.revoked)
-        """The names that may sign nothing any more."""
+        """Revoked credential names."""
         self.dropped_keys = state.dropped_keys
-        self._keys_told_from = state.keys_told_from
+        self._keys_recorded_from = state.keys_recorded_from
         self._marked_protocol = state.protocol
-        """The protocol that the file's schema version stands for."""
+        """The protocol version that the file's schema version corresponds to."""
         self._keys = KeyTable(self._tables, limits, state)
         self._execution = Execution(
             self._tables, self._keys, limits, state.seq, state.time_us, state.protocol
@@ -213,40 +225,41 @@ class StateMachine:
 
     @classmethod
     def from_snapshot(cls, data: bytes, head: SnapshotHead, limits: Limits | None = None) -> Self:
-        """A machine in memory that goes on where a snapshot ends.
+        """Create an in-memory machine from a snapshot.
 
-        Raises StorageError when the bytes are not what `head` says, or not sound.
+        Raises StorageError if the data is damaged or does not match `head`.
         """
         with closing(load_snapshot(data, head)) as snapshot:
             machine = cls(MEMORY, limits)
             with machine._guard():
-                snapshot.backup(machine._database)  # a database that was deserialized stays small
+                # Copy the data, because a deserialized database cannot grow large.
+                snapshot.backup(machine._database)
                 machine._load()
         return machine
 
     @property
     def seq(self) -> int:
-        """The place of the last command in the order of all."""
+        """Sequence number of the last command."""
         return self._execution.seq
 
     @property
     def time_us(self) -> int:
-        """The time of the last entry: microseconds since 1970."""
+        """Time of the last entry, in microseconds since 1970."""
         return self._execution.time_us
 
-    # --- the log ------------------------------------------------------------------------------
+    # --- applying the log ---------------------------------------------------------------------
 
     def apply(self, entry: Entry, *, answers: bool = True) -> list[Applied]:
-        """Apply the next entry of the log.
+        """Apply the next log entry.
 
-        Without `answers` nobody waits for what came of it: then no result is made, and `result`
-        tells it to whoever asks later.
+        Pass `answers=False` if no client is waiting. Full outcomes are then not built, but `result`
+        can still return them later.
 
-        Raises StorageError when it is not the next, UpgradeNeeded when it holds a command of a
-        later release.
+        Raises StorageError if the entry is out of order, or UpgradeNeeded if it contains a command
+        from a later release.
         """
         if entry.index != self.position.index + 1:
-            raise StorageError(f"Entry {entry.index} does not follow {self.position.index}.")
+            raise StorageError(f"entry {entry.index} does not follow entry {self.position.index}")
         self._check_usable()
         try:
             self._changed = True
@@ -259,7 +272,7 @@ class StateMachine:
             if self._database.in_transaction:
                 self._tables.end_reads()
             rows = len(self._tables.ledger.new)
-            if rows >= self.limits.store_ahead_rows and not self._copying:
+            if rows >= self.limits.store_ahead_rows and not self._checkpointing:
                 self._tables.write_ledger()
                 self._written_ahead += rows
         except BaseException as error:
@@ -269,11 +282,11 @@ class StateMachine:
         return applied
 
     def _pass_time(self, entry: Entry) -> None:
-        """What is due by the entry's time expires before its commands."""
+        """Advance to the entry's time, and expire whatever is due before its commands run."""
         sessions, keys, reservations = self._sessions, self._keys, self._tables.reservations
         execution, time_us = self._execution, entry.time_us
         if time_us and not execution.time_us and entry.ballot != NO_BALLOT:
-            # A cluster's log has no time at first; without a cluster 0 is a time like others.
+            # A cluster's log starts without a time. In a standalone store, 0 is an ordinary time.
             sessions.start_clock(time_us)
             keys.start_clock(time_us)
             reservations.start_clock(time_us)
@@ -289,15 +302,16 @@ class StateMachine:
         try:
             commands = decode_batch(entry.payload)
         except msgspec.ValidationError:
-            # Well-formed, and not known here: others carry it out, so it must not be passed over.
+            # The batch is well-formed but unknown to this release. Other servers will apply it, so
+            # it must not be skipped.
             raise _upgrade_needed(entry.index) from None
         except (msgspec.MsgspecError, ValueError, RecursionError):
-            return  # it is no batch, on every server alike
+            return  # Every server skips a malformed batch in the same way.
         for stamp, command in enumerate(commands, session_id(entry.index, 0)):
             if isinstance(command, SessionCommand):
                 applied.append(self._apply_session_command(command, stamp, answers))
             elif isinstance(command, Agreement):
-                self._agree(command, entry.index)
+                self._apply_settings(command, entry.index)
             elif isinstance(command, Revocation):
                 self._revoke(command)
             elif isinstance(command, KeyDrop):
@@ -310,13 +324,13 @@ class StateMachine:
 
     @property
     def due_us(self) -> int | None:
-        """When the next reservation expires, by the time of the log; None: none is held."""
+        """Log time at which the next reservation expires, or None if no reservation is held."""
         reservations = self._tables.reservations
         first = reservations.first() if reservations.deadlines else None
         return None if first is None else first.deadline_us
 
-    def _agree(self, agreement: Agreement, index: int) -> None:
-        """Go on by another protocol and other limits; never by an earlier protocol again."""
+    def _apply_settings(self, agreement: Agreement, index: int) -> None:
+        """Switch to a new protocol version and new limits. The version never decreases."""
         if agreement.protocol > SPEAKS[1] or not are_known(agreement.limits):
             raise _upgrade_needed(index)
         if agreement.protocol < self.agreement.protocol or agreement == self.agreement:
@@ -325,13 +339,16 @@ class StateMachine:
         self._execution.protocol = agreement.protocol
         if agreed(self.limits, agreement.limits) != self.limits:
             self._write()
-            self._load()  # everything that has limits, with the new ones
+            self._load()  # Rebuild every component with the new limits.
         if earlier < 2 <= agreement.protocol:
-            self._execution.tell_crossed()
+            self._execution.emit_pending_signals()
         self._sessions.shrink()
 
     def _revoke(self, command: Revocation) -> None:
-        """Its open sessions end with it: what else of them may stand in the log has no effect."""
+        """Revoke or reinstate a credential name.
+
+        Revoking closes the name's open sessions, so their later commands in the log have no effect.
+        """
         name = command.name
         if not command.revoked:
             self.revoked.pop(name, None)
@@ -340,7 +357,7 @@ class StateMachine:
             self._sessions.close_all(name)
 
     def _apply_voters(self, entry: Entry) -> None:
-        """A payload that cannot be read changes nothing, on every server alike."""
+        """Apply a voter set entry. Every server ignores an unreadable payload in the same way."""
         try:
             self._voters = entry.index, entry.ballot, decode_voters(entry.payload)
         except (msgspec.MsgspecError, ValueError, RecursionError):
@@ -348,41 +365,42 @@ class StateMachine:
 
     @property
     def voters(self) -> tuple[int, Ballot, VoterSet] | None:
-        """The voter set in force at `position`: index and ballot of its entry, and the set.
+        """The voter set in force at `position`, preceded by the index and ballot of its entry.
 
-        None: none was set, or the file was written before voters were kept (`learn_voters`).
+        This is None if no voters were set, or if the file predates the storage of voters (see
+        `learn_voters`).
         """
         index, ballot, voters = self._voters
         return None if voters is None else (index, ballot, voters)
 
     def learn_voters(self, index: int, ballot: Ballot, voters: VoterSet) -> None:
-        """Tell a store from before voters were kept which set is in force at `position`.
+        """Record the voter set in a store that predates the storage of voters.
 
-        Whoever opens it finds the set in the log. `index` is at or below the position.
+        The caller finds the set in the log. `index` must not be greater than the current position.
         """
-        assert self.voters is None, "the voters are known"
-        assert index <= self.position.index, "not in force yet"
+        assert self.voters is None, "the voters are already known"
+        assert index <= self.position.index, "the voter set is not in force yet"
         with self._guard():
             self._changed = True
             self._voters = index, ballot, voters
 
     def begin_cluster(self, voters: VoterSet) -> None:
-        """From here on this state belongs to another cluster, which begins with it."""
+        """Make this state the initial state of a new cluster."""
         with self._guard():
             self._changed = True
             self._voters = self.position.index, self.position.ballot, voters
 
     def skip_numbers(self, now_us: int) -> None:
-        """Never issue the numbers that this backup's cluster may have issued until `now_us`."""
+        """Skip all seqs and ids that the backup's cluster may have issued up to `now_us`."""
         limits = self.agreement.limits if self.agreement.protocol > 1 else told(self.limits)
         with self._guard():
             self._changed = True
-            self._agree(Agreement(numbering.SKIPS_SINCE, limits), self.position.index)
+            self._apply_settings(Agreement(numbering.SKIPS_SINCE, limits), self.position.index)
             last_ids = self._tables.reservations.rows.last, self._tables.counts.last
             self._use_skips(numbering.with_skip(self.skips, self.seq, *last_ids, now_us))
 
     def has_lost(self, seq: int) -> bool:
-        """Whether a seq belongs to a history that a restore has replaced."""
+        """Return whether a seq belongs to a history that a restore has replaced."""
         return numbering.is_lost(self.skips, seq)
 
     def _open_or_close(
@@ -412,9 +430,9 @@ class StateMachine:
         )
         most = self.limits.session_results_bytes
         if type(outcome) is Accepted:
-            # What it did stands in the ledger: `result` tells it again.
+            # Store only a summary, because `result` can rebuild the rest from the ledger.
             kept = _encode(Trimmed(outcome.seq, outcome.time_us, "", outcome.replayed))
-            result = encode_within(self._execution.tell(outcome), most) if answers else b""
+            result = encode_within(self._execution.build_outcome(outcome), most) if answers else b""
         else:
             kept = result = encode_within(outcome, most)
             if not sessions.has_room(session, len(result)):
@@ -435,53 +453,53 @@ class StateMachine:
         except InvalidRequest as error:
             if not isinstance(error, TooManyLines) and is_of_later_release(data):
                 raise _upgrade_needed(self.position.index + 1) from None
-            return self._execution.refuse(*reason_of(error), code=error.code)
+            return self._execution.reject(*reason_of(error), code=error.code)
         return self._execution.execute(command, actor)
 
     # --- sessions -----------------------------------------------------------------------------
 
     def last_number(self, session: int) -> int | None:
-        """The last number decided in a session, open or closed; None: no such session."""
+        """Return the last decided number of an open or closed session, or None if unknown."""
         state = self._sessions.get(session)
         return None if state is None else state.last
 
     def session_nonce(self, session: int) -> int | None:
-        """The nonce with which a session was opened; None: no such session."""
+        """Return the nonce with which a session was opened, or None if it is unknown."""
         state = self._sessions.get(session)
         return None if state is None else state.nonce
 
     def result(self, session: int, number: int) -> bytes | None:
-        """The outcome of a number, encoded; None when there is none, or not any more."""
+        """Return the encoded outcome of a session's command, or None if it is not stored."""
         with self._guard():
             return self._reader.outcome(session, number)
 
     def session_name(self, session: int) -> str | None:
-        """Who has opened a session; None: it is not known."""
+        """Return the name under which a session was opened, or None if it is unknown."""
         state = self._sessions.get(session)
         return None if state is None else state.name
 
     def has_session_of(self, name: str) -> bool:
-        """Somebody has opened one under this name lately."""
+        """Return whether a session was recently opened under this name."""
         return self._sessions.has_name(name)
 
     def why_not(self, command: Command, claims: Claims) -> str:
-        """Why the holder of a credential may not give a command; empty when they may."""
-        denied = why_not(command, claims)
+        """Return the reason why a credential may not run a command, or "" if it may."""
+        denied = check_right(command, claims)
         if denied or not claims.locations:
             return denied
         with self._guard():
-            return why_not_there(command, claims, self._tables, self.seq)
+            return check_locations(command, claims, self._tables, self.seq)
 
     def why_not_ask(self, query: bytes, claims: Claims) -> str:
-        """The same for a question."""
+        """Return the reason why a credential may not run a query, or "" if it may."""
         try:
-            asked = decode_query_untrusted(query, self.limits)
+            decoded = decode_query_untrusted(query, self.limits)
         except InvalidRequest:
             return ""
-        return why_not_read(asked, claims, self.session_name)
+        return check_read(decoded, claims, self.session_name)
 
     def session_of_nonce(self, nonce: int) -> int | None:
-        """The open session that was opened with this nonce."""
+        """Return the id of the open session that has this nonce, if any."""
         return self._sessions.of_nonce(nonce)
 
     @property
@@ -490,36 +508,36 @@ class StateMachine:
 
     @property
     def has_client_data(self) -> bool:
-        """Clients have left something in it: a command, or a session."""
+        """Whether the state contains any command, session, revocation or dropped key."""
         return self.seq > 0 or len(self._sessions) > 0 or bool(self.revoked or self.dropped_keys)
 
     # --- reading ------------------------------------------------------------------------------
 
     def query(self, data: bytes) -> bytes:
-        """An encoded question in, its encoded answer out, at everything applied so far."""
+        """Run an encoded query against the applied state, and return the encoded result."""
         try:
             query = decode_query_untrusted(data, self.limits)
         except InvalidRequest as error:
             return encode_answer(Failure(self.seq, error.code, str(error)))
         with self._guard():
-            answer = encode_answer(self._at_now().answer(query))
+            result = encode_answer(self._current_reader().run(query))
             self._tables.trim()
             if self._database.in_transaction:
                 self._tables.end_reads()
-        if len(answer) > self.limits.message_bytes - _ENVELOPE_BYTES:
-            message = "The answer does not fit a message: ask for less at a time."
+        if len(result) > self.limits.message_bytes - _ENVELOPE_BYTES:
+            message = "The result is too large for one message; request less at a time."
             return encode_answer(Failure(self.seq, TooManyLines.code, message))
-        return answer
+        return result
 
     def result_for_protocol_2(self, result: bytes) -> bytes:
         """Re-encode a result for a client of protocol 1 or 2."""
         return compatibility.outcome_for_protocol_2(result)
 
-    def answer_for_protocol_2(self, answer: bytes) -> bytes:
-        """Re-encode an answer of `query` for a client of protocol 1 or 2."""
-        return compatibility.answer_for_protocol_2(answer)
+    def answer_for_protocol_2(self, result: bytes) -> bytes:
+        """Re-encode a result of `query` for a client of protocol 1 or 2."""
+        return compatibility.answer_for_protocol_2(result)
 
-    def _at_now(self) -> Reader:
+    def _current_reader(self) -> Reader:
         self._reader.seq = self.seq
         self._reader.time_us = self.time_us
         voters = self._voters[2]
@@ -527,7 +545,7 @@ class StateMachine:
         return self._reader
 
     def digest(self) -> Digest:
-        """The inventory digest. Reads all levels: see `digest_reader` for a large store."""
+        """Return the inventory digest by reading all levels. Use `digest_reader` if large."""
         with self._guard():
             if self._digest is None or self._digest.seq != self.seq:
                 self._tables.write()
@@ -535,10 +553,10 @@ class StateMachine:
         return self._digest
 
     def digest_reader(self) -> Callable[[], Digest]:
-        """Flush, and return what computes the inventory digest in a thread of its own.
+        """Flush, and return a function that computes the inventory digest in a worker thread.
 
-        It reads on a second connection, at the state it finds, which is this one or a later
-        one. For a store in memory it is computed here and now.
+        The function uses a second connection, so it may see a later state than the current one. For
+        an in-memory store, the digest is computed immediately.
         """
         file, known = self._file, self._digest
         if file is None or (known is not None and known.seq == self.seq):
@@ -553,49 +571,50 @@ class StateMachine:
         return read
 
     def has_nothing_new(self, data: bytes) -> bool:
-        """Whether an encoded question about what happens can wait until something has."""
-        place = _place_behind(data)
-        return place is not None and place >= self._tables.ledger.end(self.seq)
+        """Return whether `data` is a history query that has no new rows yet, and so can wait."""
+        position = _history_start(data)
+        return position is not None and position >= self._tables.ledger.end(self.seq)
 
     def takes_long(self, data: bytes) -> bool:
-        """Whether an encoded question reads the whole store: then ask `long_reader`."""
-        return data == _DIGEST_QUESTION
+        """Return whether an encoded query scans the whole store and needs `long_reader`."""
+        return data == _DIGEST_QUERY
 
     def long_reader(self, data: bytes) -> Callable[[], bytes]:
-        """What `query` would answer to a question that takes long: see `digest_reader`."""
+        """Return a function that runs a slow query in a worker thread; see `digest_reader`."""
         reader = self.digest_reader()
 
-        def answer() -> bytes:
+        def run() -> bytes:
             digest = reader()
             return encode_answer(DigestValue(digest.seq, digest.value))
 
-        return answer
+        return run
 
     def state_digest(self) -> str:
-        """What servers compare at equal positions: 32 hex digits.
+        """Return the 32 hex digits that servers compare at the same log position.
 
-        Covers catalogue, levels, sessions and keys, and the place in the order. Not the voters:
-        nothing is computed from them, the hash of the position already proves them, and a file
-        from before they were kept (or a server that does not keep them yet) holds the same stock.
+        The digest covers the catalogue, levels, sessions, keys and the position. It omits the
+        voters: nothing is computed from them, the position's hash already covers them, and a file
+        or server that predates their storage still has the same stock.
         """
         with self._guard():
             if self._changed or not self.position.index:
-                self._write()  # what is written still counts when nothing was applied since
-        place = _encode((self.position.index, self.time_us, self.seq, self._keys.count))
+                # If nothing was applied since the last write, the digest sum is still current.
+                self._write()
+        position = _encode((self.position.index, self.time_us, self.seq, self._keys.count))
         if self.revoked:
-            place += _encode(tuple(self.revoked.items()))
+            position += _encode(tuple(self.revoked.items()))
         if self.skips or self.dropped_keys:
-            place += _encode((self.skips, self.dropped_keys))
+            position += _encode((self.skips, self.dropped_keys))
         total = self._tables.digest_sum.to_bytes(16, "big")
-        return blake2b(total + place, digest_size=16).hexdigest()
+        return blake2b(total + position, digest_size=16).hexdigest()
 
     def ledger_end(self) -> tuple[int, int, int]:
-        """The last seq, the number of expiries after it, and the checksum of the last row."""
-        place = self._tables.ledger.end(self.seq)
-        return *place, self.ledger_checksum(*place) or 0
+        """Return the last seq, the number of expiry rows after it, and the last row's checksum."""
+        position = self._tables.ledger.end(self.seq)
+        return *position, self.ledger_checksum(*position) or 0
 
     def ledger_checksum(self, seq: int, number: int) -> int | None:
-        """Return the checksum of the last ledger row up to that place; None beyond the end."""
+        """Return the checksum of the last ledger row up to a position, or None beyond the end."""
         ledger = self._tables.ledger
         if (seq, number) > ledger.end(self.seq):
             return None
@@ -603,22 +622,22 @@ class StateMachine:
             return ledger.checksum((seq, number))
 
     def last_record(self, up_to: int) -> Record | None:
-        """The last accepted command in the ledger whose seq is not above `up_to`."""
+        """Return the ledger record of the last accepted command with a seq of at most `up_to`."""
         self.flush()
         with self._guard():
             return read_last_record(self._database, up_to)
 
     def problems(self) -> list[str]:
-        """Broken invariants in plain words: none. Reads the whole store, for tests and checks."""
+        """Return a description of each violated invariant. This reads the whole store."""
         self._sessions.check()
         with self._guard():
             self._write()
             return list(problems(self._database, read_state(self._database), self.limits))
 
-    # --- the file -----------------------------------------------------------------------------
+    # --- persistence --------------------------------------------------------------------------
 
     def flush(self) -> None:
-        """End the transaction: everything applied so far, and its place in the log, together."""
+        """Commit all applied changes and the log position in one transaction."""
         with self._guard():
             if self._changed or self._database.in_transaction:
                 self._write()
@@ -627,53 +646,57 @@ class StateMachine:
                 self._changed = False
                 self._written_ahead = 0
                 if self._durable_file is not None:
-                    self._durable_file.check_place()
+                    self._durable_file.check_path()
 
     @property
     def flush_due(self) -> bool:
-        """So many rows are new, or wait to be written, that it is time to `flush`."""
+        """Whether enough rows have accumulated that it is time to `flush`."""
         rows = self._written_ahead + self._tables.unwritten + len(self._keys.new)
         return rows >= self.limits.store_flush_rows
 
     @property
     def checkpoint_due(self) -> bool:
-        """So much was written since the last `checkpointer` that it is time for the next."""
+        """Whether enough rows were written since the last checkpoint to need another."""
         written = self._database.total_changes - self._changes_checkpointed
         return self._file is not None and written >= self.limits.store_checkpoint_rows
 
     def checkpointer(self) -> Callable[[], Position]:
-        """Flush, and return what makes it durable in the database file itself, in a thread.
+        """Flush, and return a function that checkpoints the database in a worker thread.
 
-        It answers the position that the file holds durably without its write-ahead log: this
-        one, or an older one (at first `ORIGIN`) while others read an older state. The log behind
-        that position is not needed any more. After a StorageError the machine refuses every
-        further call. In memory everything applied counts.
+        The function returns the position that is durable in the database file without its
+        write-ahead log. This is the current position, or an older one (initially `ORIGIN`) while
+        readers still use an older state. Log entries up to that position are no longer needed. For
+        an in-memory store, everything that was applied counts as durable.
+
+        If the function raises StorageError, every further call to the machine fails.
         """
         self.flush()
         self._changes_checkpointed = self._database.total_changes
         file, position = self._file, self.position
         if file is None:
             return lambda: position
-        self._copying = True
+        self._checkpointing = True
 
         def checkpoint() -> Position:
             try:
                 return file.checkpoint(position)
             except StorageError as error:
-                self._refusal = self._refusal or error
+                self._fatal_error = self._fatal_error or error
                 raise
             finally:
-                self._copying = False
+                self._checkpointing = False
 
         return checkpoint
 
     def snapshot_writer(self, path: Path) -> Callable[[], Snapshot]:
-        """Flush, and return what makes a snapshot in a thread, of this state or a later one.
+        """Flush, and return a function that makes a snapshot in a worker thread.
 
-        It is written to `path`, which appears when it is whole (meanwhile `<path>.part`), and is
-        there to be given away: nothing is synced. In
-        memory nothing is written, and the state is this one. Calling it raises StorageError when
-        it cannot be written, or no voters are known; the machine goes on all the same.
+        The snapshot has the current state or a later one. It is written to `<path>.part` and
+        renamed to `path` when complete. It is not synced, because it exists only to be sent to
+        another server. An in-memory store writes no file and captures exactly the current state.
+
+        The function raises StorageError if the snapshot cannot be written or the voters are
+        unknown. The machine remains usable after such an error.
         """
         self.flush()
         file = self._file
@@ -689,16 +712,16 @@ class StateMachine:
         return write
 
     def close(self) -> None:
-        """Flush and close. Closing twice is allowed."""
+        """Flush and close. Calling this again has no effect."""
         try:
-            if self._refusal is None:
+            if self._fatal_error is None:
                 self.flush()
         finally:
             self.abandon()
 
     def abandon(self) -> None:
-        """Close without flushing: as a crash does."""
-        self._refusal = self._refusal or StorageError(f"The store {self.path} is closed.")
+        """Close without flushing, as in a crash."""
+        self._fatal_error = self._fatal_error or StorageError(f"the store {self.path} is closed")
         database = getattr(self, "_database", None)
         if database is not None:
             database.close()
@@ -720,7 +743,7 @@ class StateMachine:
             keys.count,
             tables.digest_sum.to_bytes(16, "big"),
             *self._voters,
-            self._keys_told_from,
+            self._keys_recorded_from,
             self.agreement.protocol,
             self.agreement.limits,
             keys.forgotten_to,
@@ -735,9 +758,9 @@ class StateMachine:
 
     @contextmanager
     def _guard(self) -> Iterator[None]:
-        """After a failure memory and file may differ: nothing goes on as if it had worked.
+        """Make the machine unusable if the block fails, because memory and file may then differ.
 
-        Whoever comes later is told the same, in case they speak first.
+        Later callers get the same error, since one of them may be the first to report it.
         """
         self._check_usable()
         try:
@@ -747,27 +770,29 @@ class StateMachine:
             raise
 
     def _check_usable(self) -> None:
-        if self._refusal is not None:
-            raise self._refusal.with_traceback(None)  # else it grows with each call
+        if self._fatal_error is not None:
+            # Clear the traceback, which would otherwise grow with each call.
+            raise self._fatal_error.with_traceback(None)
 
     def _fail(self, error: BaseException) -> None:
-        """Raises StorageError for an error of SQLite."""
+        """Record a fatal error. A SQLite error is raised again as StorageError."""
         if isinstance(error, sqlite3.Error):
-            failure: DistinvError = StorageError(f"The store {self.path} failed: {error}.")
-            self._refusal = self._refusal or failure  # a checkpoint may have failed meanwhile
+            failure: DistinvError = StorageError(f"the store {self.path} failed: {error}")
+            self._fatal_error = self._fatal_error or failure  # A checkpoint may have failed first.
             raise failure from error
         if isinstance(error, DistinvError):
             failure = error
         else:
-            failure = StorageError(f"The store {self.path} failed before: {error!r}.")
-        self._refusal = self._refusal or failure
+            failure = StorageError(f"the store {self.path} failed earlier: {error!r}")
+        self._fatal_error = self._fatal_error or failure
 
 
 @lru_cache(maxsize=1_024)
-def _place_behind(data: bytes) -> Place | None:
-    """Behind which place a question wants to know what happens; None for any other question.
+def _history_start(data: bytes) -> HistoryPosition | None:
+    """Return the start position of a history query, or None for any other query.
 
-    Many watchers ask the same, and each is looked at as often as something is applied.
+    The result is cached because many watchers send the same query, and each is checked whenever an
+    entry is applied.
     """
     try:
         query = decode_query_untrusted(data)
@@ -778,8 +803,7 @@ def _place_behind(data: bytes) -> Place | None:
 
 def _upgrade_needed(index: int) -> UpgradeNeeded:
     return UpgradeNeeded(
-        f"entry {index} holds a command that this release does not know: the cluster runs a later "
-        "one; upgrade this server"
+        f"entry {index} contains a command from a later release; upgrade this server"
     )
 
 
@@ -789,4 +813,4 @@ def _read_digest(file: StoreFile) -> Digest:
             database.execute("BEGIN")
             return Digest(read_state(database).seq, stock_digest(database))
         except sqlite3.Error as error:
-            raise StorageError(f"The store {file.path} cannot be read: {error}.") from error
+            raise StorageError(f"the store {file.path} cannot be read: {error}") from error

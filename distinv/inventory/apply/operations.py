@@ -1,6 +1,6 @@
-"""What each operation does to the stock and the catalogue: first every check, then every change.
+"""Stock and catalogue operations. Each one runs all its checks before making any change.
 
-Those on reservations are in `holds`, those on stocktakes in `stocktake`.
+Reservation operations are in `holds`, and stocktake operations are in `stocktake`.
 """
 
 from __future__ import annotations
@@ -8,12 +8,12 @@ from __future__ import annotations
 from typing import Any
 
 from distinv.inventory.apply.transaction import (
-    Refusal,
+    OperationRejected,
     Transaction,
     applies,
     check_available,
     check_for_sale,
-    check_room,
+    check_overflow,
 )
 from distinv.inventory.apply.units import check_reversible, converted_reorder_point, retire_unit
 from distinv.inventory.protocol.commands import (
@@ -33,7 +33,13 @@ from distinv.inventory.protocol.commands import (
 from distinv.inventory.protocol.history import Reversed
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ThresholdRow
 from distinv.inventory.protocol.refusals import Reason
-from distinv.inventory.state.cells import COUNT_MAX, ItemCell, LevelCell, PlaceCell, ThresholdCell
+from distinv.inventory.state.cells import (
+    COUNT_MAX,
+    ItemCell,
+    LevelCell,
+    LocationCell,
+    ThresholdCell,
+)
 from distinv.inventory.state.tables import Shift, Tables
 from distinv.model import MAIN
 
@@ -45,8 +51,8 @@ def _receive(transaction: Transaction, operation: Receive) -> None:
     changes = transaction.tables.summed(operation.lines, operation.location)
     for cell, quantity in changes:
         if cell.item.discontinued:
-            raise Refusal(Reason.DISCONTINUED, cell.item.sku)
-        check_room(transaction, cell, quantity)
+            raise OperationRejected(Reason.DISCONTINUED, cell.item.sku)
+        check_overflow(transaction, cell, quantity)
     transaction.record(
         operation.kind, operation.about, [(cell, delta, 0, 0) for cell, delta in changes]
     )
@@ -66,7 +72,7 @@ def _adjust(transaction: Transaction, operation: Adjust) -> None:
     changes = transaction.tables.summed(operation.lines, operation.location)
     check_available([(cell, -delta) for cell, delta in changes])
     for cell, delta in changes:
-        check_room(transaction, cell, delta)
+        check_overflow(transaction, cell, delta)
     transaction.record(
         operation.kind, operation.about, [(cell, delta, 0, 0) for cell, delta in changes]
     )
@@ -91,15 +97,17 @@ def _transfer(transaction: Transaction, operation: Transfer) -> None:
     shifts: list[Shift] = []
     for cell, quantity in sources:
         target = tables.level(cell.item.sku, operation.destination)
-        check_room(transaction, target, quantity)
+        check_overflow(transaction, target, quantity)
         shifts += ((cell, -quantity, 0, 0), (target, quantity, 0, 0))
     check_available(sources)
     transaction.record(operation.kind, operation.about, shifts)
 
 
-def _stale(reason: Reason, cell: LevelCell, found: int, wanted: int) -> Refusal:
+def _stale(reason: Reason, cell: LevelCell, found: int, wanted: int) -> OperationRejected:
     detail = CurrentLevel(cell.row())
-    return Refusal(reason, cell.item.sku, cell.place.name, found, wanted, detail=detail)
+    return OperationRejected(
+        reason, cell.item.sku, cell.location.name, found, wanted, detail=detail
+    )
 
 
 # --- catalogue --------------------------------------------------------------------------------
@@ -113,11 +121,11 @@ def _put_item(transaction: Transaction, operation: PutItem) -> None:
     threshold = None
     if cell is None:
         cell = ItemCell(operation.sku)
-        transaction.remember(tables.remove_item, cell)
+        transaction.add_undo(tables.remove_item, cell)
     else:
         if operation.unit not in (None, cell.unit) or operation.scale not in (None, cell.scale):
             threshold = _change_unit(transaction, cell, operation)
-        transaction.remember(_restore_item, tables, cell, cell.row())
+        transaction.add_undo(_restore_item, tables, cell, cell.row())
     _fill_item(cell, operation, transaction.seq)
     tables.change_item(cell)
     transaction.items.append(cell)
@@ -128,9 +136,9 @@ def _change_unit(
     transaction: Transaction, cell: ItemCell, operation: PutItem
 ) -> ThresholdRow | None:
     """Prepare a change of unit or scale, and return the reorder point if it was converted."""
-    transaction.weight += transaction.tables.count_places() // 10
+    transaction.weight += transaction.tables.count_locations() // 10
     if transaction.tables.has_stock(cell.sku):
-        raise Refusal(Reason.UNIT_IS_FIXED, cell.sku)
+        raise OperationRejected(Reason.UNIT_IS_FIXED, cell.sku)
     point = converted_reorder_point(transaction, cell, operation)
     retire_unit(transaction, cell)
     if point is None:
@@ -165,10 +173,10 @@ def _delete_item(transaction: Transaction, operation: DeleteItem) -> None:
     cell = transaction.tables.find_item(operation.sku)
     _check_item_version(operation.sku, cell, operation.if_version)
     if cell is None:
-        raise Refusal(Reason.NO_ITEM, operation.sku)
+        raise OperationRejected(Reason.NO_ITEM, operation.sku)
     if transaction.tables.has_stock(cell.sku):
-        raise Refusal(Reason.ITEM_HAS_STOCK, cell.sku)
-    transaction.remember(transaction.tables.restore_item, cell)
+        raise OperationRejected(Reason.ITEM_HAS_STOCK, cell.sku)
+    transaction.add_undo(transaction.tables.restore_item, cell)
     _set_threshold(transaction, cell, None)
     retire_unit(transaction, cell)
     transaction.tables.remove_item(cell)
@@ -178,58 +186,60 @@ def _delete_item(transaction: Transaction, operation: DeleteItem) -> None:
 def _check_item_version(sku: str, cell: ItemCell | None, wanted: int | None) -> None:
     current = 0 if cell is None else cell.version
     if wanted is not None and wanted != current:
-        raise Refusal(Reason.ITEM_VERSION, sku, current, wanted, detail=CurrentVersion(current))
+        raise OperationRejected(
+            Reason.ITEM_VERSION, sku, current, wanted, detail=CurrentVersion(current)
+        )
 
 
 @applies(PutLocation)
 def _put_location(transaction: Transaction, operation: PutLocation) -> None:
     tables = transaction.tables
-    cell = tables.find_place(operation.name)
+    cell = tables.find_location(operation.name)
     if cell is None:
-        if tables.count_places() >= transaction.limits.locations_max:
-            raise Refusal(Reason.LOCATIONS_FULL, transaction.limits.locations_max)
-        cell = PlaceCell(operation.name, operation.sellable, transaction.seq)
-        transaction.remember(tables.remove_place, cell)
-        tables.add_place(cell)
+        if tables.count_locations() >= transaction.limits.locations_max:
+            raise OperationRejected(Reason.LOCATIONS_FULL, transaction.limits.locations_max)
+        cell = LocationCell(operation.name, operation.sellable, transaction.seq)
+        transaction.add_undo(tables.remove_location, cell)
+        tables.add_location(cell)
     else:
-        transaction.remember(_restore_place, tables, cell, cell.sellable, cell.version)
+        transaction.add_undo(_restore_location, tables, cell, cell.sellable, cell.version)
         if cell.sellable != operation.sellable and cell.stocked:
-            tables.thresholds.places_changed = True
+            tables.thresholds.locations_changed = True
         if operation.sellable and not cell.sellable:
             transaction.reopened.append(cell.row())
         cell.sellable, cell.version = operation.sellable, transaction.seq
-        tables.change_place(cell)
+        tables.change_location(cell)
     transaction.locations.append(cell)
-    transaction.record(operation.kind, operation.about, place=cell.row())
+    transaction.record(operation.kind, operation.about, location=cell.row())
 
 
 @applies(EnsureLocation)
 def _ensure_location(transaction: Transaction, operation: EnsureLocation) -> None:
-    cell = transaction.tables.find_place(operation.name)
+    cell = transaction.tables.find_location(operation.name)
     if cell is None:
         _put_location(transaction, PutLocation(operation.name, True, operation.about))
         return
     transaction.locations.append(cell)
-    transaction.record(operation.kind, operation.about, place=cell.row())
+    transaction.record(operation.kind, operation.about, location=cell.row())
 
 
-def _restore_place(tables: Tables, cell: PlaceCell, sellable: bool, version: int) -> None:
+def _restore_location(tables: Tables, cell: LocationCell, sellable: bool, version: int) -> None:
     cell.sellable, cell.version = sellable, version
-    tables.change_place(cell)
+    tables.change_location(cell)
 
 
 @applies(DeleteLocation)
 def _delete_location(transaction: Transaction, operation: DeleteLocation) -> None:
     if operation.name == MAIN:
-        raise Refusal(Reason.LOCATION_STAYS, MAIN)
-    cell = transaction.tables.find_place(operation.name)
+        raise OperationRejected(Reason.DEFAULT_LOCATION, MAIN)
+    cell = transaction.tables.find_location(operation.name)
     if cell is None:
-        raise Refusal(Reason.NO_LOCATION, operation.name)
+        raise OperationRejected(Reason.NO_LOCATION, operation.name)
     if cell.stocked:
-        raise Refusal(Reason.LOCATION_HAS_STOCK, cell.name)
-    transaction.remember(transaction.tables.restore_place, cell)
-    transaction.tables.remove_place(cell)
-    transaction.record(operation.kind, operation.about, place=cell.row())
+        raise OperationRejected(Reason.LOCATION_HAS_STOCK, cell.name)
+    transaction.add_undo(transaction.tables.restore_location, cell)
+    transaction.tables.remove_location(cell)
+    transaction.record(operation.kind, operation.about, location=cell.row())
 
 
 @applies(SetThresholds)
@@ -238,7 +248,7 @@ def _set_thresholds(transaction: Transaction, operation: SetThresholds) -> None:
     _set_threshold(transaction, cell, operation.reorder_point)
     point = -1 if operation.reorder_point is None else operation.reorder_point
     free = min(transaction.tables.sellable(cell.sku), COUNT_MAX)
-    transaction.weight += transaction.tables.count_places() // 10
+    transaction.weight += transaction.tables.count_locations() // 10
     subject = ThresholdRow(cell.sku, point, free)
     transaction.record(operation.kind, operation.about, subject=subject)
 
@@ -247,7 +257,7 @@ def _set_threshold(transaction: Transaction, cell: ItemCell, reorder_point: int 
     before = cell.threshold
     if before is None and reorder_point is None:
         return
-    transaction.remember(_restore_threshold, cell, before)
+    transaction.add_undo(_restore_threshold, cell, before)
     point = -1 if reorder_point is None else reorder_point
     after = transaction.tables.thresholds.change(cell.sku, point, before)
     cell.threshold = None if reorder_point is None else after
@@ -262,10 +272,10 @@ def _reverse(transaction: Transaction, operation: Reverse) -> None:
     ledger = transaction.tables.ledger
     record = ledger.record(operation.seq) if operation.seq < transaction.seq else None
     if record is None:
-        raise Refusal(Reason.NOT_ACCEPTED, operation.seq)
+        raise OperationRejected(Reason.NOT_ACCEPTED, operation.seq)
     by = ledger.reverser_of(operation.seq)
     if by is not None:
-        raise Refusal(Reason.REVERSED_BEFORE, operation.seq, by)
+        raise OperationRejected(Reason.ALREADY_REVERSED, operation.seq, by)
     sums: dict[tuple[str, str], int] = {}
     for effect in record.effects:
         for line in effect.lines:
@@ -273,12 +283,12 @@ def _reverse(transaction: Transaction, operation: Reverse) -> None:
             sums[key] = sums.get(key, 0) - line.delta
     changes = [(transaction.tables.level(*key), delta) for key, delta in sums.items() if delta]
     if not changes:
-        raise Refusal(Reason.MOVED_NOTHING, operation.seq)
+        raise OperationRejected(Reason.MOVED_NOTHING, operation.seq)
     check_reversible(transaction, record, [cell.item for cell, _ in changes])
     check_available([(cell, -delta) for cell, delta in changes])
     for cell, delta in changes:
-        check_room(transaction, cell, delta)
-    transaction.remember(ledger.unmark_reversed, operation.seq)
+        check_overflow(transaction, cell, delta)
+    transaction.add_undo(ledger.unmark_reversed, operation.seq)
     ledger.mark_reversed(operation.seq, transaction.seq)
     shifts = [(cell, delta, 0, 0) for cell, delta in changes]
     transaction.record(operation.kind, operation.about, shifts, Reversed(operation.seq))

@@ -1,7 +1,8 @@
-"""Stocktakes: counted against what was on hand at that moment in the order, applied as differences.
+"""Stocktake operations.
 
-So what is sold, received or moved between counting a shelf and applying the result survives, and
-nobody has to close the shop.
+Each counted quantity is compared with the stock on hand when it was recorded, and only the
+difference is applied. Sales, receipts and transfers between counting and applying are therefore
+preserved, and the shop can stay open during a stocktake.
 """
 
 from __future__ import annotations
@@ -12,7 +13,13 @@ from typing import Any
 import msgspec
 
 from distinv.inventory.apply.holds import release
-from distinv.inventory.apply.transaction import Refusal, Transaction, applies, check_room, too_few
+from distinv.inventory.apply.transaction import (
+    OperationRejected,
+    Transaction,
+    applies,
+    check_overflow,
+    shortage_rejection,
+)
 from distinv.inventory.apply.units import check_counted_unit, measure_of
 from distinv.inventory.protocol.commands import ApplyCount, DiscardCount, OpenCount, RecordCount
 from distinv.inventory.protocol.outcomes import (
@@ -30,20 +37,20 @@ from distinv.inventory.state.cells import LevelCell
 @applies(OpenCount)
 def _open_count(transaction: Transaction, operation: OpenCount) -> None:
     counts = transaction.tables.counts
-    place = transaction.tables.place(operation.location)
+    location = transaction.tables.location(operation.location)
     if len(counts.live) >= transaction.limits.counts_max:
-        raise Refusal(Reason.COUNTS_FULL, transaction.limits.counts_max)
+        raise OperationRejected(Reason.COUNTS_FULL, transaction.limits.counts_max)
     about = operation.about
     row = CountRow(
         counts.last + 1,
-        place.name,
+        location.name,
         CountState.OPEN,
         (),
         transaction.time_us,
         about.reference,
         transaction.seq,
     )
-    transaction.remember(counts.restore, row.id, None, counts.last)
+    transaction.add_undo(counts.restore, row.id, None, counts.last)
     counts.put(row)
     transaction.record(operation.kind, about, subject=row)
 
@@ -52,15 +59,15 @@ def _open_count(transaction: Transaction, operation: OpenCount) -> None:
 def _record_count(transaction: Transaction, operation: RecordCount) -> None:
     row = _find(transaction, operation.count)
     counted: dict[str, int] = {}
-    for line in operation.lines:  # one sku may lie on two shelves
+    for line in operation.lines:  # The same SKU may be on two shelves.
         counted[line.sku] = counted.get(line.sku, 0) + line.quantity
     lines: dict[str, CountLineRow] = {}
-    for sku, many in sorted(counted.items()):
+    for sku, quantity in sorted(counted.items()):
         cell = transaction.tables.level(sku, row.location)
-        lines[sku] = CountLineRow(sku, many, cell.on_hand, measure_of(transaction, cell.item))
+        lines[sku] = CountLineRow(sku, quantity, cell.on_hand, measure_of(transaction, cell.item))
     together = {line.sku: line for line in row.lines} | lines
     if len(together) > transaction.limits.lines_per_command:
-        raise Refusal(Reason.COUNT_FULL, transaction.limits.lines_per_command)
+        raise OperationRejected(Reason.COUNT_FULL, transaction.limits.lines_per_command)
     transaction.weight += len(together)
     _change(transaction, row, lines=tuple([together[sku] for sku in sorted(together)]))
     part = msgspec.structs.replace(row, version=transaction.seq, lines=tuple(lines.values()))
@@ -82,16 +89,16 @@ def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
     ]
     if short and not operation.release_held:
         rows = tuple(
-            ShortageRow(cell.item.sku, cell.place.name, cell.available + lack, cell.available)
+            ShortageRow(cell.item.sku, cell.location.name, cell.available + lack, cell.available)
             for cell, lack in short
         )
-        raise too_few(rows)
+        raise shortage_rejection(rows)
     for cell, delta in changes:
-        check_room(transaction, cell, delta)
+        check_overflow(transaction, cell, delta)
     holds = _newest_holds(transaction, short)
     lines = sum([len(reservation.lines) for reservation in holds])
     if transaction.weight + lines > 4 * transaction.limits.lines_per_command:
-        raise Refusal(Reason.RELEASES_TOO_MUCH, lines)
+        raise OperationRejected(Reason.RELEASES_TOO_MUCH, lines)
     for reservation in holds:
         release(transaction, reservation, operation.about)
     ended = _end(transaction, row, CountState.APPLIED)
@@ -100,30 +107,30 @@ def _apply_count(transaction: Transaction, operation: ApplyCount) -> None:
 
 
 def _check_committed(changes: Iterable[tuple[LevelCell, int]]) -> None:
-    """What is firmly promised is not taken away by counting."""
+    """Reject a stocktake that would reduce the stock below the committed quantity."""
     short = tuple(
-        ShortageRow(cell.item.sku, cell.place.name, -delta, cell.on_hand - cell.committed)
+        ShortageRow(cell.item.sku, cell.location.name, -delta, cell.on_hand - cell.committed)
         for cell, delta in changes
         if cell.on_hand + delta < cell.committed
     )
     if short:
-        raise too_few(short, Reason.BELOW_COMMITTED, Reason.SEVERAL_BELOW_COMMITTED)
+        raise shortage_rejection(short, Reason.BELOW_COMMITTED, Reason.SEVERAL_BELOW_COMMITTED)
 
 
 def _newest_holds(
     transaction: Transaction, short: Iterable[tuple[LevelCell, int]]
 ) -> list[ReservationRow]:
-    """The held reservations to release, newest first, until every level has what it lacks."""
-    lacking = {(cell.item.sku, cell.place.name): lack for cell, lack in short}
+    """Choose held reservations to release, newest first, until every shortage is covered."""
+    lacking = {(cell.item.sku, cell.location.name): lack for cell, lack in short}
     if not lacking:
         return []
     chosen = []
     for _, row in sorted(transaction.tables.reservations.rows.live.items(), reverse=True):
         if row.state == State.HELD and any(lacking.get(line[:2], 0) > 0 for line in row.lines):
             chosen.append(row)
-            for sku, place, quantity in row.lines:
-                if (sku, place) in lacking:
-                    lacking[sku, place] -= quantity
+            for sku, location, quantity in row.lines:
+                if (sku, location) in lacking:
+                    lacking[sku, location] -= quantity
     return chosen
 
 
@@ -134,24 +141,24 @@ def _discard_count(transaction: Transaction, operation: DiscardCount) -> None:
 
 
 def _find(transaction: Transaction, number: int) -> CountRow:
-    """One that is open."""
+    """Return an open stocktake, or reject the command."""
     row = transaction.tables.counts.get(number)
     if row is None:
-        raise Refusal(Reason.NO_COUNT, number)
+        raise OperationRejected(Reason.NO_COUNT, number)
     if row.state != CountState.OPEN:
         applied = row.state == CountState.APPLIED
         reason = Reason.COUNT_APPLIED if applied else Reason.COUNT_DISCARDED
-        raise Refusal(reason, number, row.version)
+        raise OperationRejected(reason, number, row.version)
     return row
 
 
 def _end(transaction: Transaction, row: CountRow, state: CountState) -> CountRow:
-    """Close a stocktake, and return its row for the ledger: without the lines."""
+    """Close a stocktake, and return its row without the lines, for the ledger."""
     _change(transaction, row, state=state)
     return msgspec.structs.replace(row, version=transaction.seq, state=state, lines=())
 
 
 def _change(transaction: Transaction, row: CountRow, **fields: Any) -> None:
     counts = transaction.tables.counts
-    transaction.remember(counts.restore, row.id, row, counts.last)
+    transaction.add_undo(counts.restore, row.id, row, counts.last)
     counts.put(msgspec.structs.replace(row, version=transaction.seq, **fields))

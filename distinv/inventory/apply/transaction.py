@@ -1,8 +1,8 @@
-"""One command while it is applied: what it has changed so far, and how to take that back.
+"""The changes and undo log of the command that is being applied.
 
-An operation makes every check first and then every change, so one that refuses has changed nothing.
-A command of several operations applies them one after the other, each on what the one before left,
-and takes all of them back when one refuses.
+An operation runs all its checks before making any change, so a rejected operation leaves the state
+untouched. A command with several operations applies them in order, each on the result of the
+previous one, and rolls all of them back if one is rejected.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import msgspec
 
 from distinv.config import Limits
 from distinv.inventory.protocol.commands import About, Operation
-from distinv.inventory.protocol.history import SET_ASIDE, Kind, Subject
+from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Subject
 from distinv.inventory.protocol.outcomes import (
     CountRow,
     Detail,
@@ -26,12 +26,12 @@ from distinv.inventory.protocol.outcomes import (
     Shortages,
 )
 from distinv.inventory.protocol.refusals import Reason, Value
-from distinv.inventory.state.cells import ItemCell, LevelCell, PlaceCell
+from distinv.inventory.state.cells import ItemCell, LevelCell, LocationCell
 from distinv.inventory.state.tables import LedgerRow, Shift, Tables
 
 
-class Refusal(Exception):
-    """Stops a command inside apply; the log's state gets it as a value."""
+class OperationRejected(Exception):
+    """Aborts the command that is being applied. `Execution` converts it to a stored outcome."""
 
     def __init__(self, reason: Reason, *values: Value, detail: Detail | None = None) -> None:
         super().__init__(reason, *values)
@@ -47,33 +47,33 @@ class Transaction(msgspec.Struct):
     time_us: int
     actor: str
     undoable: bool
-    """It may be taken back half-way."""
+    """Whether an undo log is kept, so that the command can be rolled back partway through."""
     protocol: int
     at: int = 0
-    """Which of the command's operations is in hand."""
+    """Index of the operation that is being applied."""
     effects: list[tuple[Any, ...]] = []
     """One `history.Effect` per operation, as a plain tuple."""
     shifts: list[Shift] = []
-    """Every change of a level."""
+    """Every level change made so far."""
     items: list[ItemCell] = []
-    locations: list[PlaceCell] = []
+    locations: list[LocationCell] = []
     reopened: list[LocationRow] = []
-    """The locations that it has put on sale, as they were before."""
+    """Previous state of the locations that the command has made sellable."""
     weight: int = 0
-    """How much was done so far, in lines: they cost the time, whoever has given them."""
+    """Work done so far, in lines. This includes lines that the command affects indirectly."""
     subjects: list[Subject] = []
-    """The reservations and stocktakes, as each operation left them."""
+    """The affected reservations and stocktakes, in their state after each operation."""
     changes: list[tuple[Callable[..., None], tuple[Any, ...]]] = []
-    """How to take back what was done, while it is `undoable`."""
+    """The undo log, which is kept only if the transaction is `undoable`."""
 
     def undo(self) -> None:
-        """Take back every operation applied so far."""
+        """Roll back every operation applied so far."""
         for function, arguments in reversed(self.changes):
             function(*arguments)
         self.tables.thresholds.forget_crossed()
 
-    def remember(self, function: Callable[..., None], *arguments: Any) -> None:
-        """How to take back the change that follows."""
+    def add_undo(self, function: Callable[..., None], *arguments: Any) -> None:
+        """Register a call that undoes the change that is about to be made."""
         if self.undoable:
             self.changes.append((function, arguments))
 
@@ -84,30 +84,32 @@ class Transaction(msgspec.Struct):
         shifts: Sequence[Shift] = (),
         subject: Subject | None = None,
         item: ItemRow | None = None,
-        place: LocationRow | None = None,
+        location: LocationRow | None = None,
     ) -> None:
-        """What an operation does, and make its checked changes of levels: one ledger line each."""
+        """Record an operation's effect, and apply its validated shifts with one ledger line
+        each.
+        """
         lines: Sequence[LedgerRow] = ()
         if shifts:
             if self.undoable:
-                self._remember_levels(shifts)
+                self._add_level_undo(shifts)
             self.shifts += shifts
-            lines = self.tables.shift_levels(shifts, self.seq, chained=kind not in SET_ASIDE)
+            lines = self.tables.shift_levels(shifts, self.seq, chained=kind not in NON_MOVING_KINDS)
             self.weight += len(lines)
         self.weight += 1
         if subject is None:
-            self.effects.append((kind, about, lines, item, place))
+            self.effects.append((kind, about, lines, item, location))
             return
-        self.effects.append((kind, about, lines, item, place, subject))
+        self.effects.append((kind, about, lines, item, location, subject))
         if isinstance(subject, ReservationRow | CountRow):
             self.subjects.append(subject)
             self.weight += len(subject.lines)
 
-    def _remember_levels(self, shifts: Iterable[Shift]) -> None:
+    def _add_level_undo(self, shifts: Iterable[Shift]) -> None:
         for shift in shifts:
             cell = shift[0]
             was = cell.version, cell.chain
-            self.remember(self.tables.restore_level, shift, cell.item, cell.place, *was)
+            self.add_undo(self.tables.restore_level, shift, cell.item, cell.location, *was)
 
 
 OperationT = TypeVar("OperationT", bound=Operation)
@@ -119,56 +121,56 @@ APPLY: dict[type[Operation], Apply[Any]] = {}
 def applies(kind: type[OperationT]) -> Callable[[Apply[OperationT]], Apply[OperationT]]:
     """Register the function that applies an operation.
 
-    It may use only the transaction and the operation: no clock, no random numbers. To refuse, it
-    raises Refusal or NotFound before it has changed anything.
+    The function may use only the transaction and the operation, never a clock or random numbers. To
+    reject the operation, it raises `OperationRejected` or `NotFound` before changing anything.
     """
     if kind in APPLY:
-        raise TypeError(f"{kind.__name__} has two functions that apply it.")
+        raise TypeError(f"{kind.__name__} already has a function that applies it")
     return partial(APPLY.setdefault, kind)
 
 
-# --- what several operations check ------------------------------------------------------------
+# --- checks shared by several operations ------------------------------------------------------
 
 
 def check_for_sale(wanted: Collection[tuple[LevelCell, int]]) -> None:
-    """All of it is where it may be sold, and there."""
+    """Reject the command unless every quantity is available at a sellable location."""
     short = False
     for cell, quantity in wanted:
-        if not cell.place.sellable:
-            raise Refusal(Reason.NOT_SOLD_FROM, cell.place.name)
+        if not cell.location.sellable:
+            raise OperationRejected(Reason.NOT_SELLABLE, cell.location.name)
         short |= cell.on_hand - cell.reserved - cell.committed < quantity
     if short:
-        raise too_few(_shortages(wanted))
+        raise shortage_rejection(_shortages(wanted))
 
 
 def check_available(wanted: Collection[tuple[LevelCell, int]]) -> None:
-    """All shortages are told, not the first only."""
+    """Reject the command, listing every shortage, unless all quantities are available."""
     for cell, quantity in wanted:
         if cell.on_hand - cell.reserved - cell.committed < quantity:
-            raise too_few(_shortages(wanted))
+            raise shortage_rejection(_shortages(wanted))
 
 
 def _shortages(wanted: Iterable[tuple[LevelCell, int]]) -> tuple[ShortageRow, ...]:
     return tuple(
-        ShortageRow(cell.item.sku, cell.place.name, quantity, cell.available)
+        ShortageRow(cell.item.sku, cell.location.name, quantity, cell.available)
         for cell, quantity in wanted
         if cell.available < quantity
     )
 
 
-def too_few(
+def shortage_rejection(
     short: tuple[ShortageRow, ...],
     one: Reason = Reason.TOO_FEW,
     several: Reason = Reason.SEVERAL_TOO_FEW,
-) -> Refusal:
-    """The text tells of the first, and how many more there are."""
+) -> OperationRejected:
+    """Build a rejection whose message describes the first shortage and counts the others."""
     first = short[0]
     values = (first.requested, first.sku, first.location, first.available)
     if len(short) == 1:
-        return Refusal(one, *values, detail=Shortages(short))
-    return Refusal(several, *values, len(short) - 1, detail=Shortages(short))
+        return OperationRejected(one, *values, detail=Shortages(short))
+    return OperationRejected(several, *values, len(short) - 1, detail=Shortages(short))
 
 
-def check_room(transaction: Transaction, cell: LevelCell, quantity: int) -> None:
+def check_overflow(transaction: Transaction, cell: LevelCell, quantity: int) -> None:
     if cell.on_hand + quantity > transaction.limits.level_max:
-        raise Refusal(Reason.NO_ROOM, cell.item.sku, cell.place.name)
+        raise OperationRejected(Reason.LEVEL_OVERFLOW, cell.item.sku, cell.location.name)

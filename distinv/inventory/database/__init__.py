@@ -1,1 +1,1 @@
-"""The SQLite file: its schema, snapshots, checks."""
+"""The SQLite file, with its schema, snapshots and consistency checks."""

@@ -1,6 +1,7 @@
-"""The invariants of a store, derived anew from its rows: no cache and no counter is believed.
+"""Consistency checks that recompute a store's invariants from its rows.
 
-Reads everything: for tests and for the verification of a data directory.
+The checks trust no cache or counter, and read the whole store. They are used in tests and to verify
+a data directory.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ Key = tuple[str, str]
 
 
 def problems(database: sqlite3.Connection, state: StoreState, limits: Limits) -> Iterator[str]:
-    """What is wrong with a store that has come to `state`, in plain words."""
+    """Yield a description of each inconsistency in a store whose state row is `state`."""
     yield from _hold_problems(database)
     yield from _digest_problems(database, int.from_bytes(state.digest_sum, "big"))
     yield from _stock_problems(database, state, limits)
@@ -46,51 +47,54 @@ def problems(database: sqlite3.Connection, state: StoreState, limits: Limits) ->
 def _stock_problems(
     database: sqlite3.Connection, state: StoreState, limits: Limits
 ) -> Iterator[str]:
-    """What `copy_problems` does not look for."""
+    """Run the checks that `copy_problems` omits."""
     yield from _level_problems(database, limits)
     yield from _history_problems(database, state)
-    yield from _place_problems(database)
+    yield from _location_problems(database)
 
 
 def every_problem(database: sqlite3.Connection, state: StoreState, limits: Limits) -> Iterator[str]:
-    """The same of a store that anybody may have written, and that can hold anything."""
+    """Like `problems`, but for an untrusted store that may contain arbitrary data."""
     if state.protocol > 1:
         limits = agreed(limits, state.limits)
     for found in (copy_problems(database, state), _stock_problems(database, state, limits)):
         try:
             yield from found
         except (msgspec.MsgspecError, AttributeError, TypeError, ValueError) as error:
-            yield f"what follows cannot be read: {error}"
+            yield f"the remaining data cannot be read: {error}"
 
 
 def copy_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
-    """What is wrong with a copied store: its rows do not add up to what its state says.
+    """Yield each inconsistency between the rows of a copied store and its state row.
 
-    Unlike `problems` it does not replay the ledger, which may be many times as large as the
-    stock; that the file is whole and sound is checked elsewhere. Whoever made it may have meant
-    ill: what passes here can be opened, and worked on.
+    Unlike `problems`, this does not replay the ledger, which may be many times larger than the
+    stock. The integrity of the file is checked elsewhere. The copy may be malicious, but a copy
+    that passes these checks is safe to open and use.
     """
     yield from _digest_problems(database, int.from_bytes(state.digest_sum, "big"))
-    yield from _form_problems(database, state)
+    yield from _type_problems(database, state)
     (keys,) = database.execute("SELECT count(*) FROM keys").fetchone()
     if keys != state.keys:
-        yield f"there are {keys} keys, the state says {state.keys}"
+        yield f"the store has {keys} keys, but its state row says {state.keys}"
     (last,) = database.execute("SELECT coalesce(max(seq), 0) FROM ledger").fetchone()
     if last > state.seq:
-        yield f"the ledger has seq {last}, the state says {state.seq}"
+        yield f"the ledger contains seq {last}, but the state row ends at seq {state.seq}"
 
 
-def _form_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
-    """SQLite keeps any kind of value in any column; and nobody can go on behind the last number."""
+def _type_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
+    """Check column types, which SQLite does not enforce, and that no counter can overflow."""
     forgotten_to = state.keys_forgotten_to or 0
     numbers = (state.index, state.seq, state.keys, state.voters_index, forgotten_to)
-    if min(numbers) < 0 or max(numbers) > ROOM or state.voters_index > state.index:
-        yield "its position is out of range"
+    if min(numbers) < 0 or max(numbers) > INDEX_MAX or state.voters_index > state.index:
+        yield "the log position is out of range"
     if not 0 <= state.time_us <= COUNT_MAX:
-        yield "its time is out of range"
-    for table, wrong in _WRONG.items():
-        if database.execute(f"SELECT 1 FROM {table} WHERE {wrong} LIMIT 1").fetchone() is not None:
-            yield f"a row of {table} holds what it cannot"
+        yield "the log time is out of range"
+    for table, invalid in _INVALID_ROWS.items():
+        if (
+            database.execute(f"SELECT 1 FROM {table} WHERE {invalid} LIMIT 1").fetchone()
+            is not None
+        ):
+            yield f"a row of {table} contains an invalid value"
     try:
         some = database.execute("SELECT attributes FROM items WHERE attributes <> x'80'")
         for (attributes,) in some:
@@ -101,7 +105,7 @@ def _form_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[
         for number, count_state, body in database.execute("SELECT id, state, body FROM counts"):
             row = decode_count(body)
             if (row.id, row.state) != (number, count_state) or row.state not in tuple(CountState):
-                yield f"stocktake {number} is not what its row says"
+                yield f"stocktake {number} has an inconsistent id or state"
     except (msgspec.MsgspecError, TypeError, ValueError) as error:
         yield f"a row of sessions, reservations, stocktakes or items cannot be read: {error}"
 
@@ -110,60 +114,60 @@ def _is_not(kind: str, *columns: str) -> str:
     return " OR ".join(f"typeof({column}) <> '{kind}'" for column in columns)
 
 
-def _is_no_count(*columns: str) -> str:
+def _is_not_count(*columns: str) -> str:
     return f"{_is_not('integer', *columns)} OR " + " OR ".join(
         f"{column} < 0 OR {column} > {COUNT_MAX}" for column in columns
     )
 
 
-ROOM = 1 << 50
-"""Above it the id of a session would not fit its 63 bits; no log comes near."""
+INDEX_MAX = 1 << 50
+"""Largest log index for which a session id fits into 63 bits. No real log comes close."""
 COUNT_MAX = 1 << 62
-"""Of seqs, versions, times: they can still be counted up."""
-_WRONG = {
+"""Upper bound for seqs, versions and times, which leaves room to increment them."""
+_INVALID_ROWS = {
     "items": f"{_is_not('text', 'sku', 'name', 'unit')} OR {_is_not('blob', 'attributes')}"
-    f" OR {_is_no_count('scale', 'discontinued', 'version')} OR scale > {LIMITS.scale_max}",
-    "locations": f"{_is_not('text', 'name')} OR {_is_no_count('sellable', 'version', 'stocked')}",
+    f" OR {_is_not_count('scale', 'discontinued', 'version')} OR scale > {LIMITS.scale_max}",
+    "locations": f"{_is_not('text', 'name')} OR {_is_not_count('sellable', 'version', 'stocked')}",
     "levels": f"{_is_not('text', 'sku', 'location')}"
     f" OR {_is_not('integer', 'on_hand', 'reserved', 'committed')}"
     " OR min(on_hand, reserved, committed) < 0 OR reserved > on_hand - committed"
-    f" OR {_is_no_count('version', 'chain')}",
+    f" OR {_is_not_count('version', 'chain')}",
     "ledger": f"{_is_not('text', 'actor')} OR {_is_not('blob', 'body')}"
-    f" OR {_is_no_count('seq', 'time_us')}",
-    "ledger_references": f"typeof(reference) NOT IN ('text', 'blob') OR {_is_no_count('seq')}",
+    f" OR {_is_not_count('seq', 'time_us')}",
+    "ledger_references": f"typeof(reference) NOT IN ('text', 'blob') OR {_is_not_count('seq')}",
     "keys": f"{_is_not('text', 'key')} OR {_is_not('blob', 'hash')}"
-    f" OR {_is_no_count('seq', 'time_us')}",
+    f" OR {_is_not_count('seq', 'time_us')}",
     "sessions": f"{_is_not('blob', 'body')} OR id < 0",
-    "expiries": f"{_is_not('blob', 'body')} OR {_is_no_count('seq', 'number', 'time_us')}",
-    "reservations": f"{_is_not('blob', 'body')} OR {_is_no_count('id', 'state')}",
-    "counts": f"{_is_not('blob', 'body')} OR {_is_no_count('id', 'state')}",
+    "expiries": f"{_is_not('blob', 'body')} OR {_is_not_count('seq', 'number', 'time_us')}",
+    "reservations": f"{_is_not('blob', 'body')} OR {_is_not_count('id', 'state')}",
+    "counts": f"{_is_not('blob', 'body')} OR {_is_not_count('id', 'state')}",
     "thresholds": f"{_is_not('text', 'sku')} OR {_is_not('integer', 'reorder_point')}"
-    f" OR reorder_point < 0 OR {_is_no_count('signals')}",
-    "reversals": _is_no_count("seq", "by_seq"),
+    f" OR reorder_point < 0 OR {_is_not_count('signals')}",
+    "reversals": _is_not_count("seq", "by_seq"),
 }
-"""What no row of a table may be, as SQL."""
+"""For each table, an SQL condition that matches invalid rows."""
 
 
 def _level_problems(database: sqlite3.Connection, limits: Limits) -> Iterator[str]:
     rows = database.execute("SELECT sku, location, on_hand, reserved, committed FROM levels")
     for sku, location, on_hand, reserved, committed in rows:
         if min(on_hand, reserved, committed) < 0:
-            yield f"{sku!r} at {location!r} is negative"
+            yield f"the stock of {sku!r} at {location!r} is negative"
         if reserved + committed > on_hand:
             yield f"{sku!r} at {location!r} is oversold"
         if on_hand > limits.level_max:
-            yield f"{sku!r} at {location!r} is out of range"
+            yield f"the stock of {sku!r} at {location!r} is out of range"
     stray = database.execute(
         "SELECT DISTINCT l.sku, l.location FROM levels l"
         " LEFT JOIN items i ON i.sku = l.sku LEFT JOIN locations p ON p.name = l.location"
         " WHERE l.on_hand > 0 AND (i.sku IS NULL OR p.name IS NULL)"
     )
     for sku, location in stray:
-        yield f"there is stock of {sku!r} at {location!r}, which is not in the catalogue"
+        yield f"{sku!r} has stock at {location!r}, but the item or location is not in the catalogue"
 
 
 def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterator[str]:
-    """Everything that follows from the history, against what is there."""
+    """Replay the history, and compare the result with the stored tables."""
     replay = Replay()
     yield from replay.read(database, state.seq)
     yield from _differences(
@@ -180,11 +184,11 @@ def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterat
         "SELECT sku, name, unit, scale, attributes, discontinued, version FROM items"
     )
     yield from _differences("item", replay.items, {row[0]: item_row(row) for row in items})
-    places = database.execute("SELECT name, sellable, version FROM locations")
+    locations = database.execute("SELECT name, sellable, version FROM locations")
     yield from _differences(
         "location",
-        {MAIN: LocationRow(MAIN, True, 0)} | replay.places,
-        {name: LocationRow(name, bool(sellable), at) for name, sellable, at in places},
+        {MAIN: LocationRow(MAIN, True, 0)} | replay.locations,
+        {name: LocationRow(name, bool(sellable), at) for name, sellable, at in locations},
     )
     points = database.execute("SELECT sku, reorder_point FROM thresholds")
     yield from _differences("reorder point", replay.thresholds, dict(points))
@@ -207,16 +211,19 @@ def _history_problems(database: sqlite3.Connection, state: StoreState) -> Iterat
 
 
 def _without_time(row: Any) -> Any:
-    """As it was made before the log bore its first time, which its times were then moved by."""
+    """Undo the time shift that `start_clock` applies to rows created before the log had a time."""
     if isinstance(row, ReservationRow) and row.deadline_us:
         row = msgspec.structs.replace(row, deadline_us=row.deadline_us - row.created_us)
     return msgspec.structs.replace(row, created_us=0)
 
 
-def _differences(what: str, told: Mapping[Any, Any], found: Mapping[Any, Any]) -> Iterator[str]:
-    for key in sorted(told.keys() | found.keys()):
-        if told.get(key) != found.get(key):
-            yield f"{what} {key}: the store has {found.get(key)}, its history says {told.get(key)}"
+def _differences(what: str, expected: Mapping[Any, Any], found: Mapping[Any, Any]) -> Iterator[str]:
+    for key in sorted(expected.keys() | found.keys()):
+        if expected.get(key) != found.get(key):
+            yield (
+                f"{what} {key}: the store has {found.get(key)}, but its history says "
+                f"{expected.get(key)}"
+            )
 
 
 def _reference_problems(database: sqlite3.Connection) -> Iterator[str]:
@@ -227,53 +234,56 @@ def _reference_problems(database: sqlite3.Connection) -> Iterator[str]:
                 (reference, record.seq),
             ).fetchone()
             if found is None:
-                yield f"seq {record.seq} is not found by its reference"
+                yield f"seq {record.seq} is missing from the reference index"
 
 
 def _former_unit_problems(database: sqlite3.Connection, replay: Replay) -> Iterator[str]:
-    """The index begins with protocol 3, and must be complete from its first row on."""
+    """Check the index of former units, which must be complete from its first row (protocol 3)."""
     rows = "SELECT reference, seq FROM ledger_references WHERE typeof(reference) = 'blob'"
     found = set(database.execute(rows))
     first = min([seq for _, seq in found], default=COUNT_MAX)
-    told = {
+    expected = {
         (former_unit_key(item.sku, item.unit, item.scale), seq)
         for item, seq in replay.former_units
         if seq >= first
     }
-    for seq in sorted({seq for _, seq in found ^ told}):
-        yield f"the index of changed units does not match seq {seq}"
+    for seq in sorted({seq for _, seq in found ^ expected}):
+        yield f"the index of unit changes does not match the ledger at seq {seq}"
 
 
 def _key_problems(database: sqlite3.Connection, replay: Replay, state: StoreState) -> Iterator[str]:
     rows = database.execute("SELECT key, seq, time_us, hash FROM keys")
     found = {key: (seq, time_us, digest) for key, seq, time_us, digest in rows}
     for key, (seq, time_us, digest) in found.items():
-        told = replay.keys.get(key)
-        if seq < state.keys_told_from:
+        expected = replay.keys.get(key)
+        if seq < state.keys_recorded_from:
             if read_record(database, seq) is None:
-                yield f"the key {key!r} names seq {seq}, which is not in the ledger"
-        elif told is None or told[::2] != (seq, digest) or told[1] not in (0, time_us):
-            yield f"key {key!r}: the store has seq {seq}, its history says {told and told[0]}"
+                yield f"key {key!r} refers to seq {seq}, which is not in the ledger"
+        elif expected is None or expected[::2] != (seq, digest) or expected[1] not in (0, time_us):
+            yield (
+                f"key {key!r}: the store has seq {seq}, "
+                f"but its history says {expected and expected[0]}"
+            )
     forgotten_to = keys_forgotten_to(database, state)
     for key, (seq, _, _) in replay.keys.items():
         if key not in found and seq > forgotten_to:
-            yield f"the key {key!r} of seq {seq} is forgotten"
+            yield f"key {key!r} of seq {seq} is missing from the key table"
 
 
 def _hold_problems(database: sqlite3.Connection) -> Iterator[str]:
-    """What is set aside belongs to reservations, and theirs is all that is."""
+    """Check that each level's reserved and committed units match the open reservations."""
     sums: dict[Key, list[int]] = {}
     decode = msgspec.msgpack.Decoder(ReservationRow).decode
     for number, state, body in database.execute("SELECT id, state, body FROM reservations"):
         row = decode(body)
         if (row.id, row.state) != (number, state) or state not in tuple(State):
-            yield f"reservation {number} is not what its row says"
+            yield f"reservation {number} has an inconsistent id or state"
         elif state < State.FULFILLED:
             for sku, location, quantity in row.lines:
                 held = sums.setdefault((sku, location), [0, 0])
                 held[state - 1] += quantity
                 if quantity < 1:
-                    yield f"reservation {number} holds {quantity} of {sku!r}"
+                    yield f"reservation {number} has an invalid quantity of {sku!r}: {quantity}"
     rows = database.execute(
         "SELECT sku, location, reserved, committed FROM levels"
         " JOIN items USING (sku) JOIN locations p ON p.name = location"
@@ -282,17 +292,20 @@ def _hold_problems(database: sqlite3.Connection) -> Iterator[str]:
     found = {(sku, location): list(held) for sku, location, *held in rows}
     for key in sorted(sums.keys() | found.keys()):
         if sums.get(key) != found.get(key):
-            yield f"{key} has {found.get(key)} set aside, its reservations have {sums.get(key)}"
+            yield (
+                f"level {key} has {found.get(key)} reserved and committed, but its reservations "
+                f"add up to {sums.get(key)}"
+            )
 
 
-def _place_problems(database: sqlite3.Connection) -> Iterator[str]:
+def _location_problems(database: sqlite3.Connection) -> Iterator[str]:
     rows = database.execute(
         "SELECT name, stocked, (SELECT count(*) FROM levels"
         " WHERE location = name AND on_hand > 0) FROM locations"
     )
     for name, stocked, found in rows:
         if stocked != found:
-            yield f"{name!r} counts {stocked} stocked levels and has {found}"
+            yield f"location {name!r} records {stocked} stocked levels, but has {found}"
 
 
 def _digest_problems(database: sqlite3.Connection, digest_sum: int) -> Iterator[str]:

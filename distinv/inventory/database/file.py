@@ -1,8 +1,8 @@
-"""A store's file while this process holds it: the lock, the threads, the sync, the exchange.
+"""Locking, syncing and replacing a store's file, and sharing it between threads.
 
-Two rules of SQLite's stand behind what is done here ("How To Corrupt An SQLite Database File",
-2.2 and 4.2): a process that closes *any* descriptor of a file loses every lock it has on it,
-and a write-ahead log is played back into whatever file of its name it finds.
+The design follows from two SQLite rules ("How To Corrupt An SQLite Database File", sections 2.2 and
+4.2). A process that closes *any* descriptor of a file loses all its locks on that file. And SQLite
+replays a write-ahead log into whichever database file has the matching name.
 """
 
 from __future__ import annotations
@@ -24,35 +24,38 @@ if sys.platform != "win32":
     import fcntl
 
 _ROUNDS = 4
-"""The log begins anew only if all of it is copied when a transaction begins. Under load commits
-come while the first round runs; what comes during the second or third is next to nothing."""
+"""Maximum checkpoint passes.
+
+SQLite resets the log only if it is fully copied when a transaction begins. Under load, new commits
+arrive during the first pass, but hardly any arrive during the second or third.
+"""
 _CHECKPOINT = "PRAGMA wal_checkpoint(PASSIVE)"
 _INSTALL = "-install"
-_BESIDE = ("-wal", "-shm", "-journal")
+_SIDECAR_SUFFIXES = ("-wal", "-shm", "-journal")
 
 
 class FileLock:
-    """Held from construction to `close`; ends with the process, whatever happens to it."""
+    """An exclusive lock on a store, held until `close` is called or the process ends."""
 
     def __init__(self, path: str) -> None:
-        """Raises StorageError when another store holds the file, or the disk has no locks."""
+        """Acquire the lock. Raises StorageError if it is taken or locking is unsupported."""
         require_posix()
         lock = Path(f"{path}.lock")
         try:
             self._descriptor = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         except OSError as error:
-            raise StorageError(f"The store {path} cannot be opened: {error}.") from error
+            raise StorageError(f"the store {path} cannot be opened: {error}") from error
         try:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError as error:
             os.close(self._descriptor)
             if isinstance(error, BlockingIOError):
                 raise StorageError(
-                    f"The store {path} is in use: close the other one first, or name another file."
+                    f"the store {path} is in use; close it first, or choose another file"
                 ) from error
             raise StorageError(
-                f"The store {path} cannot be locked: {error}. It belongs on a local disk: network "
-                "file systems often have no locks."
+                f"the store {path} cannot be locked: {error}; put it on a local disk, because "
+                "network file systems often do not support locks"
             ) from error
 
     def close(self) -> None:
@@ -60,21 +63,21 @@ class FileLock:
 
 
 class StoreFile:
-    """The file of an open store, from before it is opened until nobody uses it any more.
+    """The locked file of a store, from before the store is opened until its last use.
 
-    Threads use connections of their own, inside `in_use`. The lock is given back when the store
-    is closed and the last thread is done: until then nobody can exchange the file.
+    Worker threads use their own connections, inside `in_use`. The lock is released once the store
+    is closed and the last thread has finished. Until then, the file cannot be replaced.
     """
 
     def __init__(self, path: str) -> None:
-        """Raises StorageError when another store holds the file."""
+        """Lock the file. Raises StorageError if another store is using it."""
         self.path = path
         self._lock = FileLock(path)
         try:
             finish_install(path)
         except OSError as error:
             self._lock.close()
-            raise StorageError(f"The store {path} cannot be opened: {error}.") from error
+            raise StorageError(f"the store {path} cannot be opened: {error}") from error
         self._mutex = Lock()
         self._syncing = Lock()
         self._descriptor: int | None = None
@@ -82,26 +85,26 @@ class StoreFile:
         self._closed = False
         self._failed = False
         self._durable = ORIGIN
-        """Guarded by `_syncing`. Never falls."""
+        """The last position known to be durable. It never decreases; guarded by `_syncing`."""
 
     def watch(self) -> None:
-        """Be told from now on when the system fails to write the file. Raises StorageError.
+        """Open a descriptor through which later write errors are reported. Raises StorageError.
 
-        The descriptor stays open as long as the store is: one that was opened just for a sync
-        might not be told of what failed before, and could not be closed.
+        The descriptor stays open as long as the store does. A descriptor opened just for one sync
+        might miss earlier errors, and closing it would drop SQLite's locks.
         """
         try:
             self._descriptor = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
             sync_directory(Path(self.path).parent)
         except OSError as error:
-            raise StorageError(f"The store {self.path} cannot be opened: {error}.") from error
+            raise StorageError(f"the store {self.path} cannot be opened: {error}") from error
 
     @contextmanager
     def in_use(self) -> Iterator[None]:
-        """For any thread: the file stays what it is. Raises StorageError when it is closed."""
+        """Keep the file locked during the block. Thread-safe; raises StorageError if closed."""
         with self._mutex:
             if self._closed:
-                raise StorageError(f"The store {self.path} is closed.")
+                raise StorageError(f"the store {self.path} is closed")
             self._users += 1
         try:
             yield
@@ -111,7 +114,7 @@ class StoreFile:
                 self._release_if_idle()
 
     def close(self) -> None:
-        """After the store's own connection was closed. Closing twice is allowed."""
+        """Release the file. Close the store's own connection first; repeated calls are harmless."""
         with self._mutex:
             if not self._closed:
                 self._closed = True
@@ -124,36 +127,41 @@ class StoreFile:
             self._lock.close()
 
     def checkpoint(self, position: Position) -> Position:
-        """Bring what is committed into the database file: the position that is durable in it.
+        """Copy committed data into the database file, and return the position now durable there.
 
-        For a thread. `position` was committed before the call. The answer is `position` or a
-        later one when everything was copied and synced, otherwise the last that was known; it
-        never falls. A crash does not take it back: a later checkpoint that stops half-way leaves
-        pages of several states in the file, but before it copied the first, SQLite had synced
-        the log that puts them right.
+        Call this in a worker thread, after `position` has been committed. The result is at least
+        `position` if everything was copied and synced, and otherwise the last known durable
+        position. The result never decreases, even across a crash. An interrupted checkpoint can
+        leave pages of several states in the file, but SQLite syncs the log that repairs them before
+        it copies the first page.
 
-        Raises StorageError: then nothing of the store may be trusted, and as a failed sync is
-        not made good by a second, every further call fails.
+        Raises StorageError, after which the store cannot be trusted. Retrying does not repair a
+        failed sync, so every later call fails too.
         """
         with self.in_use(), self._syncing:
             if self._failed:
-                raise StorageError(f"The store {self.path} could not be synced before.")
+                raise StorageError(
+                    f"the store {self.path} is unusable after an earlier sync failure"
+                )
             try:
-                self.check_place()
+                self.check_path()
                 copied = _copy_log(self.path)
-                self.check_place()  # or what was copied was another store's
+                # Check again, in case the checkpoint copied the log of a different store.
+                self.check_path()
                 if copied and position.index > self._durable.index:
-                    assert self._descriptor is not None, "checkpoint before watch"
+                    assert self._descriptor is not None, (
+                        "watch() must be called before checkpoint()"
+                    )
                     os.fsync(self._descriptor)
                     self._durable = position
             except (OSError, sqlite3.Error) as error:
                 self._failed = True
-                raise StorageError(f"The store {self.path} cannot be synced: {error}.") from error
+                raise StorageError(f"the store {self.path} cannot be synced: {error}") from error
             return self._durable
 
-    def check_place(self) -> None:
-        """Raises StorageError when the path names another file, or none: for good."""
-        assert self._descriptor is not None, "looked at before watch"
+    def check_path(self) -> None:
+        """Fail permanently with StorageError if the path no longer refers to the open file."""
+        assert self._descriptor is not None, "watch() must be called first"
         own = os.fstat(self._descriptor)
         try:
             found = os.stat(self.path)
@@ -162,27 +170,29 @@ class StoreFile:
         if found is None or (found.st_ino, found.st_dev) != (own.st_ino, own.st_dev):
             self._failed = True
             raise StorageError(
-                f"The store {self.path} was removed, moved or replaced while it was open, so what "
-                "it holds would not be found again. Put the file back, or the whole directory from "
-                "a backup, and open it anew; a server of several may start with an empty directory."
+                f"the store {self.path} was removed, moved or replaced while it was open, so its "
+                "data would be lost on restart; put the file back or restore the whole "
+                "directory from a backup, then reopen it (in a cluster of several servers, you "
+                "can also start with an empty directory)"
             )
 
 
 def _copy_log(path: str) -> bool:
-    """Copy the write-ahead log into the database file: whether all committed before is there now.
+    """Checkpoint the write-ahead log, and return whether all earlier commits were copied.
 
-    `PRAGMA wal_checkpoint(PASSIVE)` waits for nobody and nobody waits for it. It answers
+    `PRAGMA wal_checkpoint(PASSIVE)` neither blocks nor is blocked by other connections. It returns
+    three values:
+    - busy: 1 if another checkpoint is running, in which case the other values are -1.
+    - log: the number of frames in the log when the call began, which covers all earlier commits. It
+      is 0 if the log was reset, which SQLite does only after copying everything.
+    - checkpointed: the number of leading frames that no longer need copying. It is less than `log`
+      if a reader of an older state still needs the file unchanged, and 0 if the log was reset after
+      the call began.
 
-    - busy: 1 when somebody else checkpoints just now (then the others are -1),
-    - log: the frames of the log as it was when the call began, so those of all earlier commits
-      (0 when the log was begun anew, which SQLite does only when the file has everything),
-    - checkpointed: how many of the first frames need not be copied any more; fewer than log
-      when a reader of an older state still needs the file as it is. A log begun anew behind the
-      call gives 0.
-
-    So the two are equal and not negative only if everything is in the file. In the file is not
-    on the disk: SQLite syncs it only if no commit came while it copied (wal.c compares with the
-    log's newest header, then lets `checkpointed` grow all the same). The caller has to sync.
+    The last two values are therefore equal and nonnegative only if everything is in the file. That
+    does not make the data durable: SQLite syncs the file only if no commit arrived during the copy
+    (wal.c compares with the newest log header, but advances `checkpointed` regardless). The caller
+    must sync the file.
     """
     with closing(open_second(path)) as database, closing(open_reader(path)) as reader:
         whole, frames = False, -1
@@ -192,42 +202,43 @@ def _copy_log(path: str) -> bool:
                 busy, frames, copied = database.execute(_CHECKPOINT).fetchone()
             whole = whole or (busy == 0 and frames == copied >= 0)
             if frames == before:
-                break  # nothing was committed meanwhile, and the next commit begins the log anew
+                # Nothing was committed in the meantime, so the next commit will reset the log.
+                break
         return whole
 
 
 @contextmanager
 def _reading(database: sqlite3.Connection) -> Iterator[None]:
-    """Keep a read transaction open, without which no checkpoint may run beside commits.
+    """Hold a read transaction, which every checkpoint needs if it runs alongside commits.
 
-    Up to 3.51.2 SQLite damages the file when a checkpoint has read how long the log is, finds
-    nothing to copy, and a commit begins the log anew just then: it copies what is not there, and
-    later leaves out what is (sqlite.org/wal.html, "The WAL-Reset Bug"). Every read transaction
-    excludes one of the two. If it needs the log, no commit can begin that anew. If it needs only
-    the file, since everything was copied, no checkpoint can write to that.
+    SQLite up to 3.51.2 corrupts the file if a commit resets the log just after a checkpoint has
+    read the log's length and found nothing to copy. The checkpoint then copies frames that do not
+    exist, and later skips frames that do (sqlite.org/wal.html, "The WAL-Reset Bug"). A read
+    transaction prevents one half of this race. If it needs the log, no commit can reset the log. If
+    it needs only the database file, no checkpoint can write to that file.
 
-    SQLite's own checkpoints need none: the only connection that commits makes them behind a commit,
-    and whoever closes a file last makes one while nobody else can open it.
+    SQLite's automatic checkpoints are safe without this. They run either on the only writing
+    connection, after a commit, or when the last connection closes and no other can open the file.
     """
     database.execute("BEGIN")
-    database.execute("PRAGMA user_version").fetchone()  # only now SQLite takes its lock
+    database.execute("PRAGMA user_version").fetchone()  # SQLite takes its lock on the first read.
     try:
         yield
     finally:
         database.execute("COMMIT")
 
 
-# --- exchanging the file ------------------------------------------------------------------------
+# --- replacing the file -------------------------------------------------------------------------
 
 
-def exchange(new: Path, path: str) -> None:
-    """Put the synced file `new` in the place of a store's. Wants the lock. Raises OSError.
+def replace_store(new: Path, path: str) -> None:
+    """Replace a store's file with the synced file `new`. Requires the lock; raises OSError.
 
-    A crash leaves the old store or the new one, never the old log beside the new file:
-
-    - before `new` has the name `<path>-install` on the disk, the old store is untouched;
-    - from then on the new store is the store: whoever takes the lock next does the rest first
-      (`finish_install`), and may be stopped and begin again any number of times.
+    A crash leaves either the old store or the new one, and never the old write-ahead log next to
+    the new file:
+    - Until `new` is durably renamed to `<path>-install`, the old store is untouched.
+    - After that, the new store is authoritative. The next process to take the lock first completes
+      the replacement with `finish_install`, which can safely be interrupted and repeated.
     """
     target = Path(path + _INSTALL)
     os.replace(new, target)
@@ -238,28 +249,28 @@ def exchange(new: Path, path: str) -> None:
 
 
 def is_half_exchanged(path: Path) -> bool:
-    """Whoever opens this store next completes an `exchange`; until then it may be torn."""
+    """Return whether `replace_store` was interrupted. The store may be torn until reopened."""
     return path.with_name(path.name + _INSTALL).exists()
 
 
 def finish_install(path: str) -> None:
-    """Do the rest of an `exchange` that had begun. Wants the lock. Raises OSError.
+    """Complete an unfinished `replace_store`. Requires the lock; raises OSError.
 
-    The old write-ahead log is gone from the disk before the new file has the store's name.
-    Without its log the old file may be torn, but nobody opens it any more.
+    The old write-ahead log is durably deleted before the new file gets the store's name. The old
+    file may be torn without its log, but it is never opened again.
     """
     new = Path(path + _INSTALL)
     if not new.exists():
         return
-    for beside in _BESIDE:
-        Path(path + beside).unlink(missing_ok=True)
+    for suffix in _SIDECAR_SUFFIXES:
+        Path(path + suffix).unlink(missing_ok=True)
     sync_directory(new.parent)
     os.replace(new, path)
     sync_directory(new.parent)
 
 
 def sync_file(path: Path) -> None:
-    """Not for a file that SQLite has open: see above. Raises OSError."""
+    """Sync a file. It must not be open in SQLite, which would lose its locks. Raises OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
@@ -268,17 +279,18 @@ def sync_file(path: Path) -> None:
 
 
 def begin_to_write(descriptor: int, offset: int, size: int) -> None:
-    """Let the system begin to write this part to the disk, and do not wait for it.
+    """Ask the kernel to start writing this range to disk, without waiting. Raises OSError.
 
-    A sync at the end finds little to do then: else it takes the disk from everybody else's syncs.
-    Linux takes this advice as that wish; where it is unknown, nothing happens. Raises OSError.
+    This leaves little work for the final sync, which would otherwise delay all other syncs on the
+    disk. On Linux, `POSIX_FADV_DONTNEED` starts the writeback. On other systems this function does
+    nothing.
     """
     if sys.platform == "linux":
         os.posix_fadvise(descriptor, offset, size, os.POSIX_FADV_DONTNEED)
 
 
 def sync_directory(path: Path) -> None:
-    """Raises OSError."""
+    """Sync a directory's entries to disk. Raises OSError."""
     descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)

@@ -1,7 +1,8 @@
-"""Reading a store's file from outside: its server may run or not, and nothing need be writable.
+"""Read-only access to a store's file, whether or not its server is running.
 
-To read a database that has a write-ahead log, SQLite makes files beside it. Who may not do that, on
-a read-only disk or as another user, is told "unable to open database file" of a sound store.
+To read a database in WAL mode, SQLite creates files next to it. On a read-only disk, or for another
+user, that fails with "unable to open database file" even though the store is intact. This module
+needs no write access to the store's directory.
 """
 
 from __future__ import annotations
@@ -22,45 +23,47 @@ from distinv.inventory.database.schema import open_reader
 T = TypeVar("T")
 
 _TRIES = 3
-"""A server that starts or stops changes how its store has to be opened; it does that once."""
-_NOT_OPENED = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM)
-"""What SQLite answers who may not read or write. It says nothing about the content."""
-_Seen: TypeAlias = tuple[bool, int, int, int]
+"""Attempts at reading. A server that starts or stops changes how the store must be opened, once."""
+_ACCESS_ERRORS = (sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_PERM)
+"""SQLite error codes for missing permissions. They do not indicate damaged data."""
+_Identity: TypeAlias = tuple[bool, int, int, int]
 
 
 def read_store(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:
-    """What `read` returns. The transaction that it reads in shows one state of the store.
+    """Call `read` in a transaction that sees one consistent state, and return its result.
 
-    `read` is called again when the file was exchanged or changed under it, which can happen only
-    as a server starts or stops. Nothing is left beside the store.
+    `read` is called again if the file was replaced or changed in the meantime, which can happen
+    only when a server starts or stops. No files are left next to the store.
 
-    Raises StorageError when the store cannot be opened, sqlite3.Error when it is damaged, OSError.
+    Raises StorageError if the store cannot be opened, sqlite3.Error if it is damaged, or OSError.
     """
     for _ in range(_TRIES):
-        seen = _look_at(store)
+        seen = _file_identity(store)
         has_log = seen[0]
         try:
             with _opened(store, has_log) as database:
                 value = read(database)
         except (sqlite3.Error, StorageError, OSError):
-            if _is_as_it_was(store, seen):
+            if _is_unchanged(store, seen):
                 raise
         else:
-            if _is_as_it_was(store, seen):
+            if _is_unchanged(store, seen):
                 return value
-    raise StorageError(f"The store {store} changes while it is read: try again in a moment.")
+    raise StorageError(
+        f"the store {store} keeps changing while it is being read; try again in a moment"
+    )
 
 
-def _look_at(store: Path) -> _Seen:
-    """Whether there is a write-ahead log, and which file it is; without one, also which content."""
+def _file_identity(store: Path) -> _Identity:
+    """Return whether a WAL file exists, the inode and, without a WAL file, the size and mtime."""
     has_log, found = Path(f"{store}-wal").exists(), store.stat()
     if has_log:
         return True, found.st_ino, 0, 0
     return False, found.st_ino, found.st_size, found.st_mtime_ns
 
 
-def _is_as_it_was(store: Path, seen: _Seen) -> bool:
-    return store.exists() and _look_at(store) == seen
+def _is_unchanged(store: Path, seen: _Identity) -> bool:
+    return store.exists() and _file_identity(store) == seen
 
 
 @contextmanager
@@ -68,10 +71,11 @@ def _opened(store: Path, has_log: bool) -> Iterator[sqlite3.Connection]:
     with ExitStack() as stack:
         database = None
         if not has_log or _is_in_use(store):
-            database = _open(store, immutable=not has_log)  # without a log nobody writes
+            # Without a WAL file, there is no writer.
+            database = _open(store, immutable=not has_log)
         elif sys.platform == "win32" or os.geteuid() in (0, store.stat().st_uid):
-            # SQLite creates the -shm file, and as root gives it to the store's owner. Another
-            # user's file would lock the server out.
+            # SQLite creates the -shm file and, when run as root, assigns it to the store's owner. A
+            # file owned by any other user would lock the server out.
             with suppress(StorageError):
                 database = _open(store)
         if database is None:
@@ -84,22 +88,26 @@ def _opened(store: Path, has_log: bool) -> Iterator[sqlite3.Connection]:
 
 
 def _is_in_use(store: Path) -> bool:
-    """Or was, when its server crashed. Then SQLite has made all files that it wants."""
+    """Return whether the -shm file exists, as it does while a server runs or after a crash."""
     return Path(f"{store}-shm").exists()
 
 
 def _open(store: Path, *, immutable: bool = False) -> sqlite3.Connection:
-    """With a read transaction. Raises StorageError when that is refused, sqlite3.Error."""
+    """Open the store and begin a read transaction.
+
+    Raises StorageError if access is denied, or sqlite3.Error for other failures.
+    """
     database = open_reader(str(store), immutable=immutable)
     try:
         database.execute("BEGIN")
-        database.execute("PRAGMA user_version").fetchone()  # only now SQLite opens the log
+        # SQLite opens the log on the first read.
+        database.execute("PRAGMA user_version").fetchone()
     except BaseException as error:
         database.close()
-        if isinstance(error, sqlite3.Error) and error.sqlite_errorcode & 0xFF in _NOT_OPENED:
+        if isinstance(error, sqlite3.Error) and error.sqlite_errorcode & 0xFF in _ACCESS_ERRORS:
             raise StorageError(
-                f"The store {store} cannot be opened: {error}. Read it as the user whose server it "
-                "is."
+                f"the store {store} cannot be opened: {error}; read it as the user who runs the "
+                "server"
             ) from error
         raise
     return database

@@ -1,6 +1,7 @@
-"""A store's contents derived anew from its history alone, with plain dictionaries.
+"""Reconstruction of a store's contents from its history alone, using plain dictionaries.
 
-Nothing of what apply uses is used here, but for the form of the rows: what both come to must agree.
+This module shares only the row formats with the state machine, so comparing the two results is an
+independent check.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import msgspec
 from attrs import Factory, define
 
 from distinv.inventory.protocol.history import (
-    SET_ASIDE,
+    NON_MOVING_KINDS,
     SIGNALS,
     Effect,
     KeyUse,
@@ -38,7 +39,7 @@ Key = tuple[str, str]
 
 @define
 class ReplayedLevel:
-    """The columns of a level's row behind its key, in their order."""
+    """The non-key columns of a level's row, in table order."""
 
     on_hand: int = 0
     reserved: int = 0
@@ -49,38 +50,38 @@ class ReplayedLevel:
 
 @define
 class Replay:
-    """What the history says that there is."""
+    """The state that results from replaying the history."""
 
     levels: dict[Key, ReplayedLevel] = Factory(dict)
     items: dict[str, ItemRow] = Factory(dict)
-    places: dict[str, LocationRow] = Factory(dict)
+    locations: dict[str, LocationRow] = Factory(dict)
     reservations: dict[int, ReservationRow] = Factory(dict)
     counts: dict[int, CountRow] = Factory(dict)
     thresholds: dict[str, int] = Factory(dict)
-    """Reorder points."""
+    """Reorder points by SKU."""
     keys: dict[str, tuple[int, int, bytes]] = Factory(dict)
-    """The last use of each: seq, time, hash."""
+    """The last use of each key, as (seq, time, hash)."""
     reversals: dict[int, int] = Factory(dict)
     former_units: list[tuple[ItemRow, int]] = Factory(list)
-    """Each item that was deleted or got another unit or scale, as it was before, and the seq."""
+    """Previous row and seq for each item that was deleted or had its unit or scale changed."""
 
     def read(self, database: sqlite3.Connection, last_seq: int) -> Iterator[str]:
-        """Replay all of a store's history; what does not add up on the way, in plain words."""
+        """Replay a store's whole history, and yield a description of each inconsistency."""
         time_us = 0
         for record, number in _records(database):
-            what = f"seq {record.seq}" if not number else f"expiry {number} behind seq {record.seq}"
+            what = f"seq {record.seq}" if not number else f"expiry {number} after seq {record.seq}"
             if not 1 <= record.seq <= last_seq:
-                yield f"the history has {what}, the store has come to {last_seq}"
+                yield f"the history contains {what}, but the store ends at seq {last_seq}"
             if record.time_us < time_us:
-                yield f"{what} is older than the one before"
+                yield f"{what} is older than the preceding row"
             time_us = record.time_us
             for effect in record.effects:
                 for problem in self._add(record, effect):
                     yield f"{what}: {problem}"
 
     def _add(self, record: Record, effect: Effect) -> Iterator[str]:
-        yield from self._gap(effect)
-        self._process(record, effect)
+        yield from self._check_creation(effect)
+        self._apply_subjects(record, effect)
         moved = 0
         for line in effect.lines:
             key = line.sku, line.location
@@ -91,19 +92,22 @@ class Replay:
             found = line.on_hand, line.reserved, line.committed
             expected = level.on_hand, level.reserved, level.committed
             if found != expected:
-                yield f"{_name(key)} should have {expected} (on hand and set aside), not {found}"
-            if effect.kind in SET_ASIDE:
+                yield (
+                    f"{_name(key)} should have {expected} (on hand, reserved, committed), not "
+                    f"{found}"
+                )
+            if effect.kind in NON_MOVING_KINDS:
                 if line.delta:
-                    yield f"setting {_name(key)} aside moved it"
+                    yield f"a reservation changed the on-hand quantity of {_name(key)}"
                 continue
             if line.previous != level.chain:
-                yield f"the chain of {_name(key)} is broken"
+                yield f"the history chain of {_name(key)} is broken"
             level.chain = record.seq
         if effect.kind == Kind.TRANSFER and moved:
             yield "a transfer does not sum to zero"
 
-    def _gap(self, effect: Effect) -> Iterator[str]:
-        """Whatever has a number begins with it: else the row of its beginning is gone."""
+    def _check_creation(self, effect: Effect) -> Iterator[str]:
+        """Check that each reservation and stocktake is created once, before any other use."""
         row = effect.subject
         if isinstance(row, ReservationRow):
             what, begins, known = "reservation", Kind.RESERVE, row.id in self.reservations
@@ -112,10 +116,14 @@ class Replay:
         else:
             return
         if known == (effect.kind == begins):
-            yield f"{what} {row.id} begins twice" if known else f"{what} {row.id} never began"
+            yield (
+                f"{what} {row.id} was created twice"
+                if known
+                else f"{what} {row.id} was never created"
+            )
 
-    def _process(self, record: Record, effect: Effect) -> None:
-        """What the effect says beside its lines."""
+    def _apply_subjects(self, record: Record, effect: Effect) -> None:
+        """Apply everything in the effect except its lines."""
         if effect.item is not None:
             before, after = self.items.get(effect.item.sku, effect.item), effect.item
             is_deleted = effect.kind == Kind.DELETE_ITEM
@@ -128,13 +136,13 @@ class Replay:
                 self.items[effect.item.sku] = effect.item
         if effect.place is not None:
             if effect.kind == Kind.DELETE_LOCATION:
-                self.places.pop(effect.place.name, None)
+                self.locations.pop(effect.place.name, None)
             else:
-                self.places[effect.place.name] = effect.place
+                self.locations[effect.place.name] = effect.place
         match effect.subject:
             case ReservationRow() as row:
-                self._set_aside(self.reservations.get(row.id), -1)
-                self._set_aside(row, 1)
+                self._add_reserved(self.reservations.get(row.id), -1)
+                self._add_reserved(row, 1)
                 self.reservations[row.id] = row
             case CountRow() as row:
                 self._count(effect.kind, row)
@@ -147,7 +155,7 @@ class Replay:
             case Reversed(seq=seq):
                 self.reversals[seq] = record.seq
 
-    def _set_aside(self, row: ReservationRow | None, times: int) -> None:
+    def _add_reserved(self, row: ReservationRow | None, times: int) -> None:
         if row is None or row.state >= State.FULFILLED:
             return
         for sku, location, quantity in row.lines:
@@ -171,7 +179,7 @@ def _name(key: Key) -> str:
 
 
 def _records(database: sqlite3.Connection) -> Iterator[tuple[Record, int]]:
-    """What commands did, and (with numbers above 0) what expired behind them."""
+    """Yield each record in order with its number, which is above 0 for expiry rows."""
     commands = ((record, 0) for record in read_records(database, -(2**63), 2**63 - 1))
     rows = database.execute("SELECT seq, number, time_us, body FROM expiries ORDER BY seq, number")
     expiries = (

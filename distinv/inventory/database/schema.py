@@ -1,8 +1,8 @@
-"""The store's tables, the row that says how far it has come, and opening it safely.
+"""The store's schema and state row, and functions that open the database safely.
 
-One writer holds the file (`distinv.inventory.database.file`): the store keeps levels in memory, so
-a second writer would not be seen. Readers in other threads use connections of their own
-(`open_reader`).
+Only one writer may hold the file (see `distinv.inventory.database.file`), because the store caches
+levels in memory and would not see another writer's changes. Readers in other threads use their own
+connections (`open_reader`).
 """
 
 from __future__ import annotations
@@ -24,17 +24,21 @@ from distinv.wire.shared_limits import Limit
 MEMORY = ":memory:"
 APPLICATION_ID = 0x64496E76
 SCHEMA_VERSION = 5
-"""2: the state's row remembers the voters. 3: reservations, stocktakes, thresholds, reversals. 4:
-the tables of 3, with refusals that earlier releases cannot read (`outcomes.Declined`). 5: the
-same tables, written under protocol 3."""
+"""The newest schema version.
+
+- 2: The state row includes the voters.
+- 3: Adds reservations, stocktakes, thresholds and reversals.
+- 4: Same tables, with rejections that earlier releases cannot read (`outcomes.Declined`).
+- 5: Same tables, written under protocol 3.
+"""
 TABLES_VERSION = 3
-"""Of a store until its log holds the first `Agreement`: until then earlier releases may take it."""
+"""Schema version until the first `Agreement` is applied, so earlier releases can open the store."""
 SCHEMA_OF_PROTOCOL = {1: TABLES_VERSION, 2: 4, 3: SCHEMA_VERSION}
-"""A store is marked by its agreed protocol, so that releases that lack it refuse the file."""
+"""Schema version for each protocol, so that releases without that protocol reject the file."""
 OLDEST_READ = 1
-"""Opening a file of this version makes it one of `TABLES_VERSION`: its rows need no change."""
+"""Oldest readable schema version. Opening upgrades it to `TABLES_VERSION` with its rows intact."""
 OLDEST_SQLITE = (3, 26)
-"""Of RHEL 8 and what is made from it."""
+"""The SQLite version in RHEL 8 and its derivatives."""
 
 _TABLES = """
 CREATE TABLE state (id INTEGER PRIMARY KEY, body BLOB NOT NULL);
@@ -85,14 +89,14 @@ _CREATE = (
 )
 
 WAL_AUTOCHECKPOINT_PAGES = 8_000
-"""Of a store by itself: 32 MB, and whoever commits then waits for it."""
+"""Automatic checkpoint threshold of a standalone store (32 MB). The committing caller waits."""
 WAL_PAGES_MAX = 64_000
-"""Of a store that has its log copied by `StateMachine.checkpointer`, should nobody do that."""
+"""Fallback checkpoint threshold for a store that relies on `StateMachine.checkpointer`."""
 CACHE_KIB = 64_000
 
 
 class StoreState(msgspec.Struct, frozen=True, array_like=True):
-    """The row that says how far the store has come. Append only, with defaults: it is on disk."""
+    """The row that records the store's progress. Only append new fields, and give them defaults."""
 
     index: int
     ballot: Ballot
@@ -102,22 +106,21 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     keys: int
     digest_sum: bytes
     voters_index: int = 0
-    """Where the voters were set: that entry is at or below `index`."""
+    """Index of the entry that set the voters, which is at most `index`."""
     voters_ballot: Ballot = NO_BALLOT
     voters: VoterSet | None = None
-    """The committed set in force at `index`. None: none was set, or the file is older."""
-    keys_told_from: int = 0
-    """Ledger rows from this seq on name the idempotency key of their command."""
+    """The committed voter set in force at `index`, or None if unset or if the file is older."""
+    keys_recorded_from: int = 0
+    """First seq from which ledger rows record the idempotency key of their command."""
     protocol: int = 1
-    """This and the next: those of the last `batch.Agreement`."""
+    """Protocol version of the last `batch.Agreement`, which also sets `limits`."""
     limits: tuple[Limit, ...] = ()
     keys_forgotten_to: int | None = None
-    """Idempotency keys up to this seq may be forgotten, all later ones are there. None: the file is
-    older, and does not say."""
+    """Seq up to which idempotency keys may have expired, or None in older files."""
     revoked: tuple[tuple[str, Revoked], ...] = ()
-    """The names that may sign nothing any more."""
+    """Revoked credential names."""
     skips: tuple[Skip, ...] = ()
-    """One for each restore in this store's past."""
+    """The range of numbers skipped by each past restore."""
     dropped_keys: tuple[bytes, ...] = ()
     """The fingerprints of cluster keys that no server may accept."""
 
@@ -126,32 +129,31 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
         return Position(self.index, self.ballot, self.hash)
 
 
-BLANK = StoreState(0, NO_BALLOT, NO_HASH, 0, 0, 0, bytes(16))
+EMPTY_STATE = StoreState(0, NO_BALLOT, NO_HASH, 0, 0, 0, bytes(16))
 _decode_state = msgspec.msgpack.Decoder(StoreState).decode
 
 
 def read_state(database: sqlite3.Connection) -> StoreState:
-    """`BLANK` for an empty store. Raises StorageError, sqlite3.Error."""
+    """Read the state row, or return `EMPTY_STATE`. Raises StorageError or sqlite3.Error."""
     row = database.execute("SELECT body FROM state").fetchone()
     try:
-        return BLANK if row is None else _decode_state(row[0])
+        return EMPTY_STATE if row is None else _decode_state(row[0])
     except (msgspec.MsgspecError, TypeError, ValueError) as error:
-        raise StorageError(
-            f"The row that says how far the store is, is damaged: {error}."
-        ) from error
+        raise StorageError(f"the store's state row is damaged: {error}") from error
 
 
 def open_database(path: str, *, durable: bool) -> sqlite3.Connection:
-    """Open or create a store's file, or an empty one in memory.
+    """Open or create a store's file, or create an empty store in memory.
 
-    `durable`: a commit survives a power cut by itself; otherwise a journal is replayed behind
-    it. Raises StorageError when the file is no store, or one of another version.
+    If `durable` is set, every commit survives a power failure. Otherwise, lost commits must be
+    replayed from a journal. Raises StorageError if the file is not a store or has an unsupported
+    version.
     """
     if sqlite3.sqlite_version_info < OLDEST_SQLITE:
         oldest = ".".join(map(str, OLDEST_SQLITE))
         raise StorageError(
-            f"distinv needs SQLite {oldest} or later, and this Python has "
-            f"{sqlite3.sqlite_version}: upgrade SQLite, or use another Python."
+            f"distinv requires SQLite {oldest} or later, but this Python has "
+            f"{sqlite3.sqlite_version}; upgrade SQLite, or use another Python"
         )
     try:
         database = _in_memory() if path == MEMORY else _in_file(path)
@@ -161,13 +163,13 @@ def open_database(path: str, *, durable: bool) -> sqlite3.Connection:
             database.close()
             raise
     except sqlite3.Error as error:
-        raise StorageError(f"The store {path} cannot be opened: {error}.") from error
+        raise StorageError(f"the store {path} cannot be opened: {error}") from error
     return database
 
 
 def _prepare(database: sqlite3.Connection, path: str, durable: bool) -> None:
     if path == MEMORY:
-        _template().backup(database)  # cheaper than creating the tables
+        _template().backup(database)  # Copying is cheaper than creating the tables.
         return
     version = _checked_version(database, path)
     database.execute("PRAGMA journal_mode = WAL")
@@ -182,17 +184,17 @@ def _prepare(database: sqlite3.Connection, path: str, durable: bool) -> None:
 
 
 def _upgrade(database: sqlite3.Connection) -> None:
-    """From version 1 or 2: what is there stays as it is."""
+    """Upgrade from schema version 1 or 2, leaving the existing data unchanged."""
     state = read_state(database)
     database.executescript(f"BEGIN IMMEDIATE; {_TABLES_SINCE_3}")
-    state = msgspec.structs.replace(state, keys_told_from=state.seq + 1)
+    state = msgspec.structs.replace(state, keys_recorded_from=state.seq + 1)
     database.execute("REPLACE INTO state VALUES (1, ?)", (msgspec.msgpack.encode(state),))
     database.execute(f"PRAGMA user_version = {TABLES_VERSION}")
     database.execute("COMMIT")
 
 
-class _Forgotten(sqlite3.Connection):
-    """Of a database in memory: who forgets it has left nothing open, and need not be warned."""
+class _SelfClosingConnection(sqlite3.Connection):
+    """An in-memory connection that closes itself when collected, avoiding a ResourceWarning."""
 
     def __del__(self) -> None:
         self.close()
@@ -200,7 +202,7 @@ class _Forgotten(sqlite3.Connection):
 
 def _in_memory() -> sqlite3.Connection:
     return sqlite3.connect(
-        MEMORY, isolation_level=None, check_same_thread=False, factory=_Forgotten
+        MEMORY, isolation_level=None, check_same_thread=False, factory=_SelfClosingConnection
     )
 
 
@@ -216,23 +218,24 @@ def _empty() -> sqlite3.Connection:
 
 @cache
 def _template() -> sqlite3.Connection:
-    """An empty store in memory, to copy."""
+    """Return an empty in-memory store to copy from."""
     return _empty()
 
 
 def check_copy(database: sqlite3.Connection, name: str) -> None:
-    """Whether a store that was copied from another server is one of ours, and sound as a file.
+    """Check that a store copied from another server is an intact file with the expected schema.
 
-    Reads all of it. Raises StorageError, sqlite3.Error.
+    This reads the whole file. Raises StorageError or sqlite3.Error.
     """
     if _checked_version(database, name) == 0:
-        raise StorageError(f"{name} is empty.")
+        raise StorageError(f"{name} is empty")
     (found,) = database.execute("PRAGMA quick_check(1)").fetchone()
     if found != "ok":
-        raise StorageError(f"{name} is damaged: {found}.")
-    with closing(_empty()) as own:  # in a thread: the template belongs to the loop
+        raise StorageError(f"{name} is damaged: {found}")
+    # This runs in a worker thread, so it cannot use the event loop's template.
+    with closing(_empty()) as own:
         if _definitions(own) != _definitions(database):
-            raise StorageError(f"{name} has not the tables of an inventory store.")
+            raise StorageError(f"{name} does not have the tables of an inventory store")
 
 
 def _definitions(database: sqlite3.Connection) -> list[tuple[str, str, str]]:
@@ -240,39 +243,41 @@ def _definitions(database: sqlite3.Connection) -> list[tuple[str, str, str]]:
 
 
 def _checked_version(database: sqlite3.Connection, path: str) -> int:
-    """The file's schema version; 0 when it is empty."""
+    """Validate and return the file's schema version, or return 0 if the file is empty."""
     (application,) = database.execute("PRAGMA application_id").fetchone()
     (version,) = database.execute("PRAGMA user_version").fetchone()
     (tables,) = database.execute("SELECT count(*) FROM sqlite_master").fetchone()
     if application == 0 and version == 0 and tables == 0:
         return 0
     if application != APPLICATION_ID:
-        raise StorageError(f"{path} is a SQLite file, but not an inventory store: name another.")
+        raise StorageError(
+            f"{path} is a SQLite file, but not an inventory store; choose another file"
+        )
     if version > SCHEMA_VERSION:
         raise StorageError(
-            f"{path} was written by a later release of distinv (schema {version}, this one reads "
-            f"up to {SCHEMA_VERSION}): upgrade distinv here."
+            f"{path} was written by a later release of distinv (schema {version}; this release "
+            f"reads up to {SCHEMA_VERSION}); upgrade distinv on this machine"
         )
     if version < OLDEST_READ:
         raise StorageError(
-            f"{path} was written by an older version of distinv (schema {version}, this one reads "
-            f"{OLDEST_READ} and later): open it with that version, or move it away and let the "
-            "server fetch the data from its peers."
+            f"{path} was written by an older version of distinv (schema {version}; this version "
+            f"reads {OLDEST_READ} and later); open it with that version, or move it away and let "
+            "the server fetch the data from its peers"
         )
     return int(version)
 
 
 def open_reader(path: str, *, immutable: bool = False) -> sqlite3.Connection:
-    """A connection that only reads; each transaction on it is one consistent cut.
+    """Open a read-only connection, on which each transaction sees one consistent state.
 
-    `immutable`: nobody writes the file and there is no write-ahead log beside it; then nothing
-    is locked, and nothing but the file itself is looked at.
+    Set `immutable` only if the file has no writer and no write-ahead log. SQLite then takes no
+    locks and reads only the file itself.
     """
     return _connect(path, "mode=ro&immutable=1" if immutable else "mode=ro")
 
 
 def open_second(path: str) -> sqlite3.Connection:
-    """A second connection to a file that is there, which may write. Raises StorageError."""
+    """Open a second read-write connection to an existing file. Raises StorageError."""
     return _connect(path, "mode=rw")
 
 
@@ -282,4 +287,4 @@ def _connect(path: str, options: str) -> sqlite3.Connection:
             f"file:{quote(os.path.abspath(path))}?{options}", uri=True, isolation_level=None
         )
     except sqlite3.Error as error:
-        raise StorageError(f"The store {path} cannot be read: {error}.") from error
+        raise StorageError(f"the store {path} cannot be read: {error}") from error

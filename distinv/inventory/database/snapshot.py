@@ -1,10 +1,11 @@
-"""Snapshots: a copy of the whole store at one position, for a server that lacks the log.
+"""Snapshots: copies of the whole store at one position, for servers that lack the log.
 
-A snapshot is a SQLite file like the store's own, without a write-ahead log: catalogue, levels,
-ledger, keys, sessions with their results, the position and the voters in force there. It is
-made from what is committed while commands go on. What comes from another server is believed
-only after all of it was read: its size and hash, the soundness of the file, its place in the
-log, and the state digest made anew from its rows.
+A snapshot is a SQLite file like the store's own, without a write-ahead log. It contains the
+catalogue, levels, ledger, keys, sessions with their results, the log position and the voters in
+force there. It is made from committed data while commands continue to be applied.
+
+A snapshot from another server is trusted only after full verification of its size, hash, file
+integrity and log position, and of the state digest recomputed from its rows.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import Protocol
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError
 from distinv.inventory.database.check import copy_problems
-from distinv.inventory.database.file import FileLock, exchange, sync_directory, sync_file
+from distinv.inventory.database.file import FileLock, replace_store, sync_directory, sync_file
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import (
     MEMORY,
@@ -34,40 +35,40 @@ from distinv.inventory.database.schema import (
 
 DIGEST_BYTES = 16
 _STEP_PAGES = 256
-"""A megabyte: some milliseconds of a processor."""
-_REST_S = 0.002
+"""Pages copied per step: one megabyte, or a few milliseconds of CPU time."""
+_PAUSE_S = 0.002
 
 _FORMAT_VERSIONS = slice(18, 20)
-"""The two bytes of a SQLite file that say whether it has a write-ahead log (2) or not (1)."""
+"""The two header bytes that are 2 if a SQLite file is in WAL mode, and 1 otherwise."""
 
 
 class Snapshot(Protocol):
-    """A finished snapshot, to be read in pieces from any thread."""
+    """A finished snapshot that any thread can read in chunks."""
 
     @property
     def head(self) -> SnapshotHead: ...
     @property
     def size_bytes(self) -> int: ...
     def read(self, offset: int, size: int) -> bytes:
-        """`size` bytes from `offset` on; fewer only at the end. Raises StorageError."""
+        """Read `size` bytes at `offset`, or fewer at the end. Raises StorageError."""
         ...
 
     def close(self) -> None:
-        """Give back what is held, when nobody reads; a file stays. Closing twice is allowed."""
+        """Release resources once all reads are done, keeping any file. Safe to call twice."""
         ...
 
 
 class SnapshotFile:
-    """A snapshot in a file, which may be removed while it is open."""
+    """A snapshot in a file. The file may be deleted while it is open."""
 
     def __init__(self, path: Path, head: SnapshotHead) -> None:
-        """Raises StorageError."""
+        """Open the file, or raise StorageError."""
         self.path = path
         self.head = head
         try:
             self._descriptor: int | None = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         except OSError as error:
-            raise StorageError(f"The snapshot {path} cannot be read: {error}.") from error
+            raise StorageError(f"the snapshot {path} cannot be read: {error}") from error
 
     @property
     def size_bytes(self) -> int:
@@ -75,11 +76,11 @@ class SnapshotFile:
 
     def read(self, offset: int, size: int) -> bytes:
         if self._descriptor is None:
-            raise StorageError(f"The snapshot {self.path} is closed.")
+            raise StorageError(f"the snapshot {self.path} is closed")
         try:
             return os.pread(self._descriptor, size, offset)
         except OSError as error:
-            raise StorageError(f"The snapshot {self.path} cannot be read: {error}.") from error
+            raise StorageError(f"the snapshot {self.path} cannot be read: {error}") from error
 
     def close(self) -> None:
         if self._descriptor is not None:
@@ -100,26 +101,27 @@ class SnapshotBytes:
 
     def read(self, offset: int, size: int) -> bytes:
         if self._data is None:
-            raise StorageError("The snapshot is closed.")
+            raise StorageError("the snapshot is closed")
         return self._data[offset : offset + size]
 
     def close(self) -> None:
         self._data = None
 
 
-# --- making one ---------------------------------------------------------------------------------
+# --- writing ------------------------------------------------------------------------------------
 
 
 def write_snapshot(store: str, path: Path, *, durable: bool = True) -> SnapshotFile:
-    """Copy what is committed in the store's file to `path`. Raises StorageError.
+    """Copy the committed contents of a store's file to `path`. Raises StorageError.
 
-    `durable`: it is to outlive this process. To sync hundreds of megabytes takes the disk from a
-    leader's journal, and who receives a copy believes only its hash.
+    Set `durable` if the snapshot must outlive this process. A snapshot for another server does not
+    need it: syncing hundreds of megabytes would slow down the leader's journal, and the receiver
+    verifies the hash anyway.
 
-    For a thread, inside `StoreFile.in_use`. The copy is made in steps with rests in between, for
-    others want the processor and the disk as well, and all of it under one read transaction: else
-    SQLite's backup interface would begin anew at every commit. Commits go on meanwhile; only the
-    write-ahead log cannot begin anew, and grows.
+    Call this in a worker thread, inside `StoreFile.in_use`. The copy pauses between steps to leave
+    CPU time and disk bandwidth for other work. It uses a single read transaction, because SQLite's
+    backup API would otherwise restart after every commit. Commits continue in the meantime, but the
+    write-ahead log grows because it cannot be reset.
     """
     part = path.with_name(path.name + ".part")
     try:
@@ -137,20 +139,20 @@ def write_snapshot(store: str, path: Path, *, durable: bool = True) -> SnapshotF
             part.unlink(missing_ok=True)
             raise
     except (OSError, sqlite3.Error) as error:
-        raise StorageError(f"The snapshot {path} cannot be written: {error}.") from error
+        raise StorageError(f"the snapshot {path} cannot be written: {error}") from error
     return SnapshotFile(path, head)
 
 
 def copy_store(store: Path, path: Path) -> None:
-    """A plain copy of what is committed in the store's file, not synced. Raises StorageError."""
+    """Copy the committed contents of a store's file, without syncing. Raises StorageError."""
     try:
         _copy(str(store), path)
     except (OSError, sqlite3.Error) as error:
-        raise StorageError(f"The copy {path} cannot be written: {error}.") from error
+        raise StorageError(f"the copy {path} cannot be written: {error}") from error
 
 
 def snapshot_of(data: bytes, state: StoreState) -> SnapshotBytes:
-    """A store in memory, serialized, as a snapshot. Raises StorageError."""
+    """Wrap a serialized in-memory store as a snapshot. Raises StorageError."""
     return SnapshotBytes(data, _head(state, len(data), _digest(data)))
 
 
@@ -158,21 +160,21 @@ def _copy(store: str, path: Path) -> None:
     def copy(source: sqlite3.Connection) -> None:
         path.unlink(missing_ok=True)
         with closing(sqlite3.connect(path, isolation_level=None)) as target:
-            target.execute("PRAGMA journal_mode = OFF")  # half a copy is thrown away
-            target.execute("PRAGMA synchronous = OFF")  # it is synced when it is whole
-            source.backup(target, pages=_STEP_PAGES, progress=_rest)
+            target.execute("PRAGMA journal_mode = OFF")  # An incomplete copy is discarded.
+            target.execute("PRAGMA synchronous = OFF")  # Sync only the complete copy.
+            source.backup(target, pages=_STEP_PAGES, progress=_pause)
 
     read_store(Path(store), copy)
 
 
-def _rest(status: int, remaining: int, total: int) -> None:
-    """Between two steps of a copy."""
-    time.sleep(_REST_S)
+def _pause(status: int, remaining: int, total: int) -> None:
+    """Pause between two steps of a copy."""
+    time.sleep(_PAUSE_S)
 
 
 def _head(state: StoreState, size_bytes: int, digest: bytes) -> SnapshotHead:
     if state.voters is None:
-        raise StorageError("The store does not know the voters yet: there can be no snapshot.")
+        raise StorageError("cannot make a snapshot: the store does not know the voters yet")
     return SnapshotHead(
         state.position,
         state.time_us,
@@ -189,60 +191,62 @@ def _digest(data: bytes) -> bytes:
 
 
 def _measure(path: Path) -> tuple[int, bytes]:
-    """Size and hash of a file."""
+    """Return the size and hash of a file."""
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, lambda: blake2b(digest_size=DIGEST_BYTES))
         return file.tell(), digest.digest()
 
 
-# --- believing and installing one ---------------------------------------------------------------
+# --- verifying and installing -------------------------------------------------------------------
 
 
 def look_at_snapshot(incoming: Path, head: SnapshotHead) -> None:
-    """Read all of `incoming`: raises StorageError unless it is what `head` says, and sound.
+    """Raise StorageError unless the file `incoming` is intact and matches `head`.
 
-    For a thread; the store may be in use. A second for each hundred thousand rows.
+    This takes about a second per 100,000 rows, so call it in a worker thread. The store may remain
+    in use.
     """
     try:
-        _believe(*_measure(incoming), head)
+        _check_size_and_hash(*_measure(incoming), head)
     except OSError as error:
-        raise StorageError(f"The snapshot {incoming} cannot be read: {error}.") from error
+        raise StorageError(f"the snapshot {incoming} cannot be read: {error}") from error
     try:
         sync_file(incoming)
     except OSError as error:
-        raise StorageError(f"The snapshot {incoming} cannot be installed: {error}.") from error
+        raise StorageError(f"the snapshot {incoming} cannot be installed: {error}") from error
     try:
         with closing(open_reader(str(incoming), immutable=True)) as database:
             _check(database, head)
     except OSError as error:
-        raise StorageError(f"The snapshot {incoming} cannot be read: {error}.") from error
+        raise StorageError(f"the snapshot {incoming} cannot be read: {error}") from error
 
 
 def install_snapshot(incoming: Path, store_path: Path) -> None:
-    """Make `incoming`, which was looked at, the store. A matter of milliseconds.
+    """Replace the store with the verified snapshot `incoming`. This takes milliseconds.
 
-    No store may have `store_path` open. Raises StorageError: then the old store is what it was,
-    unless the disk failed in the middle of the exchange, which the next opening completes.
+    The store must be closed. If StorageError is raised, the old store is unchanged, unless the disk
+    failed partway through the replacement. In that case, the next open completes the replacement.
     """
     store = os.fspath(store_path)
     try:
         with closing(FileLock(store)):
-            exchange(incoming, store)
+            replace_store(incoming, store)
     except OSError as error:
-        raise StorageError(f"The snapshot {incoming} cannot be installed: {error}.") from error
+        raise StorageError(f"the snapshot {incoming} cannot be installed: {error}") from error
 
 
 def load_snapshot(data: bytes, head: SnapshotHead) -> sqlite3.Connection:
-    """The snapshot as a database in memory, once it is believed. Raises StorageError."""
-    _believe(len(data), _digest(data), head)
+    """Verify a snapshot and load it as an in-memory database. Raises StorageError."""
+    _check_size_and_hash(len(data), _digest(data), head)
     plain = bytearray(data)
-    plain[_FORMAT_VERSIONS] = b"\1\1"  # in memory there is no write-ahead log (sqlite3_deserialize)
+    # An in-memory database cannot be in WAL mode; see sqlite3_deserialize.
+    plain[_FORMAT_VERSIONS] = b"\1\1"
     database = sqlite3.connect(MEMORY, isolation_level=None)
     try:
         try:
             _deserialize(database, bytes(plain))
         except sqlite3.Error as error:
-            raise StorageError(f"The snapshot cannot be read: {error}.") from error
+            raise StorageError(f"the snapshot cannot be read: {error}") from error
         _check(database, head)
     except BaseException:
         database.close()
@@ -251,11 +255,11 @@ def load_snapshot(data: bytes, head: SnapshotHead) -> sqlite3.Connection:
 
 
 _CAN_SERIALIZE = hasattr(sqlite3.Connection, "serialize")
-"""SQLite before 3.36 is mostly built without; then a temporary file serves."""
+"""Whether SQLite can serialize. Most builds before 3.36 cannot, and need a temporary file."""
 
 
 def serialize(database: sqlite3.Connection) -> bytes:
-    """What would be in the file of a database in memory. Raises sqlite3.Error, OSError."""
+    """Return the file image of an in-memory database. Raises sqlite3.Error or OSError."""
     if _CAN_SERIALIZE:
         return database.serialize()
     with TemporaryDirectory(prefix="distinv-") as folder:
@@ -276,24 +280,27 @@ def _deserialize(database: sqlite3.Connection, data: bytes) -> None:
             file.backup(database)
 
 
-def _believe(size_bytes: int, digest: bytes, head: SnapshotHead) -> None:
+def _check_size_and_hash(size_bytes: int, digest: bytes, head: SnapshotHead) -> None:
     if size_bytes != head.size_bytes:
-        raise StorageError(f"The snapshot has {size_bytes} bytes, not {head.size_bytes}.")
+        raise StorageError(
+            f"the snapshot has {size_bytes} bytes, not the expected {head.size_bytes}"
+        )
     if digest != head.digest:
-        raise StorageError("The snapshot was damaged on its way: its hash differs.")
+        raise StorageError("the snapshot was damaged in transit: its hash does not match")
 
 
 def _check(database: sqlite3.Connection, head: SnapshotHead) -> None:
     try:
-        check_copy(database, "The snapshot")
+        check_copy(database, "the snapshot")
         state = read_state(database)
         if _head(state, head.size_bytes, head.digest) != head:
             raise StorageError(
-                f"The snapshot holds another position, time or voters (entry {state.index}) than "
-                f"its head says (entry {head.position.index})."
+                f"the position, time or voters of the snapshot (entry {state.index}) do not "
+                f"match its header (entry {head.position.index})"
             )
         problem = next(copy_problems(database, state), None)
         if problem is not None:
-            raise StorageError(f"The snapshot is wrong: {problem}.")
-    except (sqlite3.Error, UnicodeDecodeError) as error:  # the latter by an error's own words
-        raise StorageError(f"The snapshot is damaged: {error}.") from error
+            raise StorageError(f"the snapshot is inconsistent: {problem}")
+    # SQLite's error message can itself be invalid UTF-8.
+    except (sqlite3.Error, UnicodeDecodeError) as error:
+        raise StorageError(f"the snapshot is damaged: {error}") from error

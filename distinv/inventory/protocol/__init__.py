@@ -1,1 +1,1 @@
-"""What is written in the log and sent over the network: commands, outcomes, queries, refusals."""
+"""Log and wire formats of commands, outcomes, queries and rejections."""

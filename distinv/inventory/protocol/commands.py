@@ -1,11 +1,12 @@
-"""Commands as they stand in the log: one declaration for each operation. Tags are append-only.
+"""The log format of commands, with one declaration per operation. Tags are append-only.
 
-A command is a list of operations that take effect together or not at all; every method of the
-client but `execute` makes a list of one. It is encoded as a MessagePack array. What becomes of it
-is an `outcomes.Outcome`.
+A command is a list of operations that are applied atomically, encoded as a MessagePack array. Every
+client method except `execute` builds a command with a single operation. The result of applying a
+command is an `outcomes.Outcome`.
 """
 
-# No `from __future__ import annotations`: msgspec would compile each one again at every import.
+# Do not add `from __future__ import annotations`: msgspec would have to compile every annotation on
+# each import.
 from collections.abc import Callable, Sequence
 from enum import IntEnum
 from functools import lru_cache, reduce
@@ -51,11 +52,11 @@ class LineRow(ArrayStruct, frozen=True):
     sku: str
     quantity: int
     location: str | None = None
-    """None: the operation's."""
+    """Location of this line, or None to use the operation's location."""
 
 
 class About(ArrayStruct, frozen=True):
-    """What a person wants to know about an operation later."""
+    """Caller-supplied details that are recorded in the ledger with an operation."""
 
     reason: str = ""
     reference: str = ""
@@ -67,7 +68,7 @@ NOTHING = About()
 
 
 class Kind(IntEnum):
-    """The kind of an effect in the ledger. Append only: the numbers are on disk."""
+    """Kind of a ledger effect. The numbers are stored on disk, so only append new ones."""
 
     RECEIVE = 1
     SHIP = 2
@@ -91,11 +92,13 @@ class Kind(IntEnum):
     REVERSE = 20
     SET_THRESHOLDS = 21
     LOW_STOCK = 22
-    """This and the next two: an item crossed a threshold by what stands before in the row."""
+    """Threshold signal, like the next two kinds. It is caused by the preceding effects in the
+    row.
+    """
     OUT_OF_STOCK = 23
     BACK_IN_STOCK = 24
     KEY = 25
-    """The command had an idempotency key."""
+    """Records the idempotency key of the command."""
 
 
 # --- operations -------------------------------------------------------------------------------
@@ -103,7 +106,7 @@ class Kind(IntEnum):
 
 @operation(since=1, right="catalogue", kind=Kind.PUT_ITEM, reason=None, across=Across.IN_PARTS)
 class PutItem(BaseOperation, frozen=True, tag=1):
-    """Create or change a catalogue entry; None keeps what is there."""
+    """Create or update a catalogue entry. Fields that are None keep their current value."""
 
     sku: str
     name: str | None = None
@@ -112,7 +115,7 @@ class PutItem(BaseOperation, frozen=True, tag=1):
     attributes: dict[str, AttributeValue] | None = None
     discontinued: bool | None = None
     if_version: int | None = None
-    """0: only when there is no such item."""
+    """Required version of the item; 0 requires that the item does not exist."""
     about: About = NOTHING
 
     def check(self, limits: Limits) -> None:
@@ -135,7 +138,7 @@ class PutItem(BaseOperation, frozen=True, tag=1):
         return [ItemEntry(self.sku, may_create=True)]
 
 
-@operation(since=1, right="catalogue", kind=Kind.DELETE_ITEM, reason=None, across=Across.REFUSED)
+@operation(since=1, right="catalogue", kind=Kind.DELETE_ITEM, reason=None, across=Across.REJECTED)
 class DeleteItem(BaseOperation, frozen=True, tag=2):
     sku: str
     if_version: int | None = None
@@ -225,7 +228,7 @@ class Ship(BaseOperation, frozen=True, tag=6):
     bounded=True,
 )
 class Adjust(BaseOperation, frozen=True, tag=7):
-    """The quantities are signed."""
+    """Change on-hand stock by signed quantities."""
 
     lines: tuple[LineRow, ...]
     location: str
@@ -244,7 +247,7 @@ class Adjust(BaseOperation, frozen=True, tag=7):
     since=1, right="count", kind=Kind.SET_ON_HAND, reason="correction", across=Across.IN_PARTS
 )
 class SetOnHand(BaseOperation, frozen=True, tag=8):
-    """Exactly one of `if_version`, `if_on_hand` and `force` is given."""
+    """Set the on-hand quantity. Requires exactly one of `if_version`, `if_on_hand` and `force`."""
 
     sku: str
     quantity: int
@@ -279,7 +282,7 @@ class SetOnHand(BaseOperation, frozen=True, tag=8):
     bounded=True,
 )
 class Transfer(BaseOperation, frozen=True, tag=9):
-    """The lines name no location of their own."""
+    """Move stock between two locations. The lines must not specify their own location."""
 
     lines: tuple[LineRow, ...]
     source: str
@@ -302,10 +305,10 @@ class Transfer(BaseOperation, frozen=True, tag=9):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REFUSED, bounded=True
+    since=1, right="sell", kind=Kind.RESERVE, reason=None, across=Across.REJECTED, bounded=True
 )
 class Reserve(BaseOperation, frozen=True, tag=10):
-    """Set units aside until `ttl_us` after the command's time."""
+    """Reserve units until `ttl_us` after the time of the command."""
 
     lines: tuple[LineRow, ...]
     location: str
@@ -322,10 +325,10 @@ class Reserve(BaseOperation, frozen=True, tag=10):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.EXTEND, reason=None, across=Across.REFUSED, bounded=True
+    since=1, right="sell", kind=Kind.EXTEND, reason=None, across=Across.REJECTED, bounded=True
 )
 class Extend(BaseOperation, frozen=True, tag=11):
-    """Hold at least until `ttl_us` after the command's time."""
+    """Keep a reservation until at least `ttl_us` after the time of the command."""
 
     reservation: int
     ttl_us: int
@@ -340,10 +343,10 @@ class Extend(BaseOperation, frozen=True, tag=11):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.COMMIT, reason=None, across=Across.REFUSED, bounded=True
+    since=1, right="sell", kind=Kind.COMMIT, reason=None, across=Across.REJECTED, bounded=True
 )
 class Commit(BaseOperation, frozen=True, tag=12):
-    """From here on it has no deadline."""
+    """Commit a reservation, so that it no longer expires."""
 
     reservation: int
     about: About = NOTHING
@@ -356,7 +359,7 @@ class Commit(BaseOperation, frozen=True, tag=12):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REFUSED, bounded=True
+    since=1, right="sell", kind=Kind.RELEASE, reason=None, across=Across.REJECTED, bounded=True
 )
 class Release(BaseOperation, frozen=True, tag=13):
     reservation: int
@@ -370,10 +373,10 @@ class Release(BaseOperation, frozen=True, tag=13):
 
 
 @operation(
-    since=1, right="sell", kind=Kind.FULFILL, reason="sold", across=Across.REFUSED, bounded=True
+    since=1, right="sell", kind=Kind.FULFILL, reason="sold", across=Across.REJECTED, bounded=True
 )
 class Fulfill(BaseOperation, frozen=True, tag=14):
-    """Take the units out of on_hand."""
+    """Ship the reserved units, which removes them from `on_hand`."""
 
     reservation: int
     about: About = NOTHING
@@ -385,7 +388,7 @@ class Fulfill(BaseOperation, frozen=True, tag=14):
         return [OfReservation(self.reservation)]
 
 
-@operation(since=1, right="count", kind=Kind.OPEN_COUNT, reason=None, across=Across.REFUSED)
+@operation(since=1, right="count", kind=Kind.OPEN_COUNT, reason=None, across=Across.REJECTED)
 class OpenCount(BaseOperation, frozen=True, tag=15):
     location: str
     about: About = NOTHING
@@ -398,10 +401,15 @@ class OpenCount(BaseOperation, frozen=True, tag=15):
 
 
 @operation(
-    since=1, right="count", kind=Kind.RECORD_COUNT, reason=None, across=Across.REFUSED, bounded=True
+    since=1,
+    right="count",
+    kind=Kind.RECORD_COUNT,
+    reason=None,
+    across=Across.REJECTED,
+    bounded=True,
 )
 class RecordCount(BaseOperation, frozen=True, tag=16):
-    """The quantities are what was counted, 0 included; the lines name no location."""
+    """Record counted quantities, which may be 0. The lines must not specify a location."""
 
     count: int
     lines: tuple[LineRow, ...]
@@ -419,11 +427,11 @@ class RecordCount(BaseOperation, frozen=True, tag=16):
         return [OfStocktake(self.count)]
 
 
-@operation(since=1, right="count", kind=Kind.APPLY_COUNT, reason="count", across=Across.REFUSED)
+@operation(since=1, right="count", kind=Kind.APPLY_COUNT, reason="count", across=Across.REJECTED)
 class ApplyCount(BaseOperation, frozen=True, tag=17):
     count: int
     release_held: bool = False
-    """Where less than is set aside would be left: release held reservations, newest first."""
+    """Whether to release held reservations, newest first, if too little stock remains for them."""
     about: About = NOTHING
 
     def check(self, limits: Limits) -> None:
@@ -433,7 +441,7 @@ class ApplyCount(BaseOperation, frozen=True, tag=17):
         return [OfStocktake(self.count)]
 
 
-@operation(since=1, right="count", kind=Kind.DISCARD_COUNT, reason=None, across=Across.REFUSED)
+@operation(since=1, right="count", kind=Kind.DISCARD_COUNT, reason=None, across=Across.REJECTED)
 class DiscardCount(BaseOperation, frozen=True, tag=18):
     count: int
     about: About = NOTHING
@@ -445,9 +453,9 @@ class DiscardCount(BaseOperation, frozen=True, tag=18):
         return [OfStocktake(self.count)]
 
 
-@operation(since=1, right="count", kind=Kind.REVERSE, reason="correction", across=Across.REFUSED)
+@operation(since=1, right="count", kind=Kind.REVERSE, reason="correction", across=Across.REJECTED)
 class Reverse(BaseOperation, frozen=True, tag=19):
-    """The opposite of all that the command at `seq` moved."""
+    """Undo all stock movements of the command at `seq`."""
 
     seq: int
     about: About = NOTHING
@@ -465,7 +473,7 @@ class Reverse(BaseOperation, frozen=True, tag=19):
 class SetThresholds(BaseOperation, frozen=True, tag=20):
     sku: str
     reorder_point: int | None
-    """None: nobody wants to be told any more."""
+    """New reorder point, or None to turn off the item's stock signals."""
     about: About = NOTHING
 
     def check(self, limits: Limits) -> None:
@@ -479,7 +487,7 @@ class SetThresholds(BaseOperation, frozen=True, tag=20):
 
 @operation(since=3, right="catalogue", kind=Kind.PUT_LOCATION, reason=None, across=Across.IN_PARTS)
 class EnsureLocation(BaseOperation, frozen=True, tag=21):
-    """Create a sellable location unless it exists; an existing one is left as it is."""
+    """Create a sellable location if it does not exist. An existing location is left unchanged."""
 
     name: str
     about: About = NOTHING
@@ -495,7 +503,7 @@ require_all(BaseOperation.__subclasses__(), OPERATION_SINCE, "declare it with @o
 
 if TYPE_CHECKING:
     Operation: TypeAlias = BaseOperation
-else:  # the decoder needs the union
+else:  # The decoder needs a union of the concrete types.
     Operation = reduce(or_, OPERATION_SINCE)
 
 
@@ -503,14 +511,14 @@ else:  # the decoder needs the union
 
 
 class Command(ArrayStruct, frozen=True):
-    """The envelope. With a `key` it takes effect once, however often it is sent."""
+    """A list of operations. With a `key`, it takes effect only once even if it is resent."""
 
     operations: tuple[Operation, ...]
     key: str = ""
 
     @property
     def protocol(self) -> int:
-        """The oldest in which it can be carried out."""
+        """The oldest protocol version that supports all of the command's operations."""
         newest = 1
         for each in self.operations:
             since = OPERATION_SINCE[type(each)]
@@ -520,10 +528,10 @@ class Command(ArrayStruct, frozen=True):
 
 
 _MANY_LINES = 4
-"""From so many on it is cheaper to look at all of them together first."""
+"""Number of lines from which a bulk check is cheaper than checking each line."""
 
 _SMALL_BYTES = 512
-"""Commands of some lines; remembering longer ones could take much memory."""
+"""Size limit for cached commands. Caching larger commands could use a lot of memory."""
 
 _encode = msgspec.msgpack.Encoder().encode
 _command_decoder = msgspec.msgpack.Decoder(Command)
@@ -532,10 +540,10 @@ encode_command: Callable[[Command], bytes] = _encode
 
 
 def decode_command_untrusted(data: bytes, limits: Limits = LIMITS) -> Command:
-    """Decode and check one command.
+    """Decode and validate a command.
 
-    Raises InvalidRequest and its subclasses only, with messages that are the same everywhere:
-    they become part of the replicated state.
+    Raises only InvalidRequest and its subclasses. Their messages become part of the replicated
+    state, so they must be identical on every server.
     """
     if len(data) <= _SMALL_BYTES:
         return _decode_small_untrusted(data, limits)
@@ -543,15 +551,16 @@ def decode_command_untrusted(data: bytes, limits: Limits = LIMITS) -> Command:
 
 
 def kind_of(operations: Sequence[Operation]) -> str:
-    """A command's name for metrics and traces: `ship`, `put_item`, or `execute` for a mix."""
+    """Return a command's name for metrics and traces, such as `ship`, or `execute` if mixed."""
     kinds = {each.kind for each in operations}
     return kinds.pop().name.lower() if len(kinds) == 1 else "execute"
 
 
 def is_of_later_release(data: bytes) -> bool:
-    """Whether these bytes, which are no command, are well-formed all the same.
+    """Return whether an undecodable command is nevertheless well-formed MessagePack.
 
-    Then they are none of this release. Other bytes are a command in none.
+    Well-formed data is assumed to come from a later release. Malformed data is invalid in every
+    release.
     """
     try:
         _command_decoder.decode(data)
@@ -564,7 +573,7 @@ def is_of_later_release(data: bytes) -> bool:
 
 @lru_cache(maxsize=1_024)
 def _decode_small_untrusted(data: bytes, limits: Limits) -> Command:
-    """A leader reads every command twice: as it comes, and once it is committed."""
+    """Decode with a cache, because the leader decodes a command on arrival and again on commit."""
     return _decode_untrusted(data, limits)
 
 
@@ -583,16 +592,16 @@ def _decode_untrusted(data: bytes, limits: Limits) -> Command:
 
 
 def check_command(command: Command, limits: Limits = LIMITS) -> None:
-    """Everything about a command that can be told without looking at the stock.
+    """Run all checks of a command that do not depend on the stock.
 
-    Raises InvalidRequest, InvalidQuantity, InvalidSku, InvalidLocation, TooManyLines.
+    Raises InvalidRequest, InvalidQuantity, InvalidSku, InvalidLocation or TooManyLines.
     """
     if not command.operations:
         raise error_of(Reason.NO_OPERATION)
     if command.key:
         check_key(command.key, limits)
     if len(command.operations) == 1:
-        check_operation(command.operations[0], limits)  # and how many lines it has
+        check_operation(command.operations[0], limits)  # This also checks the number of lines.
         return
     for each in command.operations:
         check_operation(each, limits)
@@ -600,36 +609,37 @@ def check_command(command: Command, limits: Limits = LIMITS) -> None:
 
 
 def check_count(operations: Sequence[Operation], limits: Limits = LIMITS) -> None:
-    """Raises TooManyLines when they have too many lines together."""
+    """Raise TooManyLines if the operations together exceed the line limit."""
     count = sum([max(1, len(getattr(each, "lines", ()))) for each in operations])
     if count > limits.lines_per_command:
         raise error_of(Reason.TOO_MANY_LINES, limits.lines_per_command, count)
 
 
 def check_operation(operation: Operation, limits: Limits = LIMITS) -> None:
-    """Raises what `check_command` does."""
+    """Validate one operation. Raises the same errors as `check_command`."""
     if operation.about is not NOTHING:
         check_about(operation.about, limits)
     operation.check(limits)
 
 
 def check_key(key: object, limits: Limits = LIMITS) -> None:
-    """Raises InvalidRequest."""
+    """Raise InvalidRequest unless `key` is a valid idempotency key."""
     check_field(Reason.KEY_TEXT, key, limits.key_chars)
     if ":" in str(key) and parse_session_key(str(key)) is not None:
         raise error_of(Reason.KEY_OF_SESSION)
 
 
 def session_key(session: int, number: int) -> str:
-    """The key of a command that was sent without one: its session in 16 hex digits, its number.
+    """Return the implicit key of a command that was sent without an idempotency key.
 
-    The form is kept free: no explicit key may look like it.
+    The key consists of the session id in 16 hex digits and the command number. This format is
+    reserved, so explicit keys must not use it.
     """
     return f"s{session:016x}:{number}"
 
 
 def parse_session_key(key: str) -> tuple[int, int] | None:
-    """The session and number that a `session_key` names, None for any other key."""
+    """Return the session id and command number of a `session_key`, or None for other keys."""
     head, colon, tail = key.partition(":")
     if colon and len(head) == 17 and len(tail) <= 19 and tail.isascii() and tail.isdigit():
         digits = head[1:]
@@ -639,7 +649,7 @@ def parse_session_key(key: str) -> tuple[int, int] | None:
 
 
 def check_about(about: About, limits: Limits = LIMITS) -> None:
-    """Raises InvalidRequest."""
+    """Raise InvalidRequest if a metadata field is invalid."""
     if about.reason:
         check_field(Reason.REASON_TEXT, about.reason, limits.reason_chars)
     if about.reference:
@@ -657,18 +667,21 @@ def _check_lines(
     check: Callable[[int, Limits], None],
     with_location: Reason | None = None,
 ) -> None:
-    """`check` is for a quantity. `with_location` refuses a line that has its own location."""
+    """Validate lines, using `check` for their quantities.
+
+    If `with_location` is given, a line with its own location is rejected for that reason.
+    """
     count = len(lines)
     if not count:
         raise error_of(Reason.NO_LINE)
     if count > limits.lines_per_command:
         raise error_of(Reason.TOO_MANY_LINES, limits.lines_per_command, count)
-    if count >= _MANY_LINES and _are_plain(lines, limits):
+    if count >= _MANY_LINES and _are_simple(lines, limits):
         return
     chars, most = limits.sku_chars, limits.quantity_max
     for line in lines:
         sku, quantity = line.sku, line.quantity
-        # What nearly every line is like is told here, without a call.
+        # Check the common case inline to avoid a function call.
         plain = type(sku) is str and sku.isascii() and 0 < len(sku) <= chars and "\0" not in sku
         if not plain:
             check_sku(sku, limits)
@@ -680,8 +693,8 @@ def _check_lines(
             check_location(line.location, limits)
 
 
-def _are_plain(lines: tuple[LineRow, ...], limits: Limits) -> bool:
-    """Whether all lines are like nearly every line is: told by a few calls for all of them."""
+def _are_simple(lines: tuple[LineRow, ...], limits: Limits) -> bool:
+    """Check all lines in bulk for the common case: valid quantity, ASCII SKU and no location."""
     skus, quantities = [line.sku for line in lines], [line.quantity for line in lines]
     if {*map(type, skus)} != {str} or {*map(type, quantities)} != {int}:
         return False
@@ -703,7 +716,7 @@ def _check_attributes(attributes: dict[str, AttributeValue], limits: Limits) -> 
         if isinstance(value, str):
             check_field(Reason.ATTRIBUTE_TEXT, value, limits.attributes_bytes)
         elif value is not None and not isinstance(value, bool | int):
-            raise InvalidRequest("An attribute is text, an int, a bool or None.")
+            raise InvalidRequest("An attribute value must be a str, an int, a bool or None.")
         elif isinstance(value, int) and not -(2**63) <= value < 2**63:
             raise error_of(Reason.ATTRIBUTE_RANGE)
     if len(_encode(attributes)) > limits.attributes_bytes:

@@ -1,11 +1,11 @@
-"""How a client sees the operations, states and fields that are newer than its release.
+"""Translation of new operations, states and fields for clients of older releases.
 
-An effect of an unknown kind is replaced by effects of known kinds. They are derived from its lines
-and its subject, so a new operation needs no entry here. The lines stay as they are, and with them
-the stock that the client computes.
+An effect of an unknown kind is replaced by effects of known kinds. These are derived from its lines
+and subject, so a new operation needs no entry here. The lines are preserved, so the client still
+computes the correct stock.
 
-A client of protocol 3 or later does this itself. Earlier clients reject everything unknown, so the
-server does it for them, and leaves out the fields that they lack.
+Clients of protocol 3 or later do this translation themselves. Older clients reject anything
+unknown, so the server translates for them and omits the fields that they lack.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _KIND_BY_COUNT_STATE: dict[int, Kind] = {
     CountState.APPLIED: Kind.APPLY_COUNT,
     CountState.DISCARDED: Kind.DISCARD_COUNT,
 }
-"""Both tables hold the states of protocol 1. Do not extend them."""
+"""Both tables list only the states of protocol 1. Do not extend them."""
 
 
 def _in_known_kinds(effects: Iterable[Effect], known: Container[int]) -> tuple[Effect, ...]:
@@ -61,11 +61,12 @@ def _in_known_kinds(effects: Iterable[Effect], known: Container[int]) -> tuple[E
             continue
         about = effect.about
         if (kind := _substitute_kind(effect)) is not None:
-            if not about.reason and kind in DEFAULT_REASONS:  # the substitute's would be wrong
+            # The default reason of the substitute kind would be misleading.
+            if not about.reason and kind in DEFAULT_REASONS:
                 about = replace(about, reason=DEFAULT_REASONS.get(effect.kind, "other"))
             result.append(Effect(kind, about, effect.lines, None, None, effect.subject))
             about = NOTHING
-        # Clients look for a change of the catalogue only in an effect without lines.
+        # Clients look for catalogue changes only in effects that have no lines.
         if effect.item is not None:
             result.append(Effect(Kind.PUT_ITEM, about, (), effect.item, None))
         if effect.place is not None:
@@ -74,7 +75,7 @@ def _in_known_kinds(effects: Iterable[Effect], known: Container[int]) -> tuple[E
 
 
 def _substitute_kind(effect: Effect) -> Kind | None:
-    """Return the kind of protocol 1 that is closest to the effect's lines and subject, if any."""
+    """Return the protocol 1 kind that best matches the effect's lines and subject, if any."""
     if any(line.delta for line in effect.lines):
         return Kind.ADJUST
     match effect.subject:
@@ -91,13 +92,13 @@ def _substitute_kind(effect: Effect) -> Kind | None:
 
 
 def effects_of(row: HistoryRow) -> tuple[Effect, ...]:
-    """Decode a row of a server's history. Raises VersionMismatch if it is unreadable."""
+    """Decode the effects of a history row. Raises VersionMismatch if the row is unreadable."""
     try:
         effects = decode_tolerantly(_effects_decoder, row.body)
     except ValueError:
         raise VersionMismatch(
-            f"Cannot decode the history at seq {row.seq}: if the servers run a later release, "
-            "upgrade this client.",
+            f"cannot decode the history at seq {row.seq}; if the servers run a later release, "
+            "upgrade this client",
             seq=row.seq,
         ) from None
     return _in_known_kinds(effects, KIND_NAMES)
@@ -145,16 +146,19 @@ PROTOCOL_2_FIELDS: dict[type, int] = {
     queries.Resolved: 4,
     queries.Unknown: 4,
 }
-"""Every struct that those clients can decode, and its number of fields there. Never change it."""
+"""Field count of every struct that protocol 2 clients can decode. Never change this table."""
 
 
 def outcome_for_protocol_2(data: bytes) -> bytes:
-    """Re-encode an outcome. A rejection gets its text, since its reason may be new as well."""
+    """Re-encode an outcome for protocol 2.
+
+    A rejection is sent with its message, because the client may not know its reason code.
+    """
     return data and _convert(_encode(outcomes.decode_outcome(data)), outcomes.Outcome)
 
 
 def answer_for_protocol_2(data: bytes) -> bytes:
-    """Re-encode the answer to a query."""
+    """Re-encode a query result for protocol 2."""
     return _convert(data, queries.Answer)
 
 
@@ -162,12 +166,13 @@ def _body_for_protocol_2(row: HistoryRow) -> bytes:
     try:
         effects = history.decode_effects(row.seq, row.body)
     except StorageError:
-        return row.body  # the client reports it; a query must not stop the server
+        # Let the client report the damage, because a query must not stop the server.
+        return row.body
     return _convert(_encode(_in_known_kinds(effects, _PROTOCOL_2_KINDS)), tuple[Effect, ...])
 
 
 def _convert(data: bytes, annotation: Any) -> bytes:
-    """Decode into the structs of protocol 2, which drops the rest, and encode those."""
+    """Drop newer fields by decoding into the protocol 2 structs and encoding them again."""
     return _encode(decode_tolerantly(_protocol_2_decoder(annotation), data))
 
 
@@ -178,7 +183,7 @@ def _protocol_2_decoder(annotation: Any) -> msgspec.msgpack.Decoder[Any]:
 
 @cache
 def _protocol_2_type(annotation: Any) -> Any:
-    """Derive a type as it was in protocol 2: shorter structs, and None in place of newer ones."""
+    """Derive the protocol 2 form of a type, with shorter structs and None for newer structs."""
     if isinstance(annotation, UnionType):
         return reduce(or_, map(_protocol_2_type, get_args(annotation)))
     if get_origin(annotation) is tuple:
@@ -194,7 +199,7 @@ def _protocol_2_type(annotation: Any) -> Any:
         namespace={"__post_init__": _ADAPT[annotation]} if annotation in _ADAPT else None,
         array_like=True,
         tag=annotation.__struct_config__.tag,
-        gc=False,  # otherwise msgspec 0.18 crashes when `__post_init__` assigns a field
+        gc=False,  # Otherwise msgspec 0.18 crashes when `__post_init__` assigns a field.
     )
 
 
@@ -208,9 +213,9 @@ def _adapt_count(row: Any) -> None:
         row.state = CountState.OPEN
 
 
-def _adapt_refusal(refused: Any) -> None:
-    if getattr(refused.detail, "state", State.HELD) not in _KIND_BY_STATE:
-        refused.detail = None
+def _adapt_rejection(rejection: Any) -> None:
+    if getattr(rejection.detail, "state", State.HELD) not in _KIND_BY_STATE:
+        rejection.detail = None
 
 
 def _adapt_history_row(row: Any) -> None:
@@ -224,8 +229,8 @@ def _adapt_resolved(resolved: Any) -> None:
 _ADAPT: dict[type, Callable[[Any], None]] = {
     ReservationRow: _adapt_reservation,
     CountRow: _adapt_count,
-    outcomes.Refused: _adapt_refusal,
+    outcomes.Refused: _adapt_rejection,
     HistoryRow: _adapt_history_row,
     queries.Resolved: _adapt_resolved,
 }
-"""Each runs on a struct of protocol 2 as soon as it is decoded."""
+"""Hooks that adjust a protocol 2 struct right after it is decoded."""

@@ -1,7 +1,8 @@
-"""How operations and queries describe themselves. They are declared in `commands` and `queries`.
+"""Decorators and base classes for declaring operations and queries.
 
-Permissions, partitions, the ledger and the protocol check have no lists of operations: they read
-these declarations. A declaration that lacks anything on which safety depends fails at import.
+The declarations themselves are in `commands` and `queries`. Permissions, partitions, the ledger and
+the protocol check all read them instead of keeping their own lists of operations. A declaration
+that omits anything needed for safety fails at import time.
 """
 
 from __future__ import annotations
@@ -15,37 +16,37 @@ import msgspec
 from distinv.config import Limits
 from distinv.credentials.rights import RIGHTS
 
-if TYPE_CHECKING:  # `commands` builds its operations on this module
+if TYPE_CHECKING:  # `commands` imports this module.
     from distinv.inventory.protocol.commands import About, Kind
 
 
 class ArrayStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """An array of known length: what is too long is refused before anything nested is read."""
+    """A struct encoded as an array. Extra elements are rejected before nested data is decoded."""
 
 
-# --- what an operation touches --------------------------------------------------------------------
+# --- operation targets ----------------------------------------------------------------------------
 
 
 class Stock(msgspec.Struct, frozen=True):
-    """The stock of one sku at one location."""
+    """The stock of one SKU at one location."""
 
     sku: str
     location: str
     delta: int = 0
-    """What it adds to the available units, as far as the operation itself says."""
+    """Change in available units, as far as it can be determined from the operation alone."""
     on_hand: int | None = None
-    """Instead of `delta`: what it sets on_hand to."""
+    """New value of `on_hand`, for operations that set it instead of adding `delta`."""
 
 
 class ItemEntry(msgspec.Struct, frozen=True):
-    """The catalogue entry of a sku."""
+    """The catalogue entry of a SKU."""
 
     sku: str
     may_create: bool = False
 
 
 class LocationEntry(msgspec.Struct, frozen=True):
-    """The definition of a location, not its stock. Every partition has a copy."""
+    """The definition of a location, without its stock. Every partition has a copy."""
 
     name: str
 
@@ -83,18 +84,24 @@ Target: TypeAlias = (
 
 
 class Across(Enum):
-    """What `PartitionedClient` does with a command whose targets are in several partitions."""
+    """Strategy of `PartitionedClient` for a command whose targets span several partitions."""
 
-    REFUSED = auto()
+    REJECTED = auto()
     IN_PARTS = auto()
-    """Each partition applies its share once, but not atomically. An operation with a condition
-    (a field `if_...` that is set) is refused all the same."""
+    """Each partition applies its part exactly once, but the parts are not atomic.
+
+    An operation with a precondition (any `if_...` field that is set) is rejected instead.
+    """
     AS_ORDER = auto()
-    """Atomically, by reservations in two phases."""
+    """The command is applied atomically, by a two-phase commit that uses reservations."""
 
 
 class BaseOperation(ArrayStruct, frozen=True):
-    """Subclasses have a new `tag`, `about` as their last field, both methods, and `@operation`."""
+    """Base class of operations.
+
+    A subclass must have a new `tag`, end with the field `about`, implement both methods, and be
+    decorated with `@operation`.
+    """
 
     if TYPE_CHECKING:
         right: ClassVar[str]
@@ -107,16 +114,16 @@ class BaseOperation(ArrayStruct, frozen=True):
         def about(self) -> About: ...
 
     def check(self, limits: Limits) -> None:
-        """Check every field but `about`. Raises InvalidRequest and its subclasses."""
+        """Validate every field except `about`. Raises InvalidRequest or one of its subclasses."""
         raise NotImplementedError
 
     def touches(self) -> Sequence[Target]:
-        """Everything that it may change. Credentials and partitions rely on this."""
+        """Return everything the operation may change. Access control and routing rely on this."""
         raise NotImplementedError
 
 
 OPERATION_SINCE: dict[type[BaseOperation], int] = {}
-"""Every operation, and the protocol that introduced it."""
+"""The protocol version that introduced each operation."""
 
 Declared = TypeVar("Declared", bound=type[BaseOperation])
 
@@ -133,21 +140,23 @@ def operation(
     """Declare an operation.
 
     Args:
-        since: The protocol that introduced it. A leader accepts it only when all servers speak
-            that protocol. An operation that needs another field or meaning is a new operation.
+        since: The protocol version that introduced the operation. A leader accepts the operation
+            only when all servers support that version. To add a field or change the meaning,
+            declare a new operation.
         right: The right that a credential needs, from `RIGHTS`.
-        kind: What the ledger and `watch` call it.
-        reason: The ledger's reason when the caller gives none. None for an operation that never
-            changes on_hand: the ledger does not list it.
-        across: What happens when it concerns several partitions.
-        bounded: It changes no more levels than its own lines or its reservation name, so a
-            small one cannot exceed a limit half-way and is applied without an undo log.
+        kind: The kind under which the ledger and `watch` report the operation.
+        reason: The default reason in the ledger. Use None for an operation that never changes
+            `on_hand`; the ledger does not list such operations.
+        across: The strategy to use when the operation spans several partitions.
+        bounded: Whether the operation changes only the levels named by its own lines or its
+            reservation. A small bounded operation cannot exceed a limit partway through, so it is
+            applied without an undo log.
     """
 
     def declare(cls: Declared) -> Declared:
         _require_methods(cls, "check", "touches")
         if cls.__struct_fields__[-1] != "about":
-            raise TypeError(f"The last field of {cls.__name__} must be `about`.")
+            raise TypeError(f"the last field of {cls.__name__} must be `about`")
         _describe(cls, right=right, kind=kind, reason=reason, across=across, bounded=bounded)
         OPERATION_SINCE[cls] = since
         return cls
@@ -159,25 +168,25 @@ def operation(
 
 
 class Answered(Enum):
-    """Which partitions answer a query of `PartitionedClient`."""
+    """Strategy of `PartitionedClient` for routing a query to partitions."""
 
     BY_SKU = auto()
-    """The partition of its field `sku`."""
+    """Query the partition that owns the `sku` field."""
     MERGED = auto()
-    """All that it concerns; `partitions.reading` has a function that merges their answers."""
+    """Query all affected partitions, and merge the results in `partitions.reading`."""
     BY_TIME = auto()
-    """The partition of its `sku` if it has one; otherwise all, and rows are merged by time."""
+    """Query the partition that owns `sku` if given; otherwise query all and merge rows by time."""
     REFUSED = auto()
 
 
 class BaseQuery(ArrayStruct, frozen=True):
-    """Subclasses have a new `tag`, the method `check`, and `@query`."""
+    """Base class of queries. A subclass needs a new `tag`, a `check` method and `@query`."""
 
     right: ClassVar[str]
     answered: ClassVar[Answered]
 
     def check(self, limits: Limits) -> None:
-        """Check every field. Raises InvalidRequest and its subclasses."""
+        """Validate every field. Raises InvalidRequest or one of its subclasses."""
         raise NotImplementedError
 
 
@@ -187,9 +196,10 @@ DeclaredQuery = TypeVar("DeclaredQuery", bound=type[BaseQuery])
 
 
 def query(*, right: str, answered: Answered) -> Callable[[DeclaredQuery], DeclaredQuery]:
-    """Declare a query: the right that a credential needs, and which partitions answer it.
+    """Declare a query, with the right that it requires and its routing across partitions.
 
-    Queries are not in the log, so they need no protocol: an older server refuses a new one.
+    Queries are not logged, so they need no protocol version. An older server simply rejects a query
+    that it does not know.
     """
 
     def declare(cls: DeclaredQuery) -> DeclaredQuery:
@@ -201,25 +211,25 @@ def query(*, right: str, answered: Answered) -> Callable[[DeclaredQuery], Declar
     return declare
 
 
-# --- checks at import -----------------------------------------------------------------------------
+# --- import-time checks ---------------------------------------------------------------------------
 
 
 def _require_methods(cls: type, *names: str) -> None:
     for name in names:
         if name not in vars(cls):
-            raise TypeError(f"{cls.__name__} must define the method `{name}`.")
+            raise TypeError(f"{cls.__name__} must define the method `{name}`")
 
 
 def _describe(cls: type[ArrayStruct], **values: object) -> None:
     if values["right"] not in RIGHTS:
-        raise TypeError(f"{cls.__name__} must need one of these rights: {', '.join(RIGHTS)}.")
+        raise TypeError(f"{cls.__name__} must require one of these rights: {', '.join(RIGHTS)}")
     for name, value in values.items():
         if name in cls.__struct_fields__:
-            raise TypeError(f"{cls.__name__} cannot have a field named `{name}`.")
+            raise TypeError(f"{cls.__name__} cannot have a field named `{name}`")
         setattr(cls, name, value)
 
 
 def require_all(expected: Iterable[type], found: Collection[type], remedy: str) -> None:
-    """Raises TypeError if a class is missing from a table that is built at import."""
+    """Raise TypeError if a class is missing from a table that is built at import time."""
     if missing := [each.__name__ for each in expected if each not in found]:
-        raise TypeError(f"{', '.join(missing)}: {remedy}.")
+        raise TypeError(f"{', '.join(missing)}: {remedy}")

@@ -1,10 +1,11 @@
-"""What the ledger keeps of an accepted command: one row, holding the effect of each operation.
+"""The ledger format: one row per accepted command, with the effect of each operation.
 
-Each line that moved stock also holds the seq of its level's previous such line, so that the history
-of one level is a chain through the rows, and writing a command costs no index entry per line.
+Each line that moved stock stores the seq of the previous such line for the same level. The history
+of a level is therefore a linked chain through the rows, and no index entry per line is needed.
 
-What expires between two commands has rows of the same form, behind the seq of the first. Together
-they are the whole history: the stock, the reservations and the keys follow from it.
+Expiries between two commands are stored in rows of the same form, under the seq of the earlier
+command. Together these rows are the complete history, from which the stock, the reservations and
+the idempotency keys can be derived.
 """
 
 from __future__ import annotations
@@ -34,8 +35,8 @@ KIND_NAMES: dict[int, str] = {kind.value: kind.name.lower() for kind in Kind}
 DEFAULT_REASONS: dict[int, str] = {
     each.kind.value: each.reason for each in OPERATION_SINCE if each.reason is not None
 }
-SET_ASIDE = frozenset(kind for kind in Kind if kind not in DEFAULT_REASONS)
-"""The kinds that leave on_hand alone: their lines are in no chain, and not listed by `ledger`."""
+NON_MOVING_KINDS = frozenset(kind for kind in Kind if kind not in DEFAULT_REASONS)
+"""Kinds that never change `on_hand`. Their lines are not chained, and `ledger` omits them."""
 
 
 class LineEffect(ArrayStruct, frozen=True):
@@ -43,17 +44,17 @@ class LineEffect(ArrayStruct, frozen=True):
     location: str
     delta: int
     on_hand: int
-    """This and the next two: as the line left them."""
+    """On-hand quantity after this line was applied; likewise `reserved` and `committed`."""
     reserved: int
     committed: int
     previous: int
-    """The seq of the level's ledger line before this one; 0 for the first."""
+    """Seq of the level's previous ledger line, or 0 if this is the first."""
 
 
 class KeyUse(ArrayStruct, frozen=True, tag=4):
     key: str
     hash: bytes
-    """Of the payload, see `keys.payload_hash`."""
+    """The `payload_hash` of the command."""
 
 
 class Reversed(ArrayStruct, frozen=True, tag=5):
@@ -70,10 +71,10 @@ class Effect(ArrayStruct, frozen=True):
     about: About
     lines: tuple[LineEffect, ...]
     item: ItemRow | None
-    """As put, or as it was when it was deleted."""
+    """The item after it was put, or just before it was deleted."""
     place: LocationRow | None
     subject: Subject | None = None
-    """What else it was about, as the operation left it."""
+    """Any other record that the operation affected, in its resulting state."""
 
 
 class Record(msgspec.Struct, frozen=True):
@@ -89,19 +90,19 @@ _decode_effects = msgspec.msgpack.Decoder(tuple[Effect, ...]).decode
 
 
 def decode_effects(seq: int, body: bytes) -> tuple[Effect, ...]:
-    """Raises StorageError."""
+    """Decode the body of a ledger row. Raises StorageError if it is damaged."""
     try:
         effects: tuple[Effect, ...] = _decode_effects(body)
     except (msgspec.MsgspecError, ValueError) as error:
-        raise StorageError(f"The ledger's row of seq {seq} is damaged: {error}.") from error
+        raise StorageError(f"the ledger row at seq {seq} is damaged: {error}") from error
     for effect in effects:
         if effect.kind not in KIND_NAMES:
-            raise StorageError(f"The ledger's row of seq {seq} has a kind {effect.kind}.")
+            raise StorageError(f"the ledger row at seq {seq} has unknown kind {effect.kind}")
     return effects
 
 
 def with_subjects(accepted: Accepted, subjects: Sequence[Subject]) -> Accepted:
-    """The outcome with the reservations and stocktakes that the command was about."""
+    """Return the outcome with the affected reservations and stocktakes filled in."""
     return msgspec.structs.replace(
         accepted,
         reservations=tuple(each for each in subjects if isinstance(each, ReservationRow)),
@@ -110,7 +111,7 @@ def with_subjects(accepted: Accepted, subjects: Sequence[Subject]) -> Accepted:
 
 
 def accepted_again(record: Record) -> Accepted:
-    """The outcome that the record's command had, as a replay."""
+    """Rebuild a command's outcome from its ledger record, and mark it as replayed."""
     levels: dict[tuple[str, str], LevelRow] = {}
     for effect in record.effects:
         for line in effect.lines:
@@ -134,7 +135,7 @@ _PUTS = (Kind.PUT_ITEM.value, Kind.PUT_LOCATION.value)
 
 
 def ledger_rows(record: Record) -> list[LedgerRow]:
-    """All lines of a record, in their order."""
+    """Return the ledger entries of a record, in order."""
     return [
         LedgerRow(
             record.seq,
@@ -151,6 +152,6 @@ def ledger_rows(record: Record) -> list[LedgerRow]:
             effect.about.occurred_at_us,
         )
         for effect in record.effects
-        if effect.kind not in SET_ASIDE
+        if effect.kind not in NON_MOVING_KINDS
         for line in effect.lines
     ]

@@ -1,10 +1,11 @@
-"""What became of a command: accepted, refused, or why nobody can say. Tags are append-only.
+"""Command outcomes: accepted, rejected, cancelled or trimmed. Tags are append-only.
 
-The rows are those of the store's tables, of its ledger and of answers, too: an item, a level, a
-reservation looks the same wherever it is told. All of it is encoded as MessagePack arrays.
+The row structs are shared by the store's tables, the ledger and query results, so an item, level or
+reservation has the same form everywhere. All structs are encoded as MessagePack arrays.
 """
 
-# No `from __future__ import annotations`: msgspec would compile each one again at every import.
+# Do not add `from __future__ import annotations`: msgspec would have to compile every annotation on
+# each import.
 from enum import IntEnum
 from typing import TypeAlias
 
@@ -43,7 +44,7 @@ class LocationRow(ArrayStruct, frozen=True):
 
 
 class State(IntEnum):
-    """Of a reservation. Append only: the numbers are on disk."""
+    """State of a reservation. The numbers are stored on disk, so only append new ones."""
 
     HELD = 1
     COMMITTED = 2
@@ -53,7 +54,7 @@ class State(IntEnum):
 
 
 class CountState(IntEnum):
-    """Of a stocktake. Append only: the numbers are on disk."""
+    """State of a stocktake. The numbers are stored on disk, so only append new ones."""
 
     OPEN = 1
     APPLIED = 2
@@ -63,11 +64,11 @@ class CountState(IntEnum):
 class ReservationRow(ArrayStruct, frozen=True, tag=1, gc=False):
     id: int
     state: int
-    """A `State`."""
+    """A `State` value."""
     lines: tuple[tuple[str, str, int], ...]
-    """Sku, location, quantity; each level once."""
+    """Reserved lines as (sku, location, quantity), with one line per level."""
     deadline_us: int
-    """While held; 0 later."""
+    """Expiry time while the reservation is held, and 0 afterwards."""
     created_us: int
     reference: str
     actor: str
@@ -79,30 +80,32 @@ class CountLineRow(ArrayStruct, frozen=True):
     counted: int
     expected: int
     measure: int = 0
-    """The item's scale when it was counted, and from protocol 3 on a checksum of its unit: see
-    `apply.units`. It is one number because older clients decode these rows."""
+    """The item's scale at the time of counting and, since protocol 3, a checksum of its unit.
+
+    Both are packed into one number because older clients decode these rows. See `apply.units`.
+    """
 
 
 class CountRow(ArrayStruct, frozen=True, tag=2, gc=False):
     id: int
     location: str
     state: int
-    """A `CountState`."""
+    """A `CountState` value."""
     lines: tuple[CountLineRow, ...]
-    """All of them, or those that a command has recorded."""
+    """All lines of the stocktake, or only the lines that one command recorded."""
     created_us: int
     reference: str
     version: int
 
 
 class ThresholdRow(ArrayStruct, frozen=True, tag=3):
-    """What is to be told of an item."""
+    """An item's reorder point and available stock."""
 
     sku: str
     reorder_point: int
-    """-1: nothing any more."""
+    """The reorder point, or -1 if it was removed."""
     available: int
-    """Over all sellable locations, after the command."""
+    """Units available at all sellable locations after the command."""
 
 
 class ShortageRow(ArrayStruct, frozen=True):
@@ -130,32 +133,38 @@ class OriginalSeq(ArrayStruct, frozen=True, tag=4):
 
 class ClosedState(ArrayStruct, frozen=True, tag=5):
     state: int
-    """A reservation's `State`."""
+    """The `State` of the reservation."""
 
 
 Detail: TypeAlias = Shortages | CurrentLevel | CurrentVersion | OriginalSeq | ClosedState
 
 
 class Accepted(ArrayStruct, frozen=True, tag=1):
-    """Applied at `seq`. A replay gives the first use's outcome, with `replayed` set."""
+    """Outcome of a command that was applied at `seq`.
+
+    A retry with the same key returns the original outcome, with `replayed` set.
+    """
 
     seq: int
     time_us: int
     levels: tuple[LevelRow, ...] = ()
-    """Each level that was named, once, as the command left it."""
+    """The resulting state of each level that the command named, without duplicates."""
     items: tuple[ItemRow, ...] = ()
     locations: tuple[LocationRow, ...] = ()
-    """Those that were put, as the command left them. In the first answer to a command, the earlier
-    rows of the locations that it has put on sale come before them."""
+    """The resulting state of each location that the command put.
+
+    In the first reply to a command, these rows are preceded by the previous state of any location
+    that the command made sellable.
+    """
     replayed: bool = False
     reservations: tuple[ReservationRow, ...] = ()
     counts: tuple[CountRow, ...] = ()
 
 
 class Refused(ArrayStruct, frozen=True, tag=2):
-    """Ordered at `seq`, without effect. `code` names the class in `distinv.errors`.
+    """A rejection with a human-readable message. Protocol 1 stores rejections in this form.
 
-    With words, for people. Before protocol 2 it was recorded like this.
+    The command was assigned `seq` but had no effect. `code` identifies a class in `distinv.errors`.
     """
 
     seq: int
@@ -164,30 +173,33 @@ class Refused(ArrayStruct, frozen=True, tag=2):
     message: str
     detail: Detail | None = None
     operation: int = 0
-    """Which of the command's operations refused."""
+    """Index of the operation that was rejected."""
 
 
 class Declined(ArrayStruct, frozen=True, tag=5):
-    """`Refused` as it is recorded from protocol 2 on: nothing in it depends on who wrote it."""
+    """A rejection as stored since protocol 2, with a reason code instead of a message.
+
+    Unlike `Refused`, it does not depend on the wording of the release that wrote it.
+    """
 
     seq: int
     time_us: int
     code: str
     reason: int
-    """A `refusals.Reason`, or one of a later release."""
+    """A `refusals.Reason`, or a reason code from a later release."""
     values: tuple[Value, ...]
     detail: Detail | None = None
     operation: int = 0
 
 
 class Voided(ArrayStruct, frozen=True, tag=3):
-    """The number was given up before a command came under it. It has no seq."""
+    """Outcome of a command number that was cancelled before its command arrived. It has no seq."""
 
     time_us: int
 
 
 class Trimmed(ArrayStruct, frozen=True, tag=4):
-    """All that is left of an outcome that outgrew the limits; `code` is "" when accepted."""
+    """Summary of an outcome that was too large to keep. `code` is "" if it was accepted."""
 
     seq: int
     time_us: int
@@ -197,7 +209,7 @@ class Trimmed(ArrayStruct, frozen=True, tag=4):
 
 Outcome: TypeAlias = Accepted | Refused | Voided | Trimmed
 Executed: TypeAlias = Accepted | Refused | Declined
-"""What a command comes to when it is carried out."""
+"""The result of executing a command."""
 Recorded: TypeAlias = Outcome | Declined
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -209,7 +221,7 @@ def encode_outcome(outcome: Outcome) -> bytes:
 
 
 def encode_within(outcome: Recorded, most_bytes: int) -> bytes:
-    """The outcome, or as much of it as fits: without its levels, or no more than seq and code."""
+    """Encode an outcome. If it is too large, drop its levels, or keep only its seq and code."""
     data = _encode(outcome)
     if len(data) <= most_bytes or isinstance(outcome, Voided | Trimmed):
         return data
@@ -223,32 +235,32 @@ def encode_within(outcome: Recorded, most_bytes: int) -> bytes:
 
 
 def decode_recorded(data: bytes) -> Recorded:
-    """Decode an outcome that the store has kept. Raises StorageError."""
+    """Decode an outcome read from the store. Raises StorageError if it is damaged."""
     try:
         outcome: Recorded = _decoder.decode(data)
     except (msgspec.MsgspecError, ValueError) as error:
-        raise StorageError(f"The store is damaged: invalid result of a session: {error}.") from None
+        raise StorageError(f"the store is damaged: invalid session result: {error}") from None
     return outcome
 
 
 def decode_outcome(data: bytes) -> Outcome:
-    """Decode a server's reply, which may be of a later release; a refusal gets its text here.
+    """Decode a server's reply, which may come from a later release.
 
-    Raises InvalidRequest when it is not an outcome.
+    Fills in the message of a rejection. Raises InvalidRequest if the reply is not an outcome.
     """
     try:
         outcome: Recorded = decode_tolerantly(_decoder, data)
     except ValueError:
-        raise InvalidRequest("The answer is not an outcome.") from None
-    return in_words(outcome) if isinstance(outcome, Declined) else outcome
+        raise InvalidRequest("The server's reply is not a valid outcome.") from None
+    return with_message(outcome) if isinstance(outcome, Declined) else outcome
 
 
-def in_words(declined: Declined) -> Refused:
+def with_message(rejection: Declined) -> Refused:
     return Refused(
-        declined.seq,
-        declined.time_us,
-        declined.code,
-        text_of(declined.reason, declined.values),
-        declined.detail,
-        declined.operation,
+        rejection.seq,
+        rejection.time_us,
+        rejection.code,
+        text_of(rejection.reason, rejection.values),
+        rejection.detail,
+        rejection.operation,
     )

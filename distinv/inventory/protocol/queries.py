@@ -1,10 +1,11 @@
-"""Queries and their answers as they cross the network: one class each. Tags are append-only.
+"""The wire format of queries and their results, one class each. Tags are append-only.
 
-Every answer says at which `seq` it holds. A question that has no answer is answered by a
-`Failure` with an error's code; nothing a user may ask makes a server raise.
+Every result includes the `seq` at which it was read. A query that fails returns a `Failure` with an
+error code, so no query can raise an exception in the server.
 """
 
-# No `from __future__ import annotations`: msgspec would compile each one again at every import.
+# Do not add `from __future__ import annotations`: msgspec would have to compile every annotation on
+# each import.
 from enum import StrEnum
 from functools import reduce
 from operator import or_
@@ -42,19 +43,21 @@ from distinv.inventory.protocol.rules import (
 )
 from distinv.inventory.protocol.tolerant import decode_tolerantly
 
-# --- questions --------------------------------------------------------------------------------
+# --- queries ----------------------------------------------------------------------------------
 
 
 @query(right="read", answered=Answered.MERGED)
 class AskLevels(BaseQuery, frozen=True, tag=1):
-    """Levels in one consistent cut, in the order asked."""
+    """Read several levels from one consistent state, in the requested order."""
 
     keys: tuple[tuple[str, str], ...]
-    """(sku, location)"""
+    """The levels to read, as (sku, location) pairs."""
 
     def check(self, limits: Limits) -> None:
         if len(self.keys) > limits.lines_per_command:
-            raise TooManyLines(f"At most {limits.lines_per_command} levels at a time.")
+            raise TooManyLines(
+                f"Cannot read more than {limits.lines_per_command} levels at a time."
+            )
         for sku, location in self.keys:
             check_sku(sku, limits)
             check_location(location, limits)
@@ -70,7 +73,7 @@ class AskItem(BaseQuery, frozen=True, tag=2):
 
 @query(right="read", answered=Answered.MERGED)
 class AskItems(BaseQuery, frozen=True, tag=3):
-    """Items in the order of their skus."""
+    """List items, ordered by SKU."""
 
     prefix: str
     after: str | None
@@ -83,23 +86,23 @@ class AskItems(BaseQuery, frozen=True, tag=3):
 @query(right="read", answered=Answered.MERGED)
 class AskLocations(BaseQuery, frozen=True, tag=4):
     def check(self, limits: Limits) -> None:
-        """It has no fields."""
+        """This query has no fields to validate."""
 
 
 @query(right="read", answered=Answered.MERGED)
 class AskLevelList(BaseQuery, frozen=True, tag=5):
-    """Levels in the order of sku and location: those that a command has named so far."""
+    """List the levels that any command has named so far, ordered by SKU and location."""
 
     prefix: str
     location: str | None
     below: int | None
-    """Only where less than this is available."""
+    """If set, list only levels with fewer available units than this."""
     after: tuple[str, str] | None
     limit: int
 
     def check(self, limits: Limits) -> None:
         _check_page(self.limit, limits)
-        check_text("A prefix", self.prefix, limits.sku_chars)
+        check_text("The prefix", self.prefix, limits.sku_chars)
         if self.location is not None:
             check_location(self.location, limits)
         if self.below is not None:
@@ -111,7 +114,7 @@ class AskLevelList(BaseQuery, frozen=True, tag=5):
 
 @query(right="read", answered=Answered.BY_SKU)
 class AskAvailable(BaseQuery, frozen=True, tag=6):
-    """The sum over sellable locations, or over those of `locations` that are sellable."""
+    """Sum the available units over sellable locations, optionally restricted to `locations`."""
 
     sku: str
     locations: tuple[str, ...] | None
@@ -119,14 +122,16 @@ class AskAvailable(BaseQuery, frozen=True, tag=6):
     def check(self, limits: Limits) -> None:
         check_sku(self.sku, limits)
         if self.locations is not None and len(self.locations) > limits.locations_max:
-            raise TooManyLines(f"At most {limits.locations_max} locations at a time.")
+            raise TooManyLines(
+                f"Cannot query more than {limits.locations_max} locations at a time."
+            )
         for name in self.locations or ():
             check_location(name, limits)
 
 
 @query(right="read", answered=Answered.BY_TIME)
 class AskLedger(BaseQuery, frozen=True, tag=7):
-    """Ledger entries in the order of (seq, line), or the other way round."""
+    """List ledger entries, ordered by (seq, line) or in reverse."""
 
     sku: str | None
     location: str | None
@@ -144,36 +149,36 @@ class AskLedger(BaseQuery, frozen=True, tag=7):
         if self.location is not None:
             check_location(self.location, limits)
         if self.reference is not None:
-            check_text("A reference", self.reference, limits.reference_chars)
+            check_text("The reference", self.reference, limits.reference_chars)
         for value in (self.since_seq, self.since_us, *(self.after or ())):
             if value is not None:
-                _check_signed("A place in the ledger", value)
+                _check_signed("A ledger position", value)
 
 
 @query(right="read", answered=Answered.REFUSED)
 class AskResolve(BaseQuery, frozen=True, tag=8):
-    """What became of the command with this key?"""
+    """Look up the outcome of the command with this key."""
 
     key: str
 
     def check(self, limits: Limits) -> None:
-        check_text("A key", self.key, limits.key_chars)
+        check_text("The key", self.key, limits.key_chars)
 
 
 @query(right="read", answered=Answered.MERGED)
 class AskDigest(BaseQuery, frozen=True, tag=9):
     def check(self, limits: Limits) -> None:
-        """It has no fields."""
+        """This query has no fields to validate."""
 
 
 @query(right="read", answered=Answered.BY_TIME)
 class AskReservations(BaseQuery, frozen=True, tag=10):
-    """Reservations in the order in which they were made, or the other way round."""
+    """List reservations in order of creation, or in reverse."""
 
     id: int | None = None
-    """Only this one; then it has to exist."""
+    """If set, return only this reservation, which must exist."""
     state: int | None = None
-    """A `outcomes.State`."""
+    """If set, list only reservations in this `outcomes.State`."""
     sku: str | None = None
     reference: str | None = None
     after: int | None = None
@@ -183,16 +188,16 @@ class AskReservations(BaseQuery, frozen=True, tag=10):
     def check(self, limits: Limits) -> None:
         _check_numbered(self, Reason.RESERVATION_NUMBER, limits)
         if self.state is not None and self.state not in tuple(State):
-            raise InvalidRequest(f"There is no state {self.state!r:.60} of a reservation.")
+            raise InvalidRequest(f"Invalid reservation state {self.state!r:.60}.")
         if self.sku is not None:
             check_sku(self.sku, limits)
         if self.reference is not None:
-            check_text("A reference", self.reference, limits.reference_chars)
+            check_text("The reference", self.reference, limits.reference_chars)
 
 
 @query(right="read", answered=Answered.REFUSED)
 class AskCounts(BaseQuery, frozen=True, tag=11):
-    """Stocktakes, without their lines unless one is asked for by its number."""
+    """List stocktakes. Lines are included only when a single stocktake is requested by id."""
 
     id: int | None = None
     after: int | None = None
@@ -204,7 +209,7 @@ class AskCounts(BaseQuery, frozen=True, tag=11):
 
 @query(right="read", answered=Answered.MERGED)
 class AskLowStock(BaseQuery, frozen=True, tag=12):
-    """Items at or below their reorder point, in the order of their skus."""
+    """List items at or below their reorder point, ordered by SKU."""
 
     prefix: str
     after: str | None
@@ -216,28 +221,30 @@ class AskLowStock(BaseQuery, frozen=True, tag=12):
 
 @query(right="read", answered=Answered.REFUSED)
 class AskHistory(BaseQuery, frozen=True, tag=13):
-    """Everything that took effect behind a place, in its order, as the ledger keeps it."""
+    """Read the raw ledger rows that follow a history position, in order."""
 
     after: tuple[int, int] | None
-    """(seq, number), see `HistoryRow`; None: where does it end now?"""
+    """Start position as (seq, number) of a `HistoryRow`, or None to get the current end."""
     limit: int
 
     def check(self, limits: Limits) -> None:
         _check_page(self.limit, limits)
-        for place in self.after or ():
-            _check_signed("A place in the history", place)
+        for position in self.after or ():
+            _check_signed("A history position", position)
 
 
 @query(right="read", answered=Answered.MERGED)
 class AskUnknown(BaseQuery, frozen=True, tag=14):
-    """Which of these are not in the catalogue, or are discontinued?"""
+    """Find the SKUs and locations that are missing from the catalogue or are discontinued."""
 
     skus: tuple[str, ...]
     locations: tuple[str, ...]
 
     def check(self, limits: Limits) -> None:
         if len(self.skus) + len(self.locations) > limits.lines_per_command:
-            raise TooManyLines(f"At most {limits.lines_per_command} names at a time.")
+            raise TooManyLines(
+                f"Cannot check more than {limits.lines_per_command} names at a time."
+            )
         for sku in self.skus:
             check_sku(sku, limits)
         for name in self.locations:
@@ -248,10 +255,10 @@ require_all(BaseQuery.__subclasses__(), QUERIES, "declare it with @query(...)")
 
 if TYPE_CHECKING:
     Query: TypeAlias = BaseQuery
-else:  # the decoder needs the union
+else:  # The decoder needs a union of the concrete types.
     Query = reduce(or_, QUERIES)
 
-# --- answers ----------------------------------------------------------------------------------
+# --- results ----------------------------------------------------------------------------------
 
 
 class LedgerRow(ArrayStruct, frozen=True):
@@ -270,20 +277,20 @@ class LedgerRow(ArrayStruct, frozen=True):
 
 
 class Fate(StrEnum):
-    """What is known about a key."""
+    """Status of the command that a key identifies."""
 
     DECIDED = "decided"
-    """Accepted, refused or voided: the outcome tells."""
+    """The command was accepted, rejected or cancelled; see the outcome."""
     ABSENT = "absent"
-    """An explicit key that no accepted command bears so far."""
+    """No accepted command has used this explicit key so far."""
     UNDECIDED = "undecided"
-    """A number the session has not come to: close the session through the log, ask again."""
+    """The session has not reached this number. Close the session through the log and retry."""
     NEVER = "never"
-    """The session closed below this number: it never took effect and never will."""
+    """The session closed before reaching this number, so the command can never take effect."""
     DROPPED = "dropped"
-    """Decided, but the result is no longer kept."""
+    """The command was decided, but its result is no longer stored."""
     UNKNOWN = "unknown"
-    """No such session: it expired, or never was."""
+    """The session has expired or never existed."""
 
 
 class Failure(ArrayStruct, frozen=True, tag=1):
@@ -323,11 +330,11 @@ class LedgerPage(ArrayStruct, frozen=True, tag=6):
 class Resolved(ArrayStruct, frozen=True, tag=7):
     seq: int
     fate: str
-    """A `Fate`."""
+    """A `Fate` value."""
     session: int
-    """The session of an undecided number, else 0."""
+    """The session id if the command is undecided, otherwise 0."""
     outcome: bytes
-    """The encoded outcome of a decided key, else empty."""
+    """The encoded outcome if the command is decided, otherwise empty."""
 
 
 class DigestValue(ArrayStruct, frozen=True, tag=8):
@@ -354,36 +361,39 @@ class LowStocks(ArrayStruct, frozen=True, tag=11):
 
 
 class HistoryRow(ArrayStruct, frozen=True):
-    """What one command did, or (`number` above 0) what expired behind it before the next one."""
+    """The effects of one command or, if `number` > 0, of expiries that followed that command."""
 
     seq: int
     number: int
     time_us: int
     actor: str
     body: bytes
-    """See `distinv.inventory.protocol.history`."""
+    """The encoded effects; see `distinv.inventory.protocol.history`."""
 
 
 def row_checksum(time_us: int, body: bytes) -> int:
-    """Distinguishes a history row from the one at the same place in another history."""
+    """Return a checksum that distinguishes rows at the same position in different histories."""
     return crc32(body, crc32(b"%d" % time_us))
 
 
 class History(ArrayStruct, frozen=True, tag=12):
     seq: int
     cluster: int
-    """Whose history it is; 0 for a store by itself. A place of another one means nothing here."""
+    """Id of the cluster, or 0 for a standalone store. Positions are specific to one cluster."""
     oldest: int
-    """A watch that is behind this seq does better to begin anew."""
+    """A watch that has fallen further back than this seq should restart instead of catching up."""
     end: tuple[int, int]
-    """Everything up to this place was looked at."""
+    """The position up to which the history was scanned."""
     rows: tuple[HistoryRow, ...]
     start_checksum: int | None = None
     end_checksum: int | None = None
-    """The `row_checksum` of the last row up to the place asked for, and up to `end`. The second
-    is None if the server has not come that far; both are if it speaks protocol 2."""
+    """The `row_checksum` of the last row at or before `end`.
+
+    `start_checksum` is the same for the requested position. `end_checksum` is None if the server
+    has not reached that position, and both are None if the server uses protocol 2.
+    """
     lost: bool = False
-    """The place asked for belongs to a history that a restore has replaced."""
+    """Whether the requested position belongs to a history that a restore has replaced."""
 
 
 class Unknown(ArrayStruct, frozen=True, tag=13):
@@ -411,56 +421,56 @@ Answer: TypeAlias = (
 
 _encoder = msgspec.msgpack.Encoder()
 _query_decoder = msgspec.msgpack.Decoder(Query)
-_answer_decoder = msgspec.msgpack.Decoder(Answer)
+_result_decoder = msgspec.msgpack.Decoder(Answer)
 
 
 def encode_query(query: Query) -> bytes:
     return _encoder.encode(query)
 
 
-def encode_answer(answer: Answer) -> bytes:
-    return _encoder.encode(answer)
+def encode_answer(result: Answer) -> bytes:
+    return _encoder.encode(result)
 
 
 def decode_answer(data: bytes) -> Answer:
-    """Decode what a server answered. Raises InvalidRequest when it is not an answer."""
+    """Decode a query result from a server. Raises InvalidRequest if it is invalid."""
     try:
-        answer: Answer = decode_tolerantly(_answer_decoder, data)
+        result: Answer = decode_tolerantly(_result_decoder, data)
     except ValueError:
-        raise InvalidRequest("The answer cannot be read.") from None
-    return answer
+        raise InvalidRequest("Cannot decode the server's response to the query.") from None
+    return result
 
 
 def decode_query_untrusted(data: bytes, limits: Limits = LIMITS) -> Query:
-    """Decode and check one question. Raises InvalidRequest and its subclasses only."""
+    """Decode and validate a query. Raises only InvalidRequest and its subclasses."""
     try:
         query: Query = _query_decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError):
-        raise InvalidRequest("The bytes are not a query.") from None
+        raise InvalidRequest("The request is not a valid query.") from None
     query.check(limits)
     return query
 
 
 def _check_page(limit: int, limits: Limits) -> None:
     if type(limit) is not int or not 1 <= limit <= limits.page_rows:
-        raise InvalidRequest(f"A page has 1 to {limits.page_rows} rows.")
+        raise InvalidRequest(f"The page limit must be between 1 and {limits.page_rows} rows.")
 
 
 def _check_by_sku(query: AskItems | AskLowStock, limits: Limits) -> None:
     _check_page(query.limit, limits)
-    check_text("A prefix", query.prefix, limits.sku_chars)
+    check_text("The prefix", query.prefix, limits.sku_chars)
     if query.after is not None:
         check_sku(query.after, limits)
 
 
-def _check_numbered(query: AskReservations | AskCounts, wrong_id: Reason, limits: Limits) -> None:
+def _check_numbered(query: AskReservations | AskCounts, id_reason: Reason, limits: Limits) -> None:
     _check_page(query.limit, limits)
     if query.id is not None:
-        check_number(wrong_id, query.id)
+        check_number(id_reason, query.id)
     if query.after is not None:
         _check_signed("after", query.after)
 
 
 def _check_signed(what: str, value: object) -> None:
     if type(value) is not int or not -(2**63) <= value < 2**63:
-        raise InvalidRequest(f"{what} is an int of 64 bits.")
+        raise InvalidRequest(f"{what} must be a 64-bit integer.")

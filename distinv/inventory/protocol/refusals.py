@@ -1,8 +1,8 @@
-"""Why a command is refused: a number and some values in the log's state, words for people.
+"""Reason codes and messages for rejected commands.
 
-What is replicated must be the same on every server, whatever Python it runs on and however its
-release words a refusal. So the state holds a `Reason` and its values; whoever shows it to people
-makes the text (`text_of`).
+Replicated state must be identical on every server, regardless of its Python version and of how its
+release words a message. The state therefore stores only a `Reason` and its values, and `text_of`
+formats the message for display.
 """
 
 from __future__ import annotations
@@ -39,16 +39,20 @@ Value: TypeAlias = int | str
 
 
 class Reason(IntEnum):
-    """Append only: the numbers are on disk, and so are the values of each, in their order."""
+    """Reason for a rejection.
+
+    The numbers are stored on disk, as are the values of each reason in order. Only append new
+    reasons.
+    """
 
     INVALID = 0
-    """For what has no number of its own: the error's class says it all."""
+    """Fallback for errors without a specific reason; only the error class is known."""
     TOO_FEW = 1
     SEVERAL_TOO_FEW = 2
     BELOW_COMMITTED = 3
     SEVERAL_BELOW_COMMITTED = 4
-    NOT_SOLD_FROM = 5
-    NO_ROOM = 6
+    NOT_SELLABLE = 5
+    LEVEL_OVERFLOW = 6
     DISCONTINUED = 7
     NO_ITEM = 8
     NO_ITEM_YET = 9
@@ -61,9 +65,9 @@ class Reason(IntEnum):
     ITEM_HAS_STOCK = 16
     LOCATION_HAS_STOCK = 17
     LOCATIONS_FULL = 18
-    LOCATION_STAYS = 19
+    DEFAULT_LOCATION = 19
     NOT_ACCEPTED = 20
-    REVERSED_BEFORE = 21
+    ALREADY_REVERSED = 21
     MOVED_NOTHING = 22
     RESERVATIONS_FULL = 23
     NO_RESERVATION = 24
@@ -77,10 +81,11 @@ class Reason(IntEnum):
     NO_COUNT = 32
     COUNT_APPLIED = 33
     COUNT_DISCARDED = 34
-    DOES_TOO_MUCH = 35
+    TOO_MUCH_WORK = 35
     KEYS_FULL = 36
     KEY_REUSED = 37
-    # What is wrong with a command by itself. A value that is shown stands as `ascii` gives it.
+    # Validation errors, which do not depend on the state. The offending value is formatted with
+    # `ascii`.
     NO_COMMAND = 38
     TOO_LONG = 39
     NO_OPERATION = 40
@@ -114,7 +119,7 @@ class Reason(IntEnum):
     RESERVATION_NUMBER = 68
     COUNT_NUMBER = 69
     SEQ_NUMBER = 70
-    # From protocol 3 on.
+    # Added in protocol 3.
     UNIT_CHANGED = 71
     UNIT_CHANGED_SINCE = 72
     UNIT_HAS_REORDER_POINT = 73
@@ -124,13 +129,13 @@ _SHORT = "{} of {!r} wanted at {!r}, {} available"
 _TEXT = " is text of at most {} characters, not {}."
 _NUMBER = " is named by its number, an int from 1 on, not {}."
 
-_WORDS: dict[int, tuple[type[DistinvError], str]] = {
+_MESSAGES: dict[int, tuple[type[DistinvError], str]] = {
     Reason.TOO_FEW: (InsufficientStock, f"{_SHORT}."),
     Reason.SEVERAL_TOO_FEW: (InsufficientStock, f"{_SHORT}, and {{}} more."),
     Reason.BELOW_COMMITTED: (CountBelowCommitted, f"{_SHORT}."),
     Reason.SEVERAL_BELOW_COMMITTED: (CountBelowCommitted, f"{_SHORT}, and {{}} more."),
-    Reason.NOT_SOLD_FROM: (InvalidLocation, "Nothing is sold from {!r}."),
-    Reason.NO_ROOM: (InvalidQuantity, "{!r} at {!r} would exceed 63 bits."),
+    Reason.NOT_SELLABLE: (InvalidLocation, "Nothing is sold from {!r}."),
+    Reason.LEVEL_OVERFLOW: (InvalidQuantity, "{!r} at {!r} would exceed 63 bits."),
     Reason.DISCONTINUED: (ItemDiscontinued, "{!r} is discontinued."),
     Reason.NO_ITEM: (UnknownItem, "There is no item {!r}."),
     Reason.NO_ITEM_YET: (UnknownItem, "There is no item {!r}: create it with put_item first."),
@@ -149,9 +154,9 @@ _WORDS: dict[int, tuple[type[DistinvError], str]] = {
     Reason.ITEM_HAS_STOCK: (ItemNotEmpty, "There is still stock of {!r}."),
     Reason.LOCATION_HAS_STOCK: (ItemNotEmpty, "There is still stock at {!r}."),
     Reason.LOCATIONS_FULL: (InvalidLocation, "There are {} locations already."),
-    Reason.LOCATION_STAYS: (InvalidLocation, "The location {!r} stays."),
+    Reason.DEFAULT_LOCATION: (InvalidLocation, "The location {!r} stays."),
     Reason.NOT_ACCEPTED: (NotFound, "No command was accepted at seq {}."),
-    Reason.REVERSED_BEFORE: (AlreadyExists, "Seq {} was reversed at seq {}."),
+    Reason.ALREADY_REVERSED: (AlreadyExists, "Seq {} was reversed at seq {}."),
     Reason.MOVED_NOTHING: (InvalidRequest, "Seq {} moved no stock."),
     Reason.RESERVATIONS_FULL: (
         Rejected,
@@ -177,7 +182,7 @@ _WORDS: dict[int, tuple[type[DistinvError], str]] = {
     Reason.NO_COUNT: (UnknownCount, "There is no stocktake {}."),
     Reason.COUNT_APPLIED: (AlreadyExists, "Stocktake {} was applied at seq {}."),
     Reason.COUNT_DISCARDED: (AlreadyExists, "Stocktake {} was discarded at seq {}."),
-    Reason.DOES_TOO_MUCH: (
+    Reason.TOO_MUCH_WORK: (
         TooManyLines,
         "The command does more than one may: make several of it.",
     ),
@@ -239,39 +244,41 @@ _WORDS: dict[int, tuple[type[DistinvError], str]] = {
     Reason.SEQ_NUMBER: (InvalidRequest, f"What is reversed{_NUMBER}"),
     Reason.UNIT_CHANGED: (
         StaleVersion,
-        "{!r} had another unit when it was counted: count it again.",
+        "The unit of {!r} has changed since it was counted; count it again.",
     ),
     Reason.UNIT_CHANGED_SINCE: (
         StaleVersion,
-        "The unit or scale of {!r} has changed since seq {}, which cannot be reversed: use adjust.",
+        "Cannot reverse: the unit or scale of {!r} has changed since seq {}. Use adjust instead.",
     ),
     Reason.UNIT_HAS_REORDER_POINT: (
         Rejected,
-        "The reorder point of {!r} is in {!r}: remove it, change the unit, and set it again.",
+        "The reorder point of {!r} is measured in {!r}. Remove it before changing the unit, "
+        "then set it again.",
     ),
 }
-"""The class of the error, and its text.
+"""Error class and message template for each reason.
 
-Clusters that speak protocol 1 hold these very texts in their state: until no release speaks that
-any more, another wording needs another table for people.
+Clusters on protocol 1 store the formatted messages in their replicated state, so the templates of
+reasons 1 to 70 must not change while any release supports protocol 1. Rewording them would require
+a second table that is used only for display.
 """
 
 
 def code_of(reason: Reason) -> str:
-    return _WORDS[reason][0].code
+    return _MESSAGES[reason][0].code
 
 
 def text_of(reason: int, values: tuple[Value, ...]) -> str:
-    """For people. Empty for a reason of a later release: then the error's class has to do."""
+    """Format the message for a reason. Return "" for an unknown reason from a later release."""
     try:
-        return _WORDS[reason][1].format(*values)
+        return _MESSAGES[reason][1].format(*values)
     except (KeyError, IndexError):
         return ""
 
 
 def error_of(reason: Reason, *values: Value) -> DistinvError:
-    """What is raised for a refusal, outside the log as well. `reason_of` finds the reason again."""
-    error = _WORDS[reason][0](text_of(reason, values))
+    """Build the exception for a rejection. `reason_of` recovers the reason from the exception."""
+    error = _MESSAGES[reason][0](text_of(reason, values))
     vars(error)[_REASON] = reason, values
     return error
 

@@ -1,7 +1,8 @@
-"""What a single value may be, for the builders and for the log alike.
+"""Validation of single values, shared by the call builders and the state machine.
 
-Text is kept exactly as given (no Unicode normalisation: `é` as one and as two code points are
-two skus). It must be encodable as UTF-8 and hold no NUL, which some tools cannot store.
+Text is stored exactly as given, without Unicode normalization, so the composed and decomposed forms
+of `é` are different SKUs. Text must be encodable as UTF-8 and must not contain NUL, which some
+tools cannot store.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ LIMITS = Limits()
 
 
 def is_text(value: object, most: int, least: int = 0) -> bool:
-    """Whether `value` is a str of `least` to `most` characters that every tool can store."""
+    """Return whether `value` is valid text of `least` to `most` characters."""
     if not isinstance(value, str) or not least <= len(value) <= most or "\0" in value:
         return False
     if value.isascii():
@@ -27,8 +28,8 @@ def is_text(value: object, most: int, least: int = 0) -> bool:
 
 
 def check_sku(sku: object, limits: Limits = LIMITS) -> None:
-    """Raises InvalidSku."""
-    # What nearly every one is like is told here, without a call.
+    """Raise InvalidSku unless `sku` is a valid SKU."""
+    # Check the common case inline to avoid a function call.
     if type(sku) is str and sku.isascii() and 0 < len(sku) <= limits.sku_chars and "\0" not in sku:
         return
     if not is_text(sku, limits.sku_chars, 1):
@@ -36,55 +37,57 @@ def check_sku(sku: object, limits: Limits = LIMITS) -> None:
 
 
 def check_location(name: object, limits: Limits = LIMITS) -> None:
-    """Raises InvalidLocation."""
+    """Raise InvalidLocation unless `name` is a valid location name."""
     if not is_text(name, limits.sku_chars, 1):
         raise error_of(Reason.LOCATION, limits.sku_chars, _show(name))
 
 
-def check_field(wrong: Reason, value: object, most: int) -> None:
-    """The text of a command's field. Raises InvalidRequest, for the reason `wrong`."""
+def check_field(reason: Reason, value: object, most: int) -> None:
+    """Validate a text field of a command. Raises InvalidRequest with the reason `reason`."""
     if not is_text(value, most):
-        raise error_of(wrong, most, _show(value))
+        raise error_of(reason, most, _show(value))
 
 
 def check_text(what: str, value: object, most: int) -> None:
-    """Any other text. Raises InvalidRequest."""
+    """Validate text that is not part of a command. Raises InvalidRequest."""
     if not is_text(value, most):
-        raise InvalidRequest(f"{what} is text of at most {most} characters, not {_show(value)}.")
+        raise InvalidRequest(
+            f"{what} must be text of at most {most} characters, not {_show(value)}."
+        )
 
 
 def check_quantity(value: object, limits: Limits = LIMITS) -> None:
-    """A count of units. Raises InvalidQuantity."""
+    """Raise InvalidQuantity unless `value` is a positive number of units within the limit."""
     if type(value) is not int or not 1 <= value <= limits.quantity_max:
         raise error_of(Reason.QUANTITY, limits.quantity_max, _show(value))
 
 
 def check_delta(value: object, limits: Limits = LIMITS) -> None:
-    """A signed change, not 0. Raises InvalidQuantity."""
+    """Raise InvalidQuantity unless `value` is a nonzero signed change within the limit."""
     if type(value) is not int or not 1 <= abs(value) <= limits.quantity_max:
         raise error_of(Reason.DELTA, limits.quantity_max, _show(value))
 
 
 def check_level(value: object, limits: Limits = LIMITS) -> None:
-    """What a level may be. Raises InvalidQuantity."""
+    """Raise InvalidQuantity unless `value` is a valid stock level."""
     if type(value) is not int or not 0 <= value <= limits.level_max:
         raise error_of(Reason.LEVEL, _show(value))
 
 
 def check_version(value: object) -> None:
-    """Raises InvalidRequest."""
+    """Raise InvalidRequest unless `value` is a valid version."""
     if type(value) is not int or not 0 <= value < 2**63:
         raise error_of(Reason.VERSION, _show(value))
 
 
-def check_number(wrong: Reason, value: object) -> None:
-    """The number by which something is known, from 1 on. Raises InvalidRequest, for `wrong`."""
+def check_number(reason: Reason, value: object) -> None:
+    """Validate an id or seq, which starts at 1. Raises InvalidRequest with the reason `reason`."""
     if type(value) is not int or not 1 <= value < 2**63:
-        raise error_of(wrong, _show(value))
+        raise error_of(reason, _show(value))
 
 
 def _show(value: object) -> str:
-    """A short, printable form: also of what cannot be encoded, or is too long a number to print."""
+    """Return a short ASCII representation, even of unencodable text or a huge integer."""
     try:
         text = ascii(value)
     except ValueError:

@@ -1,7 +1,7 @@
-"""Decoding of what a server of a later release sends.
+"""Forward-compatible decoding of messages from servers of a later release.
 
-A later release may append fields to a struct, and add members to an optional union. The structs
-reject both, as the store needs them to; a client ignores them.
+A later release may append fields to a struct or add members to an optional union. The structs
+reject both, because the store needs strict decoding. Clients use this module to ignore them.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from msgspec.inspect import StructType, Type, UnionType, VarTupleType, type_info
 
 
 def decode_tolerantly(decoder: msgspec.msgpack.Decoder[Any], data: bytes) -> Any:
-    """Decode `data` without its unknown parts. Raises ValueError if the rest is invalid."""
+    """Decode `data`, ignoring unknown parts. Raises ValueError if the rest is invalid."""
     try:
         try:
             return decoder.decode(data)
@@ -31,7 +31,7 @@ def _type_of(decoder: msgspec.msgpack.Decoder[Any]) -> Type:
 
 
 def _known_part(value: Any, expected: Type) -> Any:
-    """Return `value` without trailing fields, and with None for a struct of an unknown tag."""
+    """Strip unknown trailing fields from `value`, and replace unknown structs with None."""
     if not isinstance(value, list) or not value:
         return value
     if isinstance(expected, VarTupleType):

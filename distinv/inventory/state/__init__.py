@@ -1,1 +1,1 @@
-"""The inventory's state, in memory and in its tables."""
+"""The inventory state, in memory and in SQLite tables."""

@@ -1,7 +1,8 @@
-"""The inventory in memory: one mutable cell per item, location and level.
+"""Cached rows, called cells: one mutable object per item, location and level.
 
-Cells are what apply works on; `tables.Tables` loads them from the store and writes them back.
-`contribution` is what the cell's row, as last written, adds to the state digest (0: no row).
+Operations modify cells, and `tables.Tables` loads them from the store and writes them back. A
+cell's `contribution` is the amount that its row, as last written, adds to the state digest, or 0 if
+it has no row.
 """
 
 from __future__ import annotations
@@ -15,45 +16,48 @@ from distinv.model import AttributeValue
 
 DIGEST_MODULUS = 1 << 128
 COUNT_MAX = (1 << 64) - 1
-"""A sum over locations may be more, and cannot be told."""
+"""Largest quantity that can be encoded. Sums over locations are capped at this value."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
 
 def contribution_of(row: tuple[object, ...]) -> int:
-    """What one row adds to the state digest; the name of its table is the first value.
+    """Return a row's contribution to the state digest. The first value names the table.
 
-    The digest is the sum of the hashes of all rows (Bellare and Micciancio, 1997: AdHash), so
-    it follows single changes whatever their order. It tells stores apart that went astray, not
-    ones that were forged.
+    The digest is the sum of the hashes of all rows (AdHash; Bellare and Micciancio, 1997), so it
+    can be updated incrementally in any order. It detects accidental divergence between stores, but
+    not forgery.
     """
     return int.from_bytes(blake2b(_encode(row), digest_size=16).digest(), "little")
 
 
 def contribution(*row: object) -> int:
-    """The same, for values one by one."""
+    """Like `contribution_of`, with the values as separate arguments."""
     return contribution_of(row)
 
 
 NO_ATTRIBUTES: dict[str, AttributeValue] = {}
-"""Of most items. Nobody changes the attributes of a cell: they are exchanged as a whole."""
+"""Empty dict shared by most items. A cell's attributes are always replaced, never mutated."""
 
 
 class _Cell(msgspec.Struct, gc=False, eq=False):
-    """There are so many that a collector of garbage that went through them stopped the loop for a
-    fifth of a second; no cell leads back to itself."""
+    """Base class of cells, which are not tracked by the garbage collector.
+
+    Cells are so numerous that tracking them paused the event loop for 200 ms. They never form
+    reference cycles.
+    """
 
 
 class ThresholdCell(_Cell):
-    """What is to be told of an item. Belongs to the item's cell."""
+    """An item's reorder point and signal state. The item's cell owns this cell."""
 
     sku: str
     reorder_point: int
-    """-1: nothing any more; its row goes."""
+    """The reorder point, or -1 if it was removed and its row is to be deleted."""
     signals: int = 0
-    """What was told last: `LOW` and `OUT`, added up."""
+    """The last reported state, as a bit mask of `LOW` and `OUT`."""
     available: int = 0
-    """Over all sellable locations; follows every change while `generation` is the present one."""
+    """Units available at all sellable locations. Valid only while `generation` is current."""
     generation: int = -1
 
     def row(self) -> ThresholdRow:
@@ -74,10 +78,10 @@ class ItemCell(_Cell):
     discontinued: bool = False
     version: int = 0
     live: bool = True
-    """False once the item is deleted: levels that refer to it look it up anew."""
+    """False once the item is deleted, so that levels that refer to this cell look it up again."""
     threshold: ThresholdCell | None = None
     contribution: int = 0
-    """`UNCOUNTED` of an item that was read: few of them are ever written."""
+    """Set to `UNCOUNTED` on loading and computed lazily, because few items are ever written."""
 
     def row(self) -> ItemRow:
         return ItemRow(
@@ -91,12 +95,12 @@ class ItemCell(_Cell):
         )
 
 
-class PlaceCell(_Cell):
+class LocationCell(_Cell):
     name: str
     sellable: bool
     version: int
     stocked: int = 0
-    """How many levels here have something on hand."""
+    """Number of levels at this location that have stock on hand."""
     live: bool = True
     contribution: int = 0
 
@@ -106,13 +110,13 @@ class PlaceCell(_Cell):
 
 class LevelCell(_Cell):
     item: ItemCell
-    place: PlaceCell
+    location: LocationCell
     on_hand: int = 0
     reserved: int = 0
     committed: int = 0
     version: int = 0
     chain: int = 0
-    """The seq of the last ledger line of this level, where its history is read from."""
+    """Seq of this level's last ledger line, which is the head of its history chain."""
     dirty: bool = False
     contribution: int = 0
 
@@ -123,7 +127,7 @@ class LevelCell(_Cell):
     def row(self) -> LevelRow:
         return LevelRow(
             self.item.sku,
-            self.place.name,
+            self.location.name,
             self.on_hand,
             self.reserved,
             self.committed,

@@ -1,4 +1,4 @@
-"""The inventory digest of a store: the fingerprint of all stock that two clusters can compare."""
+"""The inventory digest: a fingerprint of all stock, which can be compared across clusters."""
 
 from __future__ import annotations
 
@@ -12,5 +12,5 @@ from distinv.inventory.protocol.hashes import digest_of
 def stock_digest(database: sqlite3.Connection) -> str:
     rows = database.execute("SELECT sku, on_hand FROM levels WHERE on_hand > 0 ORDER BY sku")
     by_sku = groupby(rows, key=itemgetter(0))
-    # Summed here, because SQLite's own sum stops at 63 bits.
+    # Sum in Python, because SQLite's sum overflows at 63 bits.
     return digest_of((sku, sum(on_hand for _, on_hand in group)) for sku, group in by_sku)

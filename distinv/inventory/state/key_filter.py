@@ -1,4 +1,4 @@
-"""Most idempotency keys are new: that is told here, without a look into the database."""
+"""A Bloom filter that recognizes most new idempotency keys without a database lookup."""
 
 from __future__ import annotations
 
@@ -7,15 +7,15 @@ from zlib import crc32
 
 _BITS_MIN = 1 << 21
 _BITS_FOR_EACH = 32
-"""Of the keys that are there when it begins. So it takes 4 MB for a million keys."""
+"""Bits per key that exists when the filter is built, which makes 4 MB for a million keys."""
 _BITS_LEAST = 4
-"""With fewer for each key the next one begins: every fourth new key would then be looked for."""
+"""Rebuild the filter below this many bits per key, where one new key in four needs a lookup."""
 _READ_AT_ONCE = 2_000
-"""Some two milliseconds."""
+"""Keys read per step, which takes about two milliseconds."""
 
 
 class _Bits:
-    """One bit for each of many hash values, set for every key that was added."""
+    """A bit array in which each added key sets the bit selected by its hash."""
 
     __slots__ = ("_bits", "_mask", "room")
 
@@ -31,23 +31,23 @@ class _Bits:
         self.room -= 1
 
     def has(self, key: str) -> bool:
-        """False: it was certainly not added."""
+        """Return whether the key may have been added. False means that it certainly was not."""
         at = crc32(key.encode()) & self._mask
         return bool(self._bits[at >> 3] >> (at & 7) & 1)
 
 
 class KeyFilter:
-    """Excludes nearly every key that is not in the table.
+    """Filter that rules out nearly every key that is not in the table.
 
-    What the table holds when it begins is read in steps, so that a large store opens at once; until
-    then no key is excluded. Keys that are forgotten leave their bits behind: when there is no more
-    room the next one begins, and this one serves until that has read the table.
+    The existing keys are loaded incrementally, so that a large store opens immediately. No key is
+    ruled out until loading is complete. Expired keys leave their bits set, so a full filter is
+    rebuilt, and stays in use until its replacement is loaded.
     """
 
     __slots__ = ("_bits", "_database", "_next", "_read_from", "_read_to")
 
     def __init__(self, database: sqlite3.Connection, count: int) -> None:
-        """`count`: how many keys the table holds."""
+        """Start loading the filter from a table that holds `count` keys."""
         self._database = database
         self._bits: _Bits | None = None
         self._begin(count)
@@ -63,18 +63,18 @@ class KeyFilter:
         self._bits, self._next = self._next, None
 
     def add(self, key: str) -> None:
-        """It is used now."""
+        """Add a newly used key."""
         if self._bits is not None:
             self._bits.add(key)
         if self._next is not None:
             self._next.add(key)
 
     def excludes(self, key: str) -> bool:
-        """Whether it is certainly not in the table."""
+        """Return whether the key is certainly not in the table."""
         return self._bits is not None and not self._bits.has(key)
 
     def read_more(self, count: int) -> None:
-        """Some more of the `count` keys of the table, where all are that were added."""
+        """Load more of the table's `count` keys. All added keys must have been written."""
         if self._next is None:
             if self._bits is not None and self._bits.room <= 0:
                 self._begin(count)

@@ -1,8 +1,8 @@
-"""Idempotency keys: which explicit keys took effect, with what payload, and at which seq.
+"""The table of explicit idempotency keys, with the payload hash and seq of each.
 
-Kept for `Limits.keys_kept_us` of the log's time and never forgotten early: at
-`Limits.keys_max` further keys are refused. An entry forgets a bounded number, so that a quiet
-week does not stall the next command.
+Keys are kept for `Limits.keys_kept_us` of log time and are never evicted early; once there are
+`Limits.keys_max`, new keys are rejected. Each entry expires only a bounded number of keys, so that
+an idle week does not stall the next command.
 """
 
 from __future__ import annotations
@@ -27,9 +27,10 @@ class KeyRow(NamedTuple):
 
 
 def keys_forgotten_to(database: sqlite3.Connection, state: StoreState) -> int:
-    """All keys that were used at a later seq are kept.
+    """Return the seq after which all keys are still stored.
 
-    An older file does not say it: keys are forgotten in their order, so the oldest one tells.
+    Older files do not record this seq. Keys expire in order, so it can be derived from the oldest
+    key.
     """
     if state.keys_forgotten_to is not None:
         return state.keys_forgotten_to
@@ -56,24 +57,24 @@ class KeyTable:
         self._read = tables.read
         self._limits = limits
         self.count = state.keys
-        """Keys that are kept, those due included until an entry forgets them."""
+        """Number of stored keys, including overdue keys that have not been removed yet."""
         self.digest_change = 0
-        """What the store's digest has not yet counted."""
+        """Pending change to the state digest."""
         self.new: dict[str, KeyRow] = {}
         self._due: KeyRow | None = None
-        """What `get` has found, and no longer counts."""
+        """An overdue row that the last `get` found and ignored."""
         self._filter = KeyFilter(database, state.keys)
         self.due_us = self._read_due()
-        """When the oldest is to be forgotten: then call `expire`."""
+        """Time at which the oldest key is due and `expire` must be called."""
         self.forgotten_to = keys_forgotten_to(database, state)
-        """All keys that were used at a later seq are kept."""
+        """All keys that were used after this seq are still stored."""
 
     @property
     def full(self) -> bool:
         return self.count >= self._limits.keys_max
 
     def get(self, key: str, now_us: int) -> KeyRow | None:
-        """The use of a key that is still remembered at `now_us`."""
+        """Return the row of a key, or None if it is unknown or has expired by `now_us`."""
         self._due = None
         row = self.new.get(key)
         if row is None and self.count and not self._filter.excludes(key):
@@ -84,7 +85,7 @@ class KeyTable:
         return row
 
     def put(self, row: KeyRow) -> None:
-        """Remember the use of a key that `get` has just said not to be remembered."""
+        """Store a key for which `get` has just returned None."""
         if self._due is not None:
             self.write()
             self._forget(self._due)
@@ -96,7 +97,7 @@ class KeyTable:
         self._filter.add(row.key)
 
     def start_clock(self, now_us: int) -> None:
-        """The log bears its first time: keys of before were used just now, not in 1970."""
+        """Set the time of all keys to the log's first timestamp, so they do not date from 1970."""
         if not self.count:
             return
         self.write()
@@ -109,7 +110,7 @@ class KeyTable:
         self.due_us = now_us + self._limits.keys_kept_us
 
     def expire(self, now_us: int) -> None:
-        """Forget keys that are due, at most `Limits.keys_forgotten`."""
+        """Remove up to `Limits.keys_forgotten` keys that are due."""
         self.write()
         rows = self._database.execute(
             "SELECT key, seq, time_us, hash FROM keys ORDER BY seq LIMIT ?",
@@ -124,7 +125,7 @@ class KeyTable:
         self.due_us = self._read_due()
 
     def write(self) -> None:
-        """Put the new keys into the open transaction, or begin one: others write behind this."""
+        """Write the new keys. Always leaves a transaction open, because callers write more."""
         if not self._database.in_transaction:
             self._database.execute("BEGIN IMMEDIATE")
         if self.new:

@@ -1,6 +1,6 @@
-"""Pages of the ledger: by sku along the chains of its levels, by reference, or all of it.
+"""Paging through the ledger: by SKU along the level chains, by reference, or unfiltered.
 
-A page looks at a bounded number of rows; it may end early, with a `next`.
+Each page scans a bounded number of rows, so a page can be short and still have a `next` cursor.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from distinv.config import Limits
 from distinv.errors import StorageError
-from distinv.inventory.protocol.history import SET_ASIDE, Record, ledger_rows
+from distinv.inventory.protocol.history import NON_MOVING_KINDS, Record, ledger_rows
 from distinv.inventory.protocol.queries import AskLedger, LedgerPage, LedgerRow
 from distinv.inventory.state.ledger_table import read_record, read_records
 
@@ -20,13 +20,15 @@ _LAST_LINE = 1 << 40
 def ledger_page(
     database: sqlite3.Connection, query: AskLedger, last_seq: int, limits: Limits
 ) -> LedgerPage:
-    """Answer a question whose state ends at `last_seq`."""
+    """Run a ledger query against the state at `last_seq`."""
     first, last = _bounds(database, query, last_seq)
     page = _Page(query, limits)
     begun = None if query.after is None else query.after[0]
     scanned = 0
     for record in _records(database, query, first, last, limits):
-        if record.seq != begun:  # that one was paid for, and a page must come further
+        # The previous page already counted the first record. Counting it again could prevent any
+        # progress.
+        if record.seq != begun:
             scanned += _lines_of(record)
         if page.add(record):
             break
@@ -37,12 +39,12 @@ def ledger_page(
 
 
 def _lines_of(record: Record) -> int:
-    """What it costs to look at it."""
+    """Return the cost of scanning a record, in lines."""
     return 1 + sum([len(effect.lines) for effect in record.effects])
 
 
 class _Page:
-    """Collects the lines that match, until it is full."""
+    """Collects matching lines until the page is full."""
 
     def __init__(self, query: AskLedger, limits: Limits) -> None:
         self.rows: list[LedgerRow] = []
@@ -52,19 +54,19 @@ class _Page:
         self._last: tuple[int, int] | None = None
 
     def add(self, record: Record) -> bool:
-        """Add a record's lines; True when the page is full and `next` is set."""
+        """Add a record's lines. If the page fills up, set `next` and return True."""
         query = self._query
         numbered = list(enumerate(ledger_rows(record)))
         for line, row in reversed(numbered) if query.newest_first else numbered:
-            place = (record.seq, line)
-            if not self._matches(row) or not self._is_after(place):
+            position = (record.seq, line)
+            if not self._matches(row) or not self._is_after(position):
                 continue
             if len(self.rows) == query.limit or self._room_bytes <= 0:
                 self.next = self._last
                 return True
             self.rows.append(row)
             self._room_bytes -= 4 * (len(row.note) + len(row.reference) + len(row.sku)) + 100
-            self._last = place
+            self._last = position
         return False
 
     def stop_after(self, seq: int) -> None:
@@ -78,15 +80,15 @@ class _Page:
             and (query.reference is None or row.reference == query.reference)
         )
 
-    def _is_after(self, place: tuple[int, int]) -> bool:
+    def _is_after(self, position: tuple[int, int]) -> bool:
         after = self._query.after
         if after is None:
             return True
-        return place < after if self._query.newest_first else place > after
+        return position < after if self._query.newest_first else position > after
 
 
 def _bounds(database: sqlite3.Connection, query: AskLedger, last_seq: int) -> tuple[int, int]:
-    """The first and last seq that may be on the page."""
+    """Return the first and last seq that the page may contain."""
     first, last = max(1, query.since_seq or 1), last_seq
     if query.since_us is not None:
         first = max(first, _seq_at(database, query.since_us, last_seq))
@@ -99,7 +101,7 @@ def _bounds(database: sqlite3.Connection, query: AskLedger, last_seq: int) -> tu
 
 
 def _seq_at(database: sqlite3.Connection, time_us: int, last_seq: int) -> int:
-    """The first seq applied at `time_us` or later: times never decrease with seq."""
+    """Find the first seq applied at or after `time_us` by bisection; time never decreases."""
     low, high = 1, last_seq + 1
     while low < high:
         middle = (low + high) // 2
@@ -150,16 +152,16 @@ def _by_seq(database: sqlite3.Connection, seqs: Iterator[int]) -> Iterator[Recor
 
 
 class _Chain:
-    """The history of a sku, newest first: the chains of its levels, merged."""
+    """The history of a SKU, newest first, merged from the chains of its levels."""
 
     def __init__(self, database: sqlite3.Connection, sku: str, location: str | None) -> None:
         self._database = database
         self._sku = sku
         rows = database.execute("SELECT location, chain FROM levels WHERE sku = ?", (sku,))
-        self._heads = {place: seq for place, seq in rows if location in (None, place)}
+        self._heads = {name: seq for name, seq in rows if location in (None, name)}
 
     def walk(self, first: int, last: int) -> Iterator[Record]:
-        """The records of `first..last`."""
+        """Yield the records with seqs from `last` down to `first`."""
         heads = self._heads
         self._jump(last)
         while heads:
@@ -168,13 +170,13 @@ class _Chain:
                 return
             record = read_record(self._database, seq)
             if record is None:
-                raise StorageError(f"The ledger is damaged: a chain leads to seq {seq}.")
+                raise StorageError(f"the ledger is damaged: a chain refers to missing seq {seq}")
             self._step(record)
             if seq <= last:
                 yield record
 
     def seqs(self, first: int, last: int, most: int) -> list[int] | None:
-        """The seqs of `first..last`, newest first; None after `most` lines without an end."""
+        """Return the seqs from `last` down to `first`, or None if that exceeds `most` lines."""
         found: list[int] = []
         for record in self.walk(first, last):
             if most <= 0:
@@ -184,28 +186,28 @@ class _Chain:
         return found
 
     def _jump(self, last: int) -> None:
-        """With one chain only, begin at `last` itself when the chain goes through it."""
+        """Start directly at `last` if there is only one chain and it passes through that seq."""
         if len(self._heads) == 1:
             record = read_record(self._database, last)
-            (place,) = self._heads
-            if record is not None and self._previous(record, place) is not None:
-                self._heads[place] = last
+            (location,) = self._heads
+            if record is not None and self._previous(record, location) is not None:
+                self._heads[location] = last
 
     def _step(self, record: Record) -> None:
-        for place, seq in list(self._heads.items()):
+        for location, seq in list(self._heads.items()):
             if seq == record.seq:
-                previous = self._previous(record, place)
+                previous = self._previous(record, location)
                 if previous is not None and previous >= seq:
-                    raise StorageError(f"The ledger is damaged: a chain ends in a ring at {seq}.")
+                    raise StorageError(f"the ledger is damaged: cycle at seq {seq}")
                 if previous:
-                    self._heads[place] = previous
+                    self._heads[location] = previous
                 else:
-                    del self._heads[place]
+                    del self._heads[location]
 
-    def _previous(self, record: Record, place: str) -> int | None:
-        """Where the chain of one level goes on behind a record; None when it is not in it."""
+    def _previous(self, record: Record, location: str) -> int | None:
+        """Return the seq before `record` in a level's chain, or None if it is not in the chain."""
         for effect in record.effects:
-            for line in effect.lines if effect.kind not in SET_ASIDE else ():
-                if line.sku == self._sku and line.location == place:
+            for line in effect.lines if effect.kind not in NON_MOVING_KINDS else ():
+                if line.sku == self._sku and line.location == location:
                     return line.previous
         return None

@@ -1,7 +1,7 @@
-"""The history as it is written: what commands did, what expired between them, what was reversed.
+"""Storage of the history: command effects, expiries between commands, and reversals.
 
-New rows wait in memory for the next write, and stay there until the one after: whoever watches what
-happens is served without a look into the database, and no row is written earlier because of that.
+New rows are buffered until the next write and stay in memory until the write after that. Watchers
+can therefore be served without reading the database or forcing an early write.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from distinv.inventory.protocol.history import Record, decode_effects
 from distinv.inventory.protocol.queries import row_checksum
 from distinv.inventory.state.cells import contribution
 
-Place: TypeAlias = tuple[int, int]
-"""(seq, number): 0 for what the command itself did, from 1 on for what expired behind it."""
+HistoryPosition: TypeAlias = tuple[int, int]
+"""History position as (seq, number). Number 0 is the command; later numbers are expiries."""
 Line: TypeAlias = tuple[int, int, int, str, bytes]
 """The fields of a `queries.HistoryRow`."""
 
@@ -29,17 +29,17 @@ _encode = msgspec.msgpack.Encoder().encode
 _COMMAND = itemgetter(0, 2, 3, 4)
 _EXPIRY = itemgetter(0, 1, 2, 4)
 _SELECT = "SELECT seq, time_us, actor, body FROM ledger"
-"""What the tables keep of a line."""
 
 
-def _place_of(line: Line) -> Place:
+def _position_of(line: Line) -> HistoryPosition:
     return line[:2]
 
 
 def former_unit_key(sku: str, unit: str, scale: int) -> bytes:
-    """The key under which `ledger_references` lists the commands that ended this unit of a sku.
+    """Return the `ledger_references` key that indexes the commands that retired a SKU's unit.
 
-    As bytes it equals no reference. Neither a sku nor a unit contains NUL.
+    The key is bytes, so it cannot equal a reference. NUL is a safe separator because SKUs and units
+    never contain it.
     """
     return f"{sku}\0{unit}\0{scale}".encode()
 
@@ -60,35 +60,35 @@ class LedgerTable:
     def __init__(self, database: sqlite3.Connection, seq: int) -> None:
         self._database = database
         self.digest_change = 0
-        """What the store's digest has not yet counted."""
+        """Pending change to the state digest."""
         self.new: list[Line] = []
         self._new_expiries = False
-        """Some of them are of what expired."""
+        """Whether `new` contains any expiry rows."""
         self._written: list[Line] = []
-        """What the last write wrote."""
+        """The rows of the most recent write."""
         self._references: list[tuple[str | bytes, int]] = []
         self._reversed: dict[int, int] = {}
         self._former_units: dict[str, list[tuple[bytes, int]]] = {}
-        """By sku: the keys and seqs that are not written yet."""
+        """Unwritten (key, seq) pairs, by SKU."""
         (expired,) = database.execute(
             "SELECT coalesce(max(number), 0) FROM expiries WHERE seq = ?", (seq,)
         ).fetchone()
-        self._expired: Place = (seq, expired)
-        """The last expiry."""
+        self._expired: HistoryPosition = (seq, expired)
+        """Position of the last expiry row."""
 
-    def end(self, seq: int) -> Place:
-        """The place behind which nothing has happened when the last command was `seq`."""
+    def end(self, seq: int) -> HistoryPosition:
+        """Return the position at which the history ends, given the seq of the last command."""
         return max(self._expired, (seq, 0))
 
     def add(self, seq: int, time_us: int, actor: str, effects: list[tuple[Any, ...]]) -> None:
-        """The effects of an accepted command."""
+        """Append the effects of an accepted command."""
         self.new.append((seq, 0, time_us, actor, _encode(effects)))
         for effect in effects:
             if reference := effect[1].reference:
                 self._references.append((reference, seq))
 
     def add_expiry(self, seq: int, time_us: int, body: bytes) -> None:
-        """What has expired since the last command, which was `seq`."""
+        """Append a row of expiries that follow the last command, whose seq is `seq`."""
         _, number = self.end(seq)
         self._expired = (seq, number + 1)
         self.new.append((seq, number + 1, time_us, "", body))
@@ -97,7 +97,7 @@ class LedgerTable:
     # --- reversals ----------------------------------------------------------------------------
 
     def reverser_of(self, seq: int) -> int | None:
-        """The seq of the command that reversed this one."""
+        """Return the seq of the command that reversed `seq`, or None."""
         known = self._reversed.get(seq)
         if known is not None:
             return known
@@ -113,10 +113,10 @@ class LedgerTable:
         """Undo `mark_reversed`."""
         del self._reversed[seq]
 
-    # --- changes of unit ----------------------------------------------------------------------
+    # --- unit changes -------------------------------------------------------------------------
 
     def add_former_unit(self, sku: str, unit: str, scale: int, seq: int) -> None:
-        """The command at `seq` has changed this unit and scale of the item, or has deleted it."""
+        """Record that the command at `seq` changed the item's unit or scale, or deleted it."""
         self._former_units.setdefault(sku, []).append((former_unit_key(sku, unit, scale), seq))
 
     def drop_former_unit(self, sku: str) -> None:
@@ -124,7 +124,7 @@ class LedgerTable:
         self._former_units[sku].pop()
 
     def had_other_unit(self, sku: str, unit: str, scale: int, since: int) -> bool:
-        """Whether a command from seq `since` on has found the sku with another unit or scale."""
+        """Return whether a command at or after `since` retired a different unit or scale."""
         own = former_unit_key(sku, unit, scale)
         if any(key != own and seq >= since for key, seq in self._former_units.get(sku, ())):
             return True
@@ -138,54 +138,55 @@ class LedgerTable:
     # --- reading ------------------------------------------------------------------------------
 
     def record(self, seq: int) -> Record | None:
-        """What the command at `seq` did; None if there is none, or it was refused."""
-        at = bisect_right(self.new, (seq, 0), key=_place_of) - 1
-        if at >= 0 and _place_of(self.new[at]) == (seq, 0):
+        """Return the record of the command at `seq`, or None if it is missing or was rejected."""
+        at = bisect_right(self.new, (seq, 0), key=_position_of) - 1
+        if at >= 0 and _position_of(self.new[at]) == (seq, 0):
             _, _, time_us, actor, body = self.new[at]
             return Record(seq, time_us, actor, decode_effects(seq, body))
         return read_record(self._database, seq)
 
-    def checksum(self, place: Place) -> int:
-        """Return the checksum of the last row at or before a place; 0 if there is none."""
+    def checksum(self, position: HistoryPosition) -> int:
+        """Return the checksum of the last row at or before a position, or 0 if there is none."""
         for lines in (self.new, self._written):
-            if at := bisect_right(lines, place, key=_place_of):
+            if at := bisect_right(lines, position, key=_position_of):
                 return row_checksum(lines[at - 1][2], lines[at - 1][4])
         commands = self._database.execute(
             "SELECT seq, 0, time_us, body FROM ledger WHERE seq <= ? ORDER BY seq DESC LIMIT 1",
-            place[:1],
+            position[:1],
         )
         expiries = self._database.execute(
             "SELECT seq, number, time_us, body FROM expiries WHERE (seq, number) <= (?, ?)"
             " ORDER BY seq DESC, number DESC LIMIT 1",
-            place,
+            position,
         )
         last = max([*commands, *expiries], default=None)
         return 0 if last is None else row_checksum(*last[2:])
 
-    def behind(self, place: Place) -> Iterator[Line]:
-        """Everything behind a place, in order. To be read at once: it does not follow changes."""
+    def rows_after(self, position: HistoryPosition) -> Iterator[Line]:
+        """Iterate over all rows after a position. Finish before the table changes again."""
         for lines in (self.new, self._written):
-            if lines and place >= _place_of(lines[0]):
-                first = bisect_right(lines, place, key=_place_of)
+            if lines and position >= _position_of(lines[0]):
+                first = bisect_right(lines, position, key=_position_of)
                 newer = self.new if lines is self._written else ()
                 return chain(lines[first:], newer)
-        return chain(self._from_database(place), self.new)
+        return chain(self._from_database(position), self.new)
 
-    def _from_database(self, place: Place) -> Iterator[Line]:
+    def _from_database(self, position: HistoryPosition) -> Iterator[Line]:
         commands = self._database.execute(
-            "SELECT seq, 0, time_us, actor, body FROM ledger WHERE seq > ? ORDER BY seq", place[:1]
+            "SELECT seq, 0, time_us, actor, body FROM ledger WHERE seq > ? ORDER BY seq",
+            position[:1],
         )
         expiries = self._database.execute(
             "SELECT seq, number, time_us, '', body FROM expiries WHERE (seq, number) > (?, ?)"
             " ORDER BY seq, number",
-            place,
+            position,
         )
-        return merge(commands, expiries, key=_place_of)
+        return merge(commands, expiries, key=_position_of)
 
     # --- writing ------------------------------------------------------------------------------
 
     def write(self) -> None:
-        """Put what is new into the open transaction."""
+        """Write the new rows in the open transaction."""
         if not self.new:
             return
         execute = self._database.executemany
@@ -223,7 +224,7 @@ def read_record(database: sqlite3.Connection, seq: int) -> Record | None:
 def read_records(
     database: sqlite3.Connection, first: int, last: int, *, newest_first: bool = False
 ) -> Iterator[Record]:
-    """The rows of `first..last`, one after the other."""
+    """Iterate over the records with seqs from `first` to `last`, inclusive."""
     order = "DESC" if newest_first else "ASC"
     rows = database.execute(
         f"{_SELECT} WHERE seq BETWEEN ? AND ? ORDER BY seq {order}", (first, last)

@@ -1,7 +1,7 @@
-"""What is known by a number: reservations and stocktakes.
+"""Tables of records with sequential ids: reservations and stocktakes.
 
-Those that are live are kept in memory, since they change; one that is over stays in its table as it
-ended, like the ledger. Numbers are given in order and never again.
+Open records are kept in memory because they can still change. A closed record stays in its table
+permanently, like a ledger row. Ids are assigned in order and never reused.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ R = TypeVar("R", ReservationRow, CountRow)
 _encode = msgspec.msgpack.Encoder().encode
 
 
-class Numbered(Generic[R]):
-    """One such table. Rows are values: a change puts another one in their place."""
+class NumberedTable(Generic[R]):
+    """A table of reservations or stocktakes. Rows are immutable, and updates replace them."""
 
     __slots__ = (
+        "_closed_state",
         "_database",
         "_decode",
         "_name",
-        "_over",
         "_written",
         "changed",
         "digest_change",
@@ -36,20 +36,24 @@ class Numbered(Generic[R]):
         "live",
     )
 
-    def __init__(self, database: sqlite3.Connection, name: str, kind: type[R], over: int) -> None:
-        """`name` is the table's; a row whose state is `over` or above does not change any more."""
+    def __init__(
+        self, database: sqlite3.Connection, name: str, kind: type[R], closed_state: int
+    ) -> None:
+        """Load the table `name`. Rows with a state of `closed_state` or higher are closed."""
         self._database = database
         self._name = name
-        self._over = over
+        self._closed_state = closed_state
         self._decode: Callable[[bytes], R] = msgspec.msgpack.Decoder(kind).decode
         self.digest_change = 0
-        """What the store's digest has not yet counted."""
-        self.live: dict[int, R] = {row.id: row for row in self.read(f"WHERE state < {over}")}
-        """By their numbers, in no order: what follows from one must be sorted."""
+        """Pending change to the state digest."""
+        self.live: dict[int, R] = {
+            row.id: row for row in self.read(f"WHERE state < {closed_state}")
+        }
+        """Open rows by id. The order is arbitrary, so sort wherever the order affects a result."""
         self.changed: dict[int, R] = {}
-        """What the table does not hold yet."""
+        """Rows that have not been written yet."""
         (self.last,) = database.execute(f"SELECT coalesce(max(id), 0) FROM {name}").fetchone()
-        """The number that was given last."""
+        """The last id that was assigned."""
         self._written: int = self.last
 
     def get(self, number: int) -> R | None:
@@ -59,8 +63,8 @@ class Numbered(Generic[R]):
         return next(self.read("WHERE id = ?", number), None)
 
     def put(self, row: R) -> None:
-        """Add or change one."""
-        if row.state < self._over:
+        """Insert or replace a row."""
+        if row.state < self._closed_state:
             self.live[row.id] = row
         else:
             self.live.pop(row.id, None)
@@ -68,7 +72,7 @@ class Numbered(Generic[R]):
         self.changed[row.id] = row
 
     def restore(self, number: int, row: R | None, last: int) -> None:
-        """Undo a `put`: `row` and `last` are what they were before it."""
+        """Undo a `put`, given the previous values of the row and of `last`."""
         if row is not None:
             self.put(row)
         else:
@@ -76,7 +80,7 @@ class Numbered(Generic[R]):
         self.last = last
 
     def write(self) -> None:
-        """Put what changed into the open transaction."""
+        """Write the changed rows in the open transaction."""
         if not self.changed:
             return
         name = self._name
@@ -93,12 +97,12 @@ class Numbered(Generic[R]):
         self._written = self.last
 
     def read(self, where: str, *values: object) -> Iterator[R]:
-        """Rows of the table. Raises StorageError for one that is damaged."""
+        """Yield the rows that match an SQL clause. Raises StorageError for a damaged row."""
         rows = self._database.execute(f"SELECT id, body FROM {self._name} {where}", values)
         for number, body in rows:
             try:
                 yield self._decode(body)
             except (msgspec.MsgspecError, ValueError) as error:
                 raise StorageError(
-                    f"The store is damaged: {self._name} {number} cannot be read: {error}."
+                    f"the store is damaged: row {number} of {self._name} cannot be read: {error}"
                 ) from error

@@ -1,12 +1,13 @@
-"""Numbers that a restored cluster never issues.
+"""Ranges of seqs and ids that a restored cluster skips.
 
-The history that a restore replaces went on after the backup, and applications remember its seqs,
-reservation ids and stocktake ids. If these were issued again, an old cart could commit somebody
-else's reservation. So a restored cluster skips them, and can recognize them as lost.
+The original cluster kept running after the backup, and applications still remember the seqs,
+reservation ids and stocktake ids that it issued. If they were issued again, an old shopping cart
+could commit another customer's reservation. A restored cluster therefore skips these numbers, and
+recognizes them as lost.
 
-Nobody knows how far the lost history went, nor whether other restores were tried before. The clock
-bounds all of them: numbering resumes where a cluster would be that had issued numbers at a high
-rate since `_EPOCH_US`.
+The length of the lost history is unknown, and there may have been earlier restore attempts. The
+clock gives an upper bound for all of them: numbering resumes at the value that a cluster would have
+reached by issuing numbers at a high rate since `_EPOCH_US`.
 """
 
 from __future__ import annotations
@@ -16,19 +17,22 @@ from collections.abc import Sequence
 import msgspec
 
 SKIPS_SINCE = 3
-"""The protocol since which servers honour skips."""
+"""The protocol version that introduced skips."""
 _EPOCH_US = 1_767_225_600_000_000
-"""2026-01-01, in UTC."""
+"""Midnight UTC on 2026-01-01."""
 _PER_SECOND = 10_000, 250, 10
-"""Seqs, reservations and stocktakes. Partitions have room for reservation ids until 2152."""
+"""Assumed rates of seqs, reservation ids and stocktake ids.
+
+At this rate, the reservation ids of a partitioned inventory last until the year 2152.
+"""
 _FALLBACK = 1_000_000
-"""So many are skipped if the store is already beyond the clock, which must then be wrong."""
+"""Amount to skip if the store is already past the clock-based bound, which implies a bad clock."""
 _MARGIN = 1_000
-"""The last skipped seqs do not count as lost: callers count back from a seq that they know."""
+"""Number of final skipped seqs not treated as lost, since callers count back from a known seq."""
 
 
 class Skip(msgspec.Struct, frozen=True, array_like=True):
-    """One restore. New seqs and ids are greater than the last three fields."""
+    """The range skipped by one restore. New seqs and ids exceed the last three fields."""
 
     after_seq: int
     """The last seq of the backup."""
@@ -40,7 +44,7 @@ class Skip(msgspec.Struct, frozen=True, array_like=True):
 def with_skip(
     skips: Sequence[Skip], seq: int, reservation: int, count: int, now_us: int
 ) -> tuple[Skip, ...]:
-    """The skips after one more restore, of a store whose last numbers are given."""
+    """Return `skips` extended for a new restore, given the store's last seq and ids."""
     lasts = max([seq, *[each.seq for each in skips]]), reservation, count
     by_clock = [rate * (now_us - _EPOCH_US) // 1_000_000 for rate in _PER_SECOND]
     ends = [end if end > last else last + _FALLBACK for last, end in zip(lasts, by_clock)]
@@ -49,12 +53,12 @@ def with_skip(
 
 
 def is_lost(skips: Sequence[Skip], seq: int) -> bool:
-    """Whether only a replaced history can have issued this seq."""
+    """Return whether this seq can only have been issued by a replaced history."""
     return any(each.after_seq < seq <= each.seq - _MARGIN for each in skips)
 
 
 def count_back(skips: Sequence[Skip], seq: int, commands: int) -> int:
-    """The seq that lies so many commands before `seq`; at least 0."""
+    """Return the seq that is `commands` commands before `seq`, but at least 0."""
     earlier = seq - commands
     for each in reversed(skips):
         if earlier <= each.seq < seq:

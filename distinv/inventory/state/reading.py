@@ -1,4 +1,4 @@
-"""Questions answered from a store at one seq."""
+"""Query execution against the state at one seq."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ Listed = TypeVar("Listed", ItemRow, LevelRow)
 
 
 class Reader:
-    """Answers from what was applied so far: `seq` and `time_us` are the state's."""
+    """Runs queries against the applied state, which `seq` and `time_us` identify."""
 
     def __init__(
         self, tables: Tables, keys: KeyTable, sessions: SessionTable, limits: Limits
@@ -89,18 +89,18 @@ class Reader:
         self.cluster = 0
         self.skips: tuple[Skip, ...] = ()
 
-    def answer(self, query: Query) -> Answer:
-        """Every checked question has an answer; what does not exist is a `Failure`."""
+    def run(self, query: Query) -> Answer:
+        """Run a validated query. Errors such as a missing item are returned as a `Failure`."""
         try:
-            return _ANSWERS[type(query)](self, query)
+            return _HANDLERS[type(query)](self, query)
         except (NotFound, InvalidRequest) as error:
             return Failure(self.seq, error.code, str(error))
 
     def resolve(self, query: AskResolve) -> Resolved:
-        """What became of a key, see `Fate`."""
-        place = parse_session_key(query.key)
-        if place is not None:
-            return self._fate_of_number(*place)
+        """Return the status of the command that a key identifies; see `Fate`."""
+        parsed = parse_session_key(query.key)
+        if parsed is not None:
+            return self._resolve_number(*parsed)
         row = self._keys.get(query.key, self.time_us)
         if row is None:
             return Resolved(self.seq, Fate.ABSENT, 0, b"")
@@ -110,7 +110,7 @@ class Reader:
         outcome = encode_within(accepted_again(record), self._limits.session_results_bytes)
         return Resolved(self.seq, Fate.DECIDED, 0, outcome)
 
-    def _fate_of_number(self, session: int, number: int) -> Resolved:
+    def _resolve_number(self, session: int, number: int) -> Resolved:
         state = self._sessions.get(session)
         if state is None or number < 1:
             return Resolved(self.seq, Fate.UNKNOWN, 0, b"")
@@ -124,9 +124,10 @@ class Reader:
         return Resolved(self.seq, Fate.DECIDED, 0, result)
 
     def outcome(self, session: int, number: int) -> bytes | None:
-        """What a session's command came to, encoded; None when that is not known any more.
+        """Return the encoded outcome of a session's command, or None if it is no longer stored.
 
-        Of an accepted one only the place is recorded: the ledger tells the rest again.
+        For an accepted command, the session stores only a summary, and the rest is rebuilt from the
+        ledger.
         """
         result = self._sessions.result(session, number)
         outcome = None if result is None else decode_recorded(result)
@@ -140,17 +141,19 @@ class Reader:
 
     def levels(self, query: AskLevels) -> Levels:
         level = self._tables.level
-        return Levels(self.seq, tuple(level(sku, place).row() for sku, place in query.keys))
+        return Levels(self.seq, tuple(level(sku, location).row() for sku, location in query.keys))
 
     def available(self, query: AskAvailable) -> Number:
         tables = self._tables
         tables.item(query.sku)
         if query.locations is None:
-            places = tables.places()
+            locations = tables.locations()
         else:
-            places = [tables.place(name) for name in dict.fromkeys(query.locations)]
+            locations = [tables.location(name) for name in dict.fromkeys(query.locations)]
         total = sum(
-            tables.level(query.sku, place.name).available for place in places if place.sellable
+            tables.level(query.sku, location.name).available
+            for location in locations
+            if location.sellable
         )
         return Number(self.seq, min(total, COUNT_MAX))
 
@@ -161,7 +164,7 @@ class Reader:
         return Items(self.seq, (cell.row(),))
 
     def locations(self, query: AskLocations) -> Locations:
-        return Locations(self.seq, tuple(cell.row() for cell in self._tables.places()))
+        return Locations(self.seq, tuple(cell.row() for cell in self._tables.locations()))
 
     def items(self, query: AskItems) -> Items:
         self._tables.write()
@@ -171,13 +174,13 @@ class Reader:
             f" WHERE {' AND '.join(where)} ORDER BY sku LIMIT ?",
             (*values, query.limit + 1),
         )
-        listed, more = _within(
+        listed, more = _take_page(
             (item_row(row) for row in rows), query.limit, self._limits.page_bytes, _item_bytes
         )
         return Items(self.seq, listed, listed[-1].sku if more else None)
 
     def level_list(self, query: AskLevelList) -> Levels:
-        """At most `Limits.page_scan_rows` levels are looked at: a page may be short."""
+        """List levels. The page may be short, as at most `Limits.page_scan_rows` are scanned."""
         self._tables.write()
         where, values = _sku_range(query.prefix)
         if query.after is not None:
@@ -185,13 +188,15 @@ class Reader:
         keep = ["i.sku IS NOT NULL", "p.name IS NOT NULL"]
         wanted: list[object] = []
         if query.location is not None:
-            self._tables.place(query.location)
+            self._tables.location(query.location)
             keep, wanted = [*keep, "l.location = ?"], [query.location]
         if query.below is not None:
             keep = [*keep, "l.on_hand - l.reserved - l.committed < ?"]
             wanted = [*wanted, query.below]
         scanned = self._limits.page_scan_rows
-        if not wanted:  # nearly all that is scanned is listed: a page need not sort more
+        # Without a filter almost every row is listed, so there is no need to scan and sort more
+        # than a page.
+        if not wanted:
             scanned = min(scanned, query.limit + 1)
         scan = f"FROM levels WHERE {' AND '.join(where)} ORDER BY sku, location"
         rows = self._tables.database.execute(
@@ -201,7 +206,7 @@ class Reader:
             f" WHERE {' AND '.join(keep)} ORDER BY l.sku, l.location LIMIT ?",
             (*values, scanned, *wanted, query.limit + 1),
         )
-        listed, more = _within(
+        listed, more = _take_page(
             (LevelRow(*row) for row in rows), query.limit, self._limits.page_bytes, _level_bytes
         )
         if more:
@@ -219,7 +224,7 @@ class Reader:
         return ledger_page(self._tables.database, query, self.seq, self._limits)
 
     def reservations(self, query: AskReservations) -> Reservations:
-        """At most `Limits.page_scan_rows` are looked at: a page may be short."""
+        """List reservations. A page scans at most `Limits.page_scan_rows` and may be short."""
         rows = self._tables.reservations.rows
         if query.id is not None:
             row = rows.get(query.id)
@@ -227,7 +232,7 @@ class Reader:
                 raise UnknownReservation(f"There is no reservation {query.id}.")
             return Reservations(self.seq, (row,))
         self._tables.write()
-        numbers = None if query.reference is None else self._made_for(query.reference)
+        numbers = None if query.reference is None else self._ids_for_reference(query.reference)
         if numbers is None:
             found = self._scan_reservations(query)
         else:
@@ -251,14 +256,15 @@ class Reader:
         order, beyond = ("DESC", "<") if query.newest_first else ("ASC", ">")
         where = f"WHERE id {beyond} ?"
         if query.state in (State.HELD, State.COMMITTED):
-            where += f" AND state < {State.FULFILLED:d}"  # there is an index of these
+            where += f" AND state < {State.FULFILLED:d}"  # This matches a partial index.
         after = query.after if query.after is not None else query.newest_first * NUMBER_MAX
         return self._tables.reservations.rows.read(f"{where} ORDER BY id {order}", after)
 
-    def _made_for(self, reference: str) -> set[int] | None:
-        """Reservations that a document may have: by way of the ledger, which knows it.
+    def _ids_for_reference(self, reference: str) -> set[int] | None:
+        """Find the ids of candidate reservations for a reference, using the ledger's index.
 
-        None: so many commands name it that it is no slower to look at all reservations.
+        Return None if so many commands use the reference that scanning all reservations is just as
+        fast.
         """
         seqs = self._tables.database.execute(
             "SELECT seq FROM ledger_references WHERE reference = ? LIMIT ?",
@@ -280,7 +286,7 @@ class Reader:
             if after is None or (number < after if query.newest_first else number > after):
                 row = self._tables.reservations.rows.get(number)
                 if row is None:
-                    raise StorageError(f"The store is damaged: reservation {number} is missing.")
+                    raise StorageError(f"the store is damaged: reservation {number} is missing")
                 yield row
 
     def counts(self, query: AskCounts) -> Counts:
@@ -315,21 +321,22 @@ class Reader:
         )
 
     def history(self, query: AskHistory) -> History:
-        """Nothing is written for it: whoever watches is no burden.
+        """Return a page of history without forcing a write, so that watchers add no write load.
 
-        Every row fits into a message: see `Limits.effects_bytes`.
+        `Limits.effects_bytes` guarantees that every row fits into a message.
         """
         ledger = self._tables.ledger
         end = ledger.end(self.seq)
         oldest = count_back(self.skips, self.seq, self._limits.watch_commands)
         after = query.after if query.after is not None else end
         if is_lost(self.skips, after[0]):
-            # Clients of protocol 2 do not see `lost`, but give up when they are behind `oldest`.
+            # Protocol 2 clients cannot see `lost`, but they stop when their position is before
+            # `oldest`.
             return History(self.seq, self.cluster, max(self.seq, after[0] + 1), end, (), lost=True)
         rows: list[HistoryRow] = []
         room_bytes = self._limits.page_bytes
         if after < end:
-            for line in ledger.behind(after):
+            for line in ledger.rows_after(after):
                 size = 50 + len(line[4])
                 if len(rows) == query.limit or (size > room_bytes and rows):
                     end = rows[-1].seq, rows[-1].number
@@ -348,7 +355,7 @@ class Reader:
             self.seq,
             tuple(sku for sku, item in items if item is None),
             tuple(sku for sku, item in items if item is not None and item.discontinued),
-            tuple(name for name in query.locations if tables.find_place(name) is None),
+            tuple(name for name in query.locations if tables.find_location(name) is None),
         )
 
     def digest(self, query: AskDigest) -> DigestValue:
@@ -356,7 +363,7 @@ class Reader:
         return DigestValue(self.seq, stock_digest(self._tables.database))
 
 
-_ANSWERS: dict[type, Callable[[Reader, Any], Answer]] = {
+_HANDLERS: dict[type, Callable[[Reader, Any], Answer]] = {
     AskLevels: Reader.levels,
     AskItem: Reader.item,
     AskItems: Reader.items,
@@ -372,15 +379,18 @@ _ANSWERS: dict[type, Callable[[Reader, Any], Answer]] = {
     AskHistory: Reader.history,
     AskUnknown: Reader.unknown,
 }
-require_all(QUERIES, _ANSWERS, "add a method to Reader and to _ANSWERS in state/reading.py")
+require_all(QUERIES, _HANDLERS, "add a method to Reader and to _ANSWERS in state/reading.py")
 
 NUMBER_MAX = 2**63 - 1
 
 
-def _within(
+def _take_page(
     rows: Iterable[Listed], limit: int, room_bytes: int, size: Callable[[Any], int]
 ) -> tuple[tuple[Listed, ...], bool]:
-    """At least one row, at most `limit` and about `room_bytes`; and whether there are more."""
+    """Take up to `limit` rows and about `room_bytes`, but at least one row.
+
+    Return the rows and whether more remain.
+    """
     listed: list[Listed] = []
     for row in rows:
         if len(listed) == limit or (listed and room_bytes <= 0):
@@ -407,18 +417,18 @@ def _level_bytes(row: LevelRow) -> int:
 
 
 def _sku_range(prefix: str, after: str | None = None) -> tuple[list[str], list[object]]:
-    """SQL conditions, at least one, for the skus that begin with `prefix` and follow `after`."""
+    """Return SQL conditions and values for SKUs that start with `prefix` and follow `after`."""
     bounds = {"sku >= ?": prefix, "sku < ?": prefix_end(prefix), "sku > ?": after}
     where = [condition for condition, value in bounds.items() if value is not None]
     return where, [bounds[condition] for condition in where]
 
 
 def prefix_end(prefix: str) -> str | None:
-    """The first text after all that begin with `prefix`, by code points; None: there is none."""
+    """Return the smallest string greater than all that start with `prefix`, or None."""
     while prefix:
         code = ord(prefix[-1]) + 1
         if code == 0xD800:
-            code = 0xE000  # surrogates are not text
+            code = 0xE000  # Skip the surrogates, which are not valid text.
         if code <= 0x10FFFF:
             return prefix[:-1] + chr(code)
         prefix = prefix[:-1]

@@ -1,4 +1,4 @@
-"""Reservations: which there are, and which is due next."""
+"""The reservation table and its queue of deadlines."""
 
 from __future__ import annotations
 
@@ -8,25 +8,27 @@ from heapq import heapify, heappop, heappush
 import msgspec
 
 from distinv.inventory.protocol.outcomes import ReservationRow, State
-from distinv.inventory.state.numbered import Numbered
+from distinv.inventory.state.numbered import NumberedTable
 
 _SLACK = 1_000
-"""Deadlines that do not hold any more may be half of all, and so many above that."""
+"""The deadline heap is rebuilt when it exceeds twice the open reservations plus this slack."""
 
 
 class ReservationTable:
     __slots__ = ("deadlines", "lines", "rows")
 
     def __init__(self, database: sqlite3.Connection) -> None:
-        self.rows = Numbered(database, "reservations", ReservationRow, over=State.FULFILLED)
+        self.rows = NumberedTable(
+            database, "reservations", ReservationRow, closed_state=State.FULFILLED
+        )
         self.deadlines: list[tuple[int, int]] = []
-        """A heap of (deadline, number): for every held one its own, and some that are past."""
+        """Heap of (deadline, id) for every held reservation. It may also contain stale entries."""
         self._collect()
         self.lines = sum(len(row.lines) for row in self.rows.live.values())
-        """Of all that are held or committed."""
+        """Total number of lines in held and committed reservations."""
 
     def put(self, row: ReservationRow) -> None:
-        """Add or change one."""
+        """Insert or replace a reservation."""
         if row.id not in self.rows.live:
             self.lines += len(row.lines)
         self.rows.put(row)
@@ -38,7 +40,7 @@ class ReservationTable:
                 self._collect()
 
     def restore(self, number: int, row: ReservationRow | None, last: int) -> None:
-        """Undo a `put`: `row` and `last` are what they were before it."""
+        """Undo a `put`, given the previous values of the row and of `last`."""
         if row is not None:
             self.put(row)
         else:
@@ -46,7 +48,7 @@ class ReservationTable:
         self.rows.restore(number, row, last)
 
     def first(self) -> ReservationRow | None:
-        """The held one that is due next: by (deadline, number)."""
+        """Return the held reservation that expires next, ordered by (deadline, id)."""
         deadlines, live = self.deadlines, self.rows.live
         while deadlines:
             deadline_us, number = deadlines[0]
@@ -57,7 +59,7 @@ class ReservationTable:
         return None
 
     def start_clock(self, now_us: int) -> None:
-        """The log bears its first time: what was held until now was held just now, not in 1970."""
+        """Move open reservations to the log's first timestamp, so they do not date from 1970."""
         for row in sorted(self.rows.live.values(), key=lambda row: row.id):
             deadline_us = row.deadline_us and row.deadline_us + now_us
             replace = msgspec.structs.replace

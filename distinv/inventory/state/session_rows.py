@@ -1,4 +1,4 @@
-"""The rows of the sessions in a store's file, and what they add to the state digest."""
+"""Storage of session rows, and their contribution to the state digest."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ class SessionRows:
     def __init__(self, database: sqlite3.Connection) -> None:
         self._database = database
         self._contributions: dict[int, int] = {}
-        """Of each row as it was last read or written."""
+        """Digest contribution of each row, as last read or written."""
 
     def read(self) -> Iterator[Session]:
-        """All of them, once. Raises msgspec.DecodeError."""
+        """Yield all stored sessions; call this only once. Raises msgspec.DecodeError."""
         for session, body in self._database.execute("SELECT id, body FROM sessions"):
             self._contributions[session] = contribution("session", session, body)
             yield decode_session(session, body)
 
     def write(self, changed: Iterable[tuple[int, Session | None]]) -> int:
-        """Put these into the open transaction, None for one that is gone: the digest's change."""
+        """Write the changed sessions, and return the change to the digest. None deletes a row."""
         contributions, change = self._contributions, 0
         put, gone = [], []
         for session, state in changed:

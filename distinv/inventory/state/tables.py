@@ -1,7 +1,8 @@
-"""The tables of an inventory: cells in memory, rows in SQLite, and the way between them.
+"""The inventory tables: a write-back cache of cells over rows in SQLite.
 
-Apply changes cells; `write` puts what changed into the open transaction, many rows at a time,
-and `commit` ends it. A reader that needs SQL calls `write` first and so sees everything.
+Operations modify cells. `write` writes the changes in bulk to the open transaction, which the state
+machine commits when it flushes. A reader that uses SQL calls `write` first, so that it sees all
+changes.
 """
 
 from __future__ import annotations
@@ -26,12 +27,12 @@ from distinv.inventory.state.cells import (
     UNCOUNTED,
     ItemCell,
     LevelCell,
-    PlaceCell,
+    LocationCell,
     contribution,
     contribution_of,
 )
 from distinv.inventory.state.ledger_table import LedgerTable
-from distinv.inventory.state.numbered import Numbered
+from distinv.inventory.state.numbered import NumberedTable
 from distinv.inventory.state.reservations import ReservationTable
 from distinv.inventory.state.thresholds import Thresholds
 from distinv.model import MAIN, AttributeValue
@@ -50,7 +51,7 @@ _SELECT_BOTH = """
         on_hand, reserved, committed, l.version, chain
     FROM items i LEFT JOIN levels l ON l.sku = i.sku AND l.location = ? WHERE i.sku = ?"""
 CROSSED_AT_ONCE = 1_000
-"""So many signals fit into one row of the ledger."""
+"""Number of threshold signals that fit into one ledger row."""
 _SELECT_CROSSED = f"""
     SELECT t.sku FROM thresholds t LEFT JOIN levels l ON l.sku = t.sku
     LEFT JOIN locations p ON p.name = l.location
@@ -60,36 +61,39 @@ _SELECT_CROSSED = f"""
          + {OUT} * (total((on_hand - reserved - committed) * sellable) <= 0) <> signals
     ORDER BY t.sku LIMIT {CROSSED_AT_ONCE}
 """
-"""Where what was told last is not so any more."""
+"""Selects the items whose last reported signals no longer match their stock."""
 _FREED_AT_ONCE = 10_000
-"""Levels and items: no flush brings many more, and half a cache is given back in ten."""
-_place_of = attrgetter("item.sku", "place.name")
+"""Cells freed per flush. This keeps up with new cells, and frees half a cache in ten flushes."""
+_level_key = attrgetter("item.sku", "location.name")
 
 Shift: TypeAlias = tuple[LevelCell, int, int, int]
-"""A level, and what is added to its on_hand, reserved and committed."""
+"""A level and the amounts to add to its `on_hand`, `reserved` and `committed`."""
 LedgerRow: TypeAlias = tuple[str, str, int, int, int, int, int]
-"""The fields of a `history.Line`."""
+"""The fields of a `history.LineEffect`."""
 _Levels: TypeAlias = dict[str, dict[str, LevelCell]]
-"""By location, then by sku. Dicts of strings and untracked cells cost the garbage collector
-nothing; with tuples as keys each collection would take forty milliseconds."""
+"""Levels by location, then by SKU.
+
+The garbage collector ignores dicts of strings and untracked cells. With tuple keys, each collection
+would take 40 ms.
+"""
 _NONE: dict[str, LevelCell] = {}
 
 
 class Tables:
-    """Everything of an inventory but its sessions and keys."""
+    """All inventory state except sessions and idempotency keys."""
 
     __slots__ = (
         "_dirty_items",
         "_dirty_levels",
-        "_dirty_places",
-        "_forgotten",
-        "_held",
+        "_dirty_locations",
+        "_evicted",
         "_items",
+        "_level_count",
         "_levels",
         "_limits",
+        "_locations",
         "_old_items",
         "_old_levels",
-        "_places",
         "_reads_since",
         "counts",
         "database",
@@ -106,29 +110,28 @@ class Tables:
         self.ledger = LedgerTable(database, seq)
         self.thresholds = Thresholds(database, self.sellable)
         self.reservations = ReservationTable(database)
-        self.counts = Numbered(database, "counts", CountRow, over=CountState.APPLIED)
+        self.counts = NumberedTable(database, "counts", CountRow, closed_state=CountState.APPLIED)
         self.digest_sum = digest_sum
-        """Sum of the contributions of all rows that count, modulo `DIGEST_MODULUS`."""
+        """Sum of the digest contributions of all rows, modulo `DIGEST_MODULUS`."""
         self._limits = limits
         self._items: dict[str, ItemCell | None] = {}
-        """None: deleted, and the row is still there."""
+        """Recently used items. None marks a deleted item whose row is still in the database."""
         self._levels: _Levels = {}
-        """The item of each is in `_items`, the very cell, unless it was deleted."""
-        self._held = 0
-        """How many there are in `_levels`."""
+        """Recently used levels. Each refers to the item cell in `_items`, unless it was deleted."""
+        self._level_count = 0
+        """Number of cells in `_levels`."""
         self._old_items: dict[str, ItemCell | None] = {}
-        """What was used a while ago: as it is in the database, and about to be forgotten."""
+        """The older cache generation. Its cells match the database and are evicted next."""
         self._old_levels: _Levels = {}
-        self._forgotten: list[dict[str, Any]] = []
-        """Nobody looks in there any more."""
-        self._places: dict[str, PlaceCell] = {}
+        self._evicted: list[dict[str, Any]] = []
+        """Evicted cells whose memory has not been freed yet."""
+        self._locations: dict[str, LocationCell] = {}
         self._dirty_items: dict[str, ItemCell] = {}
-        self._dirty_places: dict[str, PlaceCell] = {}
+        self._dirty_locations: dict[str, LocationCell] = {}
         self._dirty_levels: list[LevelCell] = []
         self._reads_since = -1
-        """How many rows the connection had written when the transaction began to read; -1: it was
-        begun to write."""
-        self._load_places()
+        """The connection's `total_changes` when the last read transaction began, initially -1."""
+        self._load_locations()
 
     # --- finding cells ------------------------------------------------------------------------
 
@@ -143,97 +146,101 @@ class Tables:
         return cell
 
     def item(self, sku: str) -> ItemCell:
-        """Raises UnknownItem."""
+        """Return an item's cell, or raise UnknownItem."""
         cell = self.find_item(sku)
         if cell is None:
             raise error_of(Reason.NO_ITEM_YET, sku)
         return cell
 
-    def find_place(self, name: str) -> PlaceCell | None:
-        return self._places.get(name)
+    def find_location(self, name: str) -> LocationCell | None:
+        return self._locations.get(name)
 
-    def place(self, name: str) -> PlaceCell:
-        """Raises UnknownLocation."""
-        cell = self._places.get(name)
+    def location(self, name: str) -> LocationCell:
+        """Return a location's cell, or raise UnknownLocation."""
+        cell = self._locations.get(name)
         if cell is None:
             raise error_of(Reason.NO_LOCATION_YET, name)
         return cell
 
-    def count_places(self) -> int:
-        return len(self._places)
+    def count_locations(self) -> int:
+        return len(self._locations)
 
-    def places(self) -> list[PlaceCell]:
-        """All locations, by name."""
-        return [self._places[name] for name in sorted(self._places)]
+    def locations(self) -> list[LocationCell]:
+        """Return all locations, sorted by name."""
+        return [self._locations[name] for name in sorted(self._locations)]
 
     def level(self, sku: str, location: str) -> LevelCell:
-        """The level, with zeros when nothing ever named it. Raises UnknownItem, UnknownLocation."""
+        """Return a level's cell, which is all zeros if new. Raises UnknownItem, UnknownLocation."""
         cell = self._levels.get(location, _NONE).get(sku)
-        if cell is not None and cell.item.live and cell.place.live:
+        if cell is not None and cell.item.live and cell.location.live:
             return cell
         counts = self._load_both(sku, location) if cell is None else None
         item = self.item(sku)
-        place = self.place(location)
+        location_cell = self.location(location)
         if cell is None:
             old = self._old_levels.get(location, _NONE).pop(sku, None)
-            cell = old or self._load_level(item, place, counts)
-            self._levels.setdefault(place.name, {})[item.sku] = cell  # not the command's own texts
-            self._held += 1
-        cell.item, cell.place = item, place
+            cell = old or self._load_level(item, location_cell, counts)
+            # Use the cells' strings as keys, so that the command's copies can be freed.
+            self._levels.setdefault(location_cell.name, {})[item.sku] = cell
+            self._level_count += 1
+        cell.item, cell.location = item, location_cell
         return cell
 
-    def summed(self, lines: tuple[LineRow, ...], home: str) -> Collection[tuple[LevelCell, int]]:
-        """The levels that lines name, each once, with the sum of their quantities.
+    def summed(
+        self, lines: tuple[LineRow, ...], default_location: str
+    ) -> Collection[tuple[LevelCell, int]]:
+        """Return each level that the lines name, with the sum of its quantities.
 
-        `home`: for lines without a location. Raises UnknownItem, UnknownLocation.
+        Raises UnknownItem or UnknownLocation.
         """
         sums: dict[LevelCell, int] = {}
         levels = self._levels
         for line in lines:
-            place = line.location or home
-            cell = levels[place].get(line.sku) if place in levels else None
-            if cell is None or not (cell.item.live and cell.place.live):
-                cell = self.level(line.sku, place)
+            location = line.location or default_location
+            cell = levels[location].get(line.sku) if location in levels else None
+            if cell is None or not (cell.item.live and cell.location.live):
+                cell = self.level(line.sku, location)
             sums[cell] = sums.get(cell, 0) + line.quantity
         return sums.items()
 
     def has_stock(self, sku: str) -> bool:
-        """Whether there is anything of it anywhere.
+        """Return whether the item has stock at any location.
 
-        Writes nothing: in the middle of a command the cells may yet be taken back.
+        This does not write to the database, because the current command may still be rolled back.
         """
         return any(on_hand for _, on_hand, _ in self._stock(sku))
 
     def sellable(self, sku: str) -> int:
-        """What is available of it over all sellable locations. Writes nothing, as `has_stock`."""
-        return sum(available for place, _, available in self._stock(sku) if place.sellable)
+        """Return the units available at all sellable locations, without writing anything."""
+        return sum(available for location, _, available in self._stock(sku) if location.sellable)
 
-    def _stock(self, sku: str) -> Iterator[tuple[PlaceCell, int, int]]:
-        """Location, on_hand and available of each level that there may be something in.
+    def _stock(self, sku: str) -> Iterator[tuple[LocationCell, int, int]]:
+        """Yield (location, on_hand, available) for each level of the item that may have stock.
 
-        What is in the database counts only where there is no cell; and not at all for a location
-        that is gone: when it was emptied may not have been written yet.
+        Cells take precedence over database rows. Rows of deleted locations are ignored, because the
+        change that emptied them may not have been written yet.
         """
         rows = self.database.execute(
             "SELECT location, on_hand, on_hand - reserved - committed FROM levels WHERE sku = ?",
             (sku,),
         )
         written = {location: counts for location, *counts in rows}
-        for name, place in self._places.items():
+        for name, location_cell in self._locations.items():
             cell = self._levels.get(name, _NONE).get(sku)
             if cell is not None:
-                yield place, cell.on_hand, cell.available
+                yield location_cell, cell.on_hand, cell.available
             elif name in written:
                 on_hand, available = written[name]
-                yield place, on_hand, available
+                yield location_cell, on_hand, available
 
     def find_crossed(self, after: str = "") -> str:
-        """A location is sold from no more, or again: that alone may cross thresholds.
+        """Find items that crossed a threshold because a location's `sellable` flag changed.
 
-        Finds the first `CROSSED_AT_ONCE` behind the sku `after`, and returns the last of them when
-        there may be more, else "". Only between two commands, since it writes.
+        Handles up to `CROSSED_AT_ONCE` items after the SKU `after`. Returns the last SKU if there
+        may be more, and "" otherwise. This method writes to the database, so call it only between
+        commands.
         """
-        self.thresholds.places_changed = False
+        self.thresholds.locations_changed = False
         self.write()
         rows = self.database.execute(_SELECT_CROSSED, (after,)).fetchall()
         for (sku,) in rows:
@@ -261,7 +268,7 @@ class Tables:
         )
 
     def _load_both(self, sku: str, location: str) -> tuple[Any, ...] | None:
-        """An item that is not in memory, and with it the row of its level there, to be returned."""
+        """Load an uncached item and its level in one statement, and return the level's row."""
         if sku in self._items or sku in self._old_items:
             return None
         row = self.read(_SELECT_BOTH, (location, sku))
@@ -271,26 +278,26 @@ class Tables:
         return row[6:]
 
     def _load_level(
-        self, item: ItemCell, place: PlaceCell, row: tuple[Any, ...] | None
+        self, item: ItemCell, location: LocationCell, row: tuple[Any, ...] | None
     ) -> LevelCell:
-        """`row`: what is known of it already; all None when there is none."""
-        cell = LevelCell(item, place)
-        row = row or self.read(_SELECT_LEVEL, (item.sku, place.name))
+        """Load a level. `row` is its prefetched row, with all values None if it has no row."""
+        cell = LevelCell(item, location)
+        row = row or self.read(_SELECT_LEVEL, (item.sku, location.name))
         if row is not None and row[0] is not None:
             cell.on_hand, cell.reserved, cell.committed, cell.version, cell.chain = row
-            cell.contribution = contribution("level", item.sku, place.name, *row)
+            cell.contribution = contribution("level", item.sku, location.name, *row)
         return cell
 
-    def _load_places(self) -> None:
+    def _load_locations(self) -> None:
         rows = self.database.execute("SELECT name, sellable, version, stocked FROM locations")
         for name, sellable, version, stocked in rows:
-            cell = self._places[name] = PlaceCell(name, bool(sellable), version, stocked)
+            cell = self._locations[name] = LocationCell(name, bool(sellable), version, stocked)
             cell.contribution = contribution("location", name, sellable, version, stocked)
-        if MAIN not in self._places:
-            self.add_place(PlaceCell(MAIN, True, 0))
+        if MAIN not in self._locations:
+            self.add_location(LocationCell(MAIN, True, 0))
 
     def read(self, select: str, key: tuple[str, ...]) -> tuple[Any, ...] | None:
-        """One row. The first that an entry needs begins a transaction for all: see `end_reads`."""
+        """Fetch one row. All reads for an entry share one transaction; see `end_reads`."""
         database = self.database
         if not database.in_transaction:
             database.execute("BEGIN")
@@ -299,10 +306,10 @@ class Tables:
         return row
 
     def end_reads(self) -> None:
-        """After each entry and each question, while a transaction is open: one that only read ends.
+        """End the open transaction if it has only read. Call this after each entry and query.
 
-        Each row that is read in one of its own costs half as much again. One that lasts would keep
-        the write-ahead log from beginning anew.
+        A separate transaction for each row would make reads 50% slower, while a long-lived
+        transaction would prevent the write-ahead log from being reset.
         """
         if self.database.total_changes == self._reads_since:
             self.database.execute("COMMIT")
@@ -310,19 +317,21 @@ class Tables:
     # --- changing cells -----------------------------------------------------------------------
 
     def shift_levels(self, shifts: Iterable[Shift], seq: int, *, chained: bool) -> list[LedgerRow]:
-        """Add to levels, and return a line for each. `chained`: the ledger's, so that the history
-        of the level goes on from there."""
+        """Apply shifts to levels, and return one ledger line for each.
+
+        If `chained` is set, each line becomes the new head of its level's history chain.
+        """
         lines: list[LedgerRow] = []
         for cell, on_hand, reserved, committed in shifts:
-            item, place = cell.item, cell.place
-            if item.threshold is not None and place.sellable:
+            item, location = cell.item, cell.location
+            if item.threshold is not None and location.sellable:
                 self.thresholds.shift(item.threshold, on_hand - reserved - committed)
             after = cell.on_hand + on_hand
             if on_hand:
                 cell.on_hand = after
                 if not after or after == on_hand:
-                    place.stocked += 1 if after else -1
-                    self._dirty_places[place.name] = place
+                    location.stocked += 1 if after else -1
+                    self._dirty_locations[location.name] = location
             if reserved or committed:
                 cell.reserved += reserved
                 cell.committed += committed
@@ -334,22 +343,25 @@ class Tables:
                 cell.dirty = True
                 self._dirty_levels.append(cell)
             lines.append(
-                (item.sku, place.name, on_hand, after, cell.reserved, cell.committed, previous)
+                (item.sku, location.name, on_hand, after, cell.reserved, cell.committed, previous)
             )
         return lines
 
-    def restore_level(self, shift: Shift, item: ItemCell, place: PlaceCell, *was: int) -> None:
-        """Undo one of `shift_levels`; `was`: version and chain before it.
+    def restore_level(
+        self, shift: Shift, item: ItemCell, location: LocationCell, *was: int
+    ) -> None:
+        """Undo one shift. `was` holds the level's previous version and chain head.
 
-        Item and location may have been deleted and made anew since.
+        The original item and location cells are passed in, because either may have been deleted and
+        recreated since the shift.
         """
         cell, on_hand, reserved, committed = shift
-        cell.item, cell.place = item, place
+        cell.item, cell.location = item, location
         self.shift_levels([(cell, -on_hand, -reserved, -committed)], 0, chained=False)
         cell.version, cell.chain = was
 
     def change_item(self, cell: ItemCell) -> None:
-        """The item's cell was changed, or is new."""
+        """Mark a new or modified item cell as dirty."""
         other = self._dirty_items.get(cell.sku)
         if other is not None:
             cell.contribution = other.contribution
@@ -365,37 +377,37 @@ class Tables:
         cell.live = True
         self.change_item(cell)
 
-    def add_place(self, cell: PlaceCell) -> None:
-        self._places[cell.name] = cell
-        self.change_place(cell)
+    def add_location(self, cell: LocationCell) -> None:
+        self._locations[cell.name] = cell
+        self.change_location(cell)
 
-    def change_place(self, cell: PlaceCell) -> None:
-        self.thresholds.count_anew()
-        other = self._dirty_places.get(cell.name)
+    def change_location(self, cell: LocationCell) -> None:
+        self.thresholds.invalidate_sums()
+        other = self._dirty_locations.get(cell.name)
         if other is not None:
             cell.contribution = other.contribution
-        self._dirty_places[cell.name] = cell
+        self._dirty_locations[cell.name] = cell
 
-    def remove_place(self, cell: PlaceCell) -> None:
+    def remove_location(self, cell: LocationCell) -> None:
         cell.live = False
-        self.thresholds.count_anew()
-        del self._places[cell.name]
-        self._dirty_places[cell.name] = cell
+        self.thresholds.invalidate_sums()
+        del self._locations[cell.name]
+        self._dirty_locations[cell.name] = cell
 
-    def restore_place(self, cell: PlaceCell) -> None:
-        """Undo `remove_place`."""
+    def restore_location(self, cell: LocationCell) -> None:
+        """Undo `remove_location`."""
         cell.live = True
-        self.add_place(cell)
+        self.add_location(cell)
 
     # --- writing ------------------------------------------------------------------------------
 
     def begin(self) -> None:
-        """Make sure that a transaction is open."""
+        """Begin a transaction unless one is already open."""
         if not self.database.in_transaction:
             self.database.execute("BEGIN IMMEDIATE")
 
     def write(self) -> None:
-        """Put everything that changed into the open transaction, which begins with it."""
+        """Write all changes, beginning a transaction if necessary."""
         if not self.unwritten:
             return
         self.begin()
@@ -404,21 +416,21 @@ class Tables:
         self._write_tables(self.ledger, self.thresholds, self.reservations.rows, self.counts)
         if self._dirty_items:
             self._write_items()
-        if self._dirty_places:
-            self._write_places()
+        if self._dirty_locations:
+            self._write_locations()
 
     def write_ledger(self) -> None:
-        """Put what is new in the ledger into the open transaction, which begins with it."""
+        """Write the new ledger rows, beginning a transaction if necessary."""
         self.begin()
         self._write_tables(self.ledger)
 
     @property
     def unwritten(self) -> int:
-        """How many rows wait to be written."""
+        """Number of rows waiting to be written."""
         return (
             len(self._dirty_levels)
             + len(self._dirty_items)
-            + len(self._dirty_places)
+            + len(self._dirty_locations)
             + len(self.ledger.new)
             + len(self.thresholds.dirty)
             + len(self.reservations.rows.changed)
@@ -426,36 +438,37 @@ class Tables:
         )
 
     def trim(self) -> None:
-        """Forget what was not used for longest. Only while no cell is in hand.
+        """Evict the least recently used cells. The caller must not hold references to any cell.
 
-        Cells go by halves: one half is what was used since the other was, and is the older half
-        when it is full. The memory of one that goes is given back bit by bit: all of it at once
-        takes some fifty milliseconds.
+        The cache has two generations. When the young generation is full, it replaces the old one,
+        which is evicted. Evicted cells are freed gradually, because freeing them all at once takes
+        about 50 ms.
         """
         most = self._limits.levels_cached // 2
-        if self._held > most or len(self._items) > most:
+        if self._level_count > most or len(self._items) > most:
             self.write()
-            self._forgotten = [self._old_items, *self._old_levels.values()]
-            self._old_levels, self._levels, self._held = self._levels, {}, 0
-            self._old_items, self._items = self._items, {}  # none deleted: they were written
-        if self._forgotten:
-            self._give_back()
+            self._evicted = [self._old_items, *self._old_levels.values()]
+            self._old_levels, self._levels, self._level_count = self._levels, {}, 0
+            # The write above has removed the markers of deleted items.
+            self._old_items, self._items = self._items, {}
+        if self._evicted:
+            self._free_evicted()
 
-    def _give_back(self) -> None:
+    def _free_evicted(self) -> None:
         room = _FREED_AT_ONCE
-        while self._forgotten and room:
-            cells = self._forgotten[-1]
+        while self._evicted and room:
+            cells = self._evicted[-1]
             while cells and room:
                 cells.popitem()
                 room -= 1
             if not cells:
-                self._forgotten.pop()
+                self._evicted.pop()
 
-    def _count(self, cell: ItemCell | PlaceCell | LevelCell, new: int) -> None:
+    def _set_contribution(self, cell: ItemCell | LocationCell | LevelCell, new: int) -> None:
         self.digest_sum = (self.digest_sum + new - cell.contribution) % DIGEST_MODULUS
         cell.contribution = new
 
-    def _write_tables(self, *tables: LedgerTable | Thresholds | Numbered[Any]) -> None:
+    def _write_tables(self, *tables: LedgerTable | Thresholds | NumberedTable[Any]) -> None:
         for table in tables:
             table.write()
             self.digest_sum = (self.digest_sum + table.digest_change) % DIGEST_MODULUS
@@ -465,15 +478,15 @@ class Tables:
         rows = []
         change = 0
         cells, self._dirty_levels = self._dirty_levels, []
-        cells.sort(key=_place_of)
+        cells.sort(key=_level_key)
         for cell in cells:
             cell.dirty = False
             if not cell.version and not cell.contribution:
-                continue  # its first change was taken back
+                continue  # The level's only change was rolled back.
             row = (
                 "level",
                 cell.item.sku,
-                cell.place.name,
+                cell.location.name,
                 cell.on_hand,
                 cell.reserved,
                 cell.committed,
@@ -495,7 +508,7 @@ class Tables:
                 cell.contribution = contribution("item", sku, *row)
             if not cell.live:
                 gone.append((sku,))
-                self._count(cell, 0)
+                self._set_contribution(cell, 0)
                 del self._items[sku]
                 continue
             row = (
@@ -507,19 +520,19 @@ class Tables:
                 int(cell.discontinued),
                 cell.version,
             )
-            self._count(cell, contribution("item", *row))
+            self._set_contribution(cell, contribution("item", *row))
             put.append(row)
         self._dirty_items = {}
         self.database.executemany("DELETE FROM items WHERE sku = ?", gone)
         self.database.executemany("REPLACE INTO items VALUES (?, ?, ?, ?, ?, ?, ?)", put)
 
-    def _write_places(self) -> None:
-        for name, cell in self._dirty_places.items():
+    def _write_locations(self) -> None:
+        for name, cell in self._dirty_locations.items():
             if not cell.live:
-                self._count(cell, 0)
+                self._set_contribution(cell, 0)
                 self.database.execute("DELETE FROM locations WHERE name = ?", (name,))
                 continue
             row = (name, int(cell.sellable), cell.version, cell.stocked)
-            self._count(cell, contribution("location", *row))
+            self._set_contribution(cell, contribution("location", *row))
             self.database.execute("REPLACE INTO locations VALUES (?, ?, ?, ?)", row)
-        self._dirty_places = {}
+        self._dirty_locations = {}

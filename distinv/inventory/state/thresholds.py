@@ -1,8 +1,9 @@
-"""Thresholds: which items somebody wants to be told of, and what there is to tell.
+"""Reorder points, and the low-stock, out-of-stock and back-in-stock signals.
 
-A signal is raised once, inside apply, when an item's state crosses a line: so every server raises
-the same ones at the same place in the order. The state is what is available over all sellable
-locations; it follows the changes of levels, and is summed up anew only when locations have changed.
+A signal is raised once, while a command is applied, when an item's available stock crosses a
+threshold. Every server therefore raises the same signals at the same seq. The available stock is
+summed over all sellable locations. The sum is updated incrementally, and recomputed only after a
+location changes.
 """
 
 from __future__ import annotations
@@ -24,27 +25,27 @@ class Thresholds:
         "crossed",
         "digest_change",
         "dirty",
-        "places_changed",
+        "locations_changed",
     )
 
     def __init__(self, database: sqlite3.Connection, sellable: Callable[[str], int]) -> None:
-        """`sellable`: what is available of a sku over all sellable locations."""
+        """Use `sellable` to compute a SKU's available units at all sellable locations."""
         self._database = database
         self._sellable = sellable
         self.digest_change = 0
-        """What the store's digest has not yet counted."""
+        """Pending change to the state digest."""
         self._generation = 0
         self.crossed: dict[str, ThresholdCell] = {}
-        """Those whose item's stock the command in hand has touched."""
-        self.places_changed = False
-        """By the command in hand: any threshold may have been crossed."""
+        """Thresholds of the items whose stock the current command has touched."""
+        self.locations_changed = False
+        """Whether the current command changed a location, which may affect any threshold."""
         self.dirty: dict[str, ThresholdCell] = {}
         found = database.execute("SELECT 1 FROM thresholds LIMIT 1").fetchone()
         self._used = found is not None
-        """Most never set one: then no item is looked up here."""
+        """Whether any threshold was set. Most stores have none, and can skip the lookups."""
 
     def load(self, sku: str) -> ThresholdCell | None:
-        """Of an item that is not in memory."""
+        """Load the threshold of an uncached item, if it has one."""
         if not self._used:
             return None
         row = self._database.execute(
@@ -55,14 +56,14 @@ class Thresholds:
         return ThresholdCell(sku, *row)
 
     def change(self, sku: str, reorder_point: int, before: ThresholdCell | None) -> ThresholdCell:
-        """The cell that takes the place of `before`. The command in hand ends with a look at it."""
+        """Return a cell to replace `before`. It is checked for signals when the command ends."""
         self._used = True
         cell = ThresholdCell(sku, reorder_point, before.signals if before is not None else 0)
         self.crossed[sku] = cell
         return cell
 
-    def count_anew(self) -> None:
-        """The locations have changed: no sum that is known still holds."""
+    def invalidate_sums(self) -> None:
+        """Invalidate all cached sums, because a location has changed."""
         self._generation += 1
 
     def available(self, cell: ThresholdCell) -> int:
@@ -72,17 +73,17 @@ class Thresholds:
         return cell.available
 
     def shift(self, cell: ThresholdCell, change: int) -> None:
-        """Called before one of the item's levels changes."""
+        """Update the cached sum. Call this before changing one of the item's levels."""
         cell.available = self.available(cell) + change
         self.crossed[cell.sku] = cell
 
     def forget_crossed(self) -> None:
-        """The command was refused, and everything is as it was before."""
+        """Discard the pending checks after a command was rejected and rolled back."""
         self.crossed = {}
-        self.places_changed = False
+        self.locations_changed = False
 
     def take_signals(self) -> list[tuple[Kind, ThresholdRow]]:
-        """What the command that ends here has raised, by sku."""
+        """Return the signals that the current command has raised, ordered by SKU."""
         raised: list[tuple[Kind, ThresholdRow]] = []
         crossed, self.crossed = self.crossed, {}
         for sku, cell in sorted(crossed.items()):
@@ -101,7 +102,7 @@ class Thresholds:
         return raised
 
     def write(self) -> None:
-        """Put what changed into the open transaction."""
+        """Write the changed thresholds in the open transaction."""
         execute = self._database.execute
         for sku, cell in self.dirty.items():
             old = execute("SELECT * FROM thresholds WHERE sku = ?", (sku,)).fetchone()

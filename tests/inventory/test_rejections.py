@@ -1,4 +1,4 @@
-"""What stands in the state for a refusal depends on no Python, and on nobody's choice of words."""
+"""A stored rejection depends neither on the Python version nor on the wording of messages."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from every_refusal import ACCEPTED_COUNT, LIMITS, commands
+from every_rejection import ACCEPTED_COUNT, LIMITS, commands
 from inventory_kit import Log, outcome
 
 from distinv import InventoryStore
@@ -31,19 +31,19 @@ from distinv.inventory.protocol.refusals import Reason, reason_of, text_of
 from distinv.wire.batch import Agreement
 from distinv.wire.shared_limits import told
 
-SHAKING = "\U0001fae8"
-"""A face of Unicode 15: `repr` shows it from Python 3.12 on, and before that its number."""
+NEW_EMOJI = "\U0001fae8"
+"""A Unicode 15 emoji, which `repr` escapes before Python 3.12 and prints as is since then."""
 
 decode = msgspec.msgpack.Decoder(Declined).decode
 
 
-def play(face: str, protocol: int) -> tuple[Log, Sequence[bytes]]:
-    """The log of `every_refusal`, and the results of what is refused in it."""
+def play(character: str, protocol: int) -> tuple[Log, Sequence[bytes]]:
+    """Apply the log of all rejections, and return it with the results of the rejected commands."""
     log, results = Log(limits=LIMITS), []
     if protocol > 1:
         log.append(Agreement(protocol, told(LIMITS)))
     session = log.open()
-    for number, (now_us, command) in enumerate(commands(face), 1):
+    for number, (now_us, command) in enumerate(commands(character), 1):
         log.now_us = now_us
         applied = log.send(session, number, command)
         accepted = isinstance(outcome(applied), Accepted)
@@ -54,68 +54,70 @@ def play(face: str, protocol: int) -> tuple[Log, Sequence[bytes]]:
     return log, results
 
 
-def test_the_state_is_the_same_on_every_python() -> None:
-    """The digest was computed by Python 3.11, 3.12 and 3.13."""
-    log, _ = play(SHAKING, 2)
+def test_state_digest_is_the_same_on_every_python() -> None:
+    """The expected digest was computed with Python 3.11, 3.12 and 3.13."""
+    log, _ = play(NEW_EMOJI, 2)
     assert log.machine.state_digest() == "62484d3269e3dd93183de0742269d32e"
 
 
-def test_until_all_servers_agree_the_state_is_that_of_the_first_release() -> None:
-    """The digest was computed by that release: servers of both are in one cluster meanwhile."""
+def test_protocol_1_state_matches_the_first_release() -> None:
+    """The first release computed this digest. Both releases share a cluster during an upgrade."""
     log, _ = play("é", 1)
     assert log.machine.state_digest() == "c59c582bb7768623d5b73adf89648e16"
 
 
-def test_every_reason_has_words_and_occurs() -> None:
-    _, results = play(SHAKING, 2)
-    declined = [decode(result) for result in results]
-    later = {each for each in Reason if each > Reason.SEQ_NUMBER}  # see test_unit_changes.py
-    assert {each.reason for each in declined} == set(Reason) - {Reason.INVALID} - later
-    assert all(text_of(each.reason, each.values) for each in declined)
+def test_every_reason_occurs_and_has_a_message() -> None:
+    _, results = play(NEW_EMOJI, 2)
+    coded = [decode(result) for result in results]
+    later = {each for each in Reason if each > Reason.SEQ_NUMBER}  # See test_unit_changes.py.
+    assert {each.reason for each in coded} == set(Reason) - {Reason.INVALID} - later
+    assert all(text_of(each.reason, each.values) for each in coded)
 
 
-def test_other_words_change_nothing_in_the_state(monkeypatch: pytest.MonkeyPatch) -> None:
-    log, results = play(SHAKING, 2)
-    for reason, (kind, _) in refusals._WORDS.items():
-        monkeypatch.setitem(refusals._WORDS, reason, (kind, "Nein."))
-    reworded, others = play(SHAKING, 2)
+def test_rewording_messages_does_not_change_protocol_2_state(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    log, results = play(NEW_EMOJI, 2)
+    for reason, (kind, _) in refusals._MESSAGES.items():
+        monkeypatch.setitem(refusals._MESSAGES, reason, (kind, "Nein."))
+    reworded, others = play(NEW_EMOJI, 2)
     assert others == results
     assert reworded.machine.state_digest() == log.machine.state_digest()
-    refused = decode_outcome(others[0])
-    assert isinstance(refused, Refused)
-    assert refused.message == "Nein."
+    rejected = decode_outcome(others[0])
+    assert isinstance(rejected, Refused)
+    assert rejected.message == "Nein."
 
 
-def test_clients_of_the_first_release_are_told_the_same() -> None:
-    """Their results are the very bytes that it gave them."""
+def test_first_release_clients_get_unchanged_rejections() -> None:
+    """The results must be byte-identical to those that the first release sent."""
     (_, before), (_, now) = play("é", 1), play("é", 2)
     assert [outcome_for_protocol_2(result) for result in now] == before
     assert [outcome_for_protocol_2(result) for result in before] == before
 
 
-def test_a_reason_of_a_later_release_is_told_by_the_class_of_the_error() -> None:
-    for reason, values in ((9_999, ()), (Reason.NO_ROOM, ("one value too few",))):
-        declined = Declined(5, 0, "insufficient_stock", reason, values)
-        refused = decode_outcome(msgspec.msgpack.encode(declined))
-        assert isinstance(refused, Refused)
-        error = refusal_of(refused)
+def test_unknown_reason_falls_back_to_the_default_message() -> None:
+    for reason, values in ((9_999, ()), (Reason.LEVEL_OVERFLOW, ("one value too few",))):
+        coded = Declined(5, 0, "insufficient_stock", reason, values)
+        rejected = decode_outcome(msgspec.msgpack.encode(coded))
+        assert isinstance(rejected, Refused)
+        error = refusal_of(rejected)
         assert type(error) is InsufficientStock
         assert str(error).startswith("There is not enough stock")
 
 
-def test_an_error_without_a_reason_has_one_all_the_same() -> None:
+def test_reason_of_defaults_to_invalid() -> None:
     assert reason_of(InsufficientStock("words")) == (Reason.INVALID, ())
 
 
-def test_a_refusal_that_outgrows_the_limits_keeps_its_code() -> None:
-    declined = Declined(5, 7, "unknown_item", Reason.NO_ITEM, ("A" * 100,))
-    assert decode_outcome(encode_within(declined, 50)) == Trimmed(5, 7, "unknown_item")
+def test_oversized_rejection_keeps_its_code() -> None:
+    coded = Declined(5, 7, "unknown_item", Reason.NO_ITEM, ("A" * 100,))
+    assert decode_outcome(encode_within(coded, 50)) == Trimmed(5, 7, "unknown_item")
 
 
-# --- the agreement ------------------------------------------------------------------------------
+# --- cluster settings ---------------------------------------------------------------------------
 
 
-def test_what_was_recorded_in_words_keeps_them() -> None:
+def test_rejection_stored_as_text_survives_the_protocol_upgrade() -> None:
     log = Log()
     session = log.open()
     first = log.send(session, 1, calls.ship({"A": 1}))
@@ -124,10 +126,10 @@ def test_what_was_recorded_in_words_keeps_them() -> None:
     assert outcome(first) == log_result(log, session, 1)
     assert first.result == log.machine.result(session, 1)
     assert second.result == log.machine.result(session, 2)
-    told, again = outcome(first), outcome(second)
-    assert isinstance(told, Refused)
+    original, again = outcome(first), outcome(second)
+    assert isinstance(original, Refused)
     assert isinstance(again, Refused)
-    assert told.message == again.message
+    assert original.message == again.message
     assert len(second.result) < len(first.result)
 
 
@@ -137,21 +139,21 @@ def log_result(log: Log, session: int, number: int) -> object:
     return decode_outcome(result)
 
 
-def test_nobody_goes_back_to_an_earlier_protocol() -> None:
+def test_protocol_version_never_decreases() -> None:
     log = Log()
     assert log.machine.agreement.protocol == 1
     log.append(Agreement(2), Agreement(1))
     assert log.machine.agreement.protocol == 2
 
 
-def test_an_agreement_of_a_later_release_stops_the_server() -> None:
+def test_cluster_settings_from_a_later_release_stop_the_server() -> None:
     log = Log()
     with pytest.raises(UpgradeNeeded):
         log.append(Agreement(99))
 
 
-def test_the_agreement_is_kept_and_tells_earlier_releases_to_stay_away(tmp_path: Path) -> None:
-    """They would read the file, and go on in words: another state than the others have."""
+def test_protocol_version_is_persisted_and_sets_the_schema_version(tmp_path: Path) -> None:
+    """An earlier release must not open the file, or it would store messages and diverge."""
     path = tmp_path / "store.db"
     log = Log(StateMachine(str(path)))
     log.set_voters()
@@ -179,7 +181,7 @@ def version_of(path: Path) -> int:
     return int(version)
 
 
-def test_a_store_of_ones_own_needs_nobodys_consent(tmp_path: Path) -> None:
+def test_standalone_store_uses_the_newest_protocol(tmp_path: Path) -> None:
     with InventoryStore(tmp_path / "store.db") as store:
         with pytest.raises(Exception, match=r"There is no item 'A': create it"):
             store.ship({"A": 1})

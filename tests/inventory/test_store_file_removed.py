@@ -1,4 +1,4 @@
-"""The file of an open store is removed or replaced: nothing may be believed to be in it."""
+"""If an open store's file is removed or replaced, no data may be reported as durable."""
 
 from __future__ import annotations
 
@@ -19,17 +19,20 @@ def remove(path: Path) -> None:
     path.unlink()
 
 
-def put_back_a_copy(path: Path) -> None:
+def replace_with_a_copy(path: Path) -> None:
     shutil.copy(path, path.with_name("copy"))
     path.with_name("copy").rename(path)
 
 
-@pytest.mark.parametrize("happens", [remove, put_back_a_copy])
-def test_nothing_is_durable_in_a_file_that_is_another_one(
+@pytest.mark.parametrize("happens", [remove, replace_with_a_copy])
+def test_checkpoint_fails_if_the_file_was_removed_or_replaced(
     happens: Callable[[Path], None], tmp_path: Path
 ) -> None:
-    """A server forgets the log of what its store holds durably. That was said of the new file,
-    and meant the old one: a restart found neither."""
+    """A server discards the log entries that a checkpoint reports as durable.
+
+    If the checkpoint succeeded on the wrong file, a restart would find those entries in neither the
+    log nor the store.
+    """
     path = tmp_path / "store.db"
     log = Log(StateMachine(str(path)))
     session = log.open()
@@ -43,8 +46,8 @@ def test_nothing_is_durable_in_a_file_that_is_another_one(
     log.machine.abandon()
 
 
-@pytest.mark.parametrize("happens", [remove, put_back_a_copy])
-def test_a_store_confirms_nothing_that_nobody_would_find(
+@pytest.mark.parametrize("happens", [remove, replace_with_a_copy])
+def test_commands_fail_if_the_file_was_removed_or_replaced(
     happens: Callable[[Path], None], tmp_path: Path
 ) -> None:
     path = tmp_path / "store.db"

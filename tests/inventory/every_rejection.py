@@ -1,4 +1,4 @@
-"""A log whose commands are refused, each for another reason, after some that make that possible."""
+"""A log of setup commands, followed by one rejected command for each rejection reason."""
 
 from __future__ import annotations
 
@@ -79,13 +79,13 @@ ACCEPTED: tuple[Operation, ...] = (
     Receive(lines((SKU, 20), ("B", 20)), "main"),
     Receive(one(quantity=4), "back"),
     Receive(one("B", 2**62), "full"),
-    Reserve(one(), "main", _SECOND_US),  # 1: it expires with the next entry
+    Reserve(one(), "main", _SECOND_US),  # reservation 1, expires with the next entry
     Reserve(one(), "main", _HOUR_US),  # seq 10
     Fulfill(2),
     Reserve(one(), "main", _HOUR_US),
     Release(3),
-    *[Reserve(TWO, "main", _HOUR_US)] * 5,  # 4 to 8: ten lines, seq 14 to 18
-    Reserve(one(), "main", _HOUR_US),  # 9
+    *[Reserve(TWO, "main", _HOUR_US)] * 5,  # reservations 4 to 8: ten lines, seq 14 to 18
+    Reserve(one(), "main", _HOUR_US),  # reservation 9
     OpenCount("main"),  # seq 20
     ApplyCount(1),
     OpenCount("main"),
@@ -100,24 +100,24 @@ ACCEPTED: tuple[Operation, ...] = (
 )
 
 
-def _against_the_stock(face: str) -> tuple[tuple[Operation, ...], ...]:
+def _rejected_by_state(character: str) -> tuple[tuple[Operation, ...], ...]:
     return (
         (Ship(one(at="back"), "main"),),
         (Ship(one(quantity=100), "main"),),
         (Ship(lines((SKU, 100), ("B", 100)), "main"),),
         (Receive(one("old"), "main"),),
-        (Receive(one(face), "main"),),
-        (Receive(one(), face),),
+        (Receive(one(character), "main"),),
+        (Receive(one(), character),),
         (Receive(one("B", 2**62), "full"),),
         (SetOnHand(SKU, 5, "main", if_version=1),),
         (SetOnHand(SKU, 5, "main", if_on_hand=99),),
         (PutItem(SKU, unit="kg"),),
         (PutItem(SKU, if_version=77),),
-        (DeleteItem(face),),
+        (DeleteItem(character),),
         (DeleteItem(SKU),),
         (PutLocation("fourth"),),
         (DeleteLocation("main"),),
-        (DeleteLocation(face),),
+        (DeleteLocation(character),),
         (DeleteLocation("back"),),
         (Reverse(999),),
         (Reverse(29),),
@@ -140,8 +140,8 @@ def _against_the_stock(face: str) -> tuple[tuple[Operation, ...], ...]:
     )
 
 
-def _in_themselves(face: str) -> Iterator[bytes]:
-    """What no client of distinv sends: it looks first."""
+def _invalid_commands(character: str) -> Iterator[bytes]:
+    """Yield invalid commands that a distinv client would reject before sending."""
     yield b"\xc1"
     yield bytes(LIMITS.batch_bytes + 1)
     yield encode_command(Command(()))
@@ -149,7 +149,7 @@ def _in_themselves(face: str) -> Iterator[bytes]:
     yield encode_command(Command((Ship(one(), "main"),), key=session_key(1, 1)))
     for about in (
         About(reason="r" * 8),
-        About(reference=face * 6),
+        About(reference=character * 6),
         About(note="n" * 100),
         About(occurred_at_us=2**63),
     ):
@@ -183,18 +183,18 @@ def _in_themselves(face: str) -> Iterator[bytes]:
         yield encode_command(Command((operation,)))
 
 
-def commands(face: str) -> Iterator[tuple[int, bytes]]:
-    """Each with the time at which it is applied. `face`: a character that is in the refusals."""
+def commands(character: str) -> Iterator[tuple[int, bytes]]:
+    """Yield (time, command) pairs. `character` is a character that appears in the rejections."""
     now_us = START_US
     for operation in ACCEPTED:
         now_us += _SECOND_US
         yield now_us, encode_command(Command((operation,)))
-    yield now_us, encode_command(Command((PutItem("B"),), key=f"k {face}"))
-    for operations in _against_the_stock(face):
+    yield now_us, encode_command(Command((PutItem("B"),), key=f"k {character}"))
+    for operations in _rejected_by_state(character):
         yield now_us, encode_command(Command(operations))
-    yield now_us, encode_command(Command((PutItem(SKU),), key=f"k {face}"))
+    yield now_us, encode_command(Command((PutItem(SKU),), key=f"k {character}"))
     yield now_us, encode_command(Command((PutItem(SKU),), key="another"))
-    for data in _in_themselves(face):
+    for data in _invalid_commands(character):
         yield now_us, data
 
 

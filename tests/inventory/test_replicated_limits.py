@@ -1,4 +1,4 @@
-"""Limits that decide outcomes are the log's: how a server is configured changes nothing."""
+"""Limits that affect outcomes come from the log, regardless of a server's configuration."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ def keyed(sku: str) -> bytes:
 
 
 def code(log: Log, session: int, number: int) -> str:
-    answer = outcome(log.send(session, number, keyed(f"item {number}")))
-    assert isinstance(answer, Accepted | Refused)
-    return answer.code if isinstance(answer, Refused) else ""
+    result = outcome(log.send(session, number, keyed(f"item {number}")))
+    assert isinstance(result, Accepted | Refused)
+    return result.code if isinstance(result, Refused) else ""
 
 
-def test_servers_that_are_configured_differently_have_the_same_state() -> None:
+def test_differently_configured_servers_reach_the_same_state() -> None:
     log, other = Log(limits=MANY), StateMachine(limits=FEW)
     log.append(Agreement(2))
     session = log.open()
@@ -42,10 +42,12 @@ def test_servers_that_are_configured_differently_have_the_same_state() -> None:
     assert code(log, session, 5) == ""
     log.replay(other)
     assert other.state_digest() == log.machine.state_digest()
-    assert (other.limits, log.machine.limits) == (Limits(), MANY), "the rest is each server's own"
+    assert (other.limits, log.machine.limits) == (Limits(), MANY), (
+        "other limits stay local to each server"
+    )
 
 
-def test_lower_limits_hold_from_where_they_stand_in_the_log() -> None:
+def test_lower_limits_apply_from_their_log_position() -> None:
     log = Log()
     log.append(Agreement(2))
     sessions = [log.open(nonce) for nonce in range(1, 5)]
@@ -64,18 +66,18 @@ def test_lower_limits_hold_from_where_they_stand_in_the_log() -> None:
     assert again.state_digest() == machine.state_digest()
 
 
-def test_without_an_agreement_it_is_each_servers_own() -> None:
+def test_local_limits_apply_without_cluster_settings() -> None:
     log = Log(limits=FEW)
     session = log.open()
     assert [code(log, session, number) for number in (1, 2)] == ["", "too_many_keys"]
 
 
-def test_limits_of_a_later_release_stop_the_server() -> None:
+def test_limits_from_a_later_release_stop_the_server() -> None:
     with pytest.raises(UpgradeNeeded):
         Log().append(Agreement(2, (Limit(99, 1),)))
 
 
-def test_a_store_of_ones_own_is_configured_by_whoever_opens_it(tmp_path: object) -> None:
+def test_standalone_store_uses_the_limits_it_is_opened_with(tmp_path: object) -> None:
     path = f"{tmp_path}/store.db"
     with InventoryStore(path, limits=FEW) as store:
         store.put_item("A", idempotency_key="a")
@@ -88,8 +90,8 @@ def test_a_store_of_ones_own_is_configured_by_whoever_opens_it(tmp_path: object)
 
 @pytest.mark.parametrize("name", [field.name for field in fields(SharedLimits)])
 @pytest.mark.parametrize("value", [1e9, 1e9 + 0.5, math.inf, 2**70])
-def test_a_limit_may_be_any_large_number(name: str, value: float) -> None:
-    """Such a value in the log was taken for a command of a later release."""
+def test_shared_limit_accepts_any_large_number(name: str, value: float) -> None:
+    """A huge or fractional limit in the log must not look like a command from a later release."""
     with InventoryStore(":memory:", limits=Limits(**{name: value})) as store:
         store.put_item("MUG")
         store.receive({"MUG": 3}, idempotency_key="first")
@@ -101,13 +103,13 @@ def test_a_limit_may_be_any_large_number(name: str, value: float) -> None:
     ("name", "value"),
     [("keys_max", -1), ("keys_max", None), ("keys_max", math.nan), ("sessions_max", 0)],
 )
-def test_a_limit_that_the_log_cannot_hold_is_refused(name: str, value: object) -> None:
+def test_limit_that_cannot_be_logged_is_rejected(name: str, value: object) -> None:
     with pytest.raises(ConfigError, match=f"Limits.{name} must be a number from"):
         Limits(**{name: value})
 
 
-def test_a_log_that_allows_no_session_has_room_for_one() -> None:
-    """Found by fuzzing: the next session that was opened raised StopIteration."""
+def test_sessions_max_of_zero_still_allows_one_session() -> None:
+    """Regression test from fuzzing: opening a session must not raise StopIteration."""
     log = Log()
     number = [field.name for field in fields(SharedLimits)].index("sessions_max")
     log.append(Agreement(2, (Limit(number, 0),)))

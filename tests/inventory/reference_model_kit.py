@@ -1,4 +1,4 @@
-"""Random workloads for the tests that compare the product with the reference model."""
+"""Random workloads for the tests that compare distinv with the reference model."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from distinv.testing.reference.model import OPENING, Operation, ReferenceModel
 from distinv.testing.reference.operations import COMMANDS, Draw
 
 LIMITS = Limits(keys_max=3, reservations_max=5, counts_max=2, levels_cached=4, page_scan_rows=5)
-"""So small that random commands meet them."""
+"""Limits small enough for random commands to reach."""
 
 
 class Workload:
-    """Draws commands for the state of a model, from a random subset of the operations.
+    """Generates commands for the model's current state, from a random subset of the operations.
 
-    With fewer operations and items, situations come about that take several steps in a row (Groce
-    et al., Swarm Testing, 2012).
+    Using fewer operations and items makes multi-step scenarios more likely (Groce et al., Swarm
+    Testing, 2012).
     """
 
     def __init__(self, random: Random) -> None:
@@ -31,7 +31,7 @@ class Workload:
                 name = COMMANDS[name].after
 
     def operations(self, *counts: int) -> list[Operation]:
-        """Draw as many operations as one of `counts` says."""
+        """Draw a list of operations whose length is chosen at random from `counts`."""
         names = [self.draw.one(*self._names) for _ in range(self.draw.one(*counts))]
         return [(name, self.draw.arguments(name, self.model.state)) for name in names]
 
@@ -39,7 +39,7 @@ class Workload:
         return self.draw.one(*[None] * 12, "k1", "k2", "k3", "k4")
 
     def command(self) -> tuple[Sequence[Operation], str | None]:
-        """Draw a command and execute it in the model; the first one creates the catalogue."""
+        """Draw a command and execute it in the model. The first command creates the catalogue."""
         command = (self.operations(1, 2), self.key()) if self.model.state.seq else (OPENING, None)
         self.model.execute(*command)
         return command
@@ -49,7 +49,7 @@ class Workload:
 
 
 def reworded(operations: Sequence[Operation]) -> list[Operation]:
-    """Return what a retry may look like: the lines in another order, and another note."""
+    """Return an equivalent retry, with the lines reversed and a different note."""
     retry = [(name, arguments | {"note": "once more"}) for name, arguments in operations]
     for _, arguments in retry:
         if arguments.get("lines"):

@@ -1,4 +1,4 @@
-"""What random commands have found, each as the short scene that it came down to."""
+"""Minimal regression tests for bugs that testing against the reference model found."""
 
 from __future__ import annotations
 
@@ -22,21 +22,17 @@ from distinv.testing.reference.model import all_pages
 SMALL = Limits(reservations_expired=50, page_bytes=4_000, message_bytes=16_000)
 
 
-def test_a_sku_on_two_shelves_is_counted_together(shop: CheckedStore) -> None:
-    """Of two lines for one sku the first was forgotten: 4 mugs on one shelf, 3 on another, were 3.
-
-    Applying that took 4 mugs off the books that were there.
-    """
+def test_record_count_sums_lines_for_the_same_sku(shop: CheckedStore) -> None:
+    """Four mugs on one shelf and three on another must be counted as seven, not three."""
     count = shop.open_count()
     (line,) = shop.record_count(count, [Line("A", 4), Line("A", 3)])
     assert (line.counted, line.expected) == (7, 10)
 
 
-def test_a_retry_may_write_the_lines_of_a_cart_otherwise(shop: CheckedStore) -> None:
-    """The same cart in another order was refused as another payload: a retry lost the sale.
+def test_retry_may_reorder_or_merge_its_lines(shop: CheckedStore) -> None:
+    """The payload hash must normalize the lines of `reserve` and `record_count` too.
 
-    Lines were summed and sorted for commands that move stock, not for `reserve` and
-    `record_count`.
+    Otherwise a retry with the same cart in a different order is rejected, and the sale is lost.
     """
     cart = [Line("A", 1), Line("B", 2), Line("A", 1, "main")]
     first = shop.reserve(cart, idempotency_key="cart-7")
@@ -48,10 +44,10 @@ def test_a_retry_may_write_the_lines_of_a_cart_otherwise(shop: CheckedStore) -> 
     assert shop.seq == first.version + 2
 
 
-def test_a_location_that_closes_leaves_items_out_of_stock(shop: CheckedStore) -> None:
-    """Nothing was told until an item's next movement, which never came: nothing was sold any more.
+def test_changing_sellable_raises_stock_signals_immediately(shop: CheckedStore) -> None:
+    """Signals cannot wait for the item's next movement, as a closed location has none.
 
-    And once it was open again, the list of what is low went on naming what there was plenty of.
+    After the location reopens, the items must also leave the low-stock list.
     """
     shop.set_thresholds("A", reorder_point=3)
     shop.set_thresholds("B", reorder_point=3)
@@ -71,8 +67,8 @@ def test_a_location_that_closes_leaves_items_out_of_stock(shop: CheckedStore) ->
     ]
 
 
-def test_a_count_that_is_applied_beside_a_release_keeps_its_reason(shop: CheckedStore) -> None:
-    """The change said that it was a count, and gave the reference of the release before it."""
+def test_apply_count_after_a_release_keeps_its_own_metadata(shop: CheckedStore) -> None:
+    """A change of kind `apply_count` must not report the reference of the preceding release."""
     held = shop.reserve({"A": 1}, reference="cart")
     count = shop.open_count()
     shop.record_count(count, {"A": 9})
@@ -83,8 +79,8 @@ def test_a_count_that_is_applied_beside_a_release_keeps_its_reason(shop: Checked
     assert (change.kind, change.reason, change.reference) == ("apply_count", "count", "May")
 
 
-def test_no_reservation_of_a_document_that_has_many_is_left_out() -> None:
-    """Only the first commands that named a reference were looked at, and no page followed."""
+def test_list_reservations_finds_all_for_a_heavily_used_reference() -> None:
+    """Paging must continue when more commands use the reference than one page can scan."""
     with CheckedStore(limits=Limits(page_scan_rows=5)) as store:
         store.put_item("A")
         store.receive({"A": 9}, reference="web")
@@ -94,8 +90,8 @@ def test_no_reservation_of_a_document_that_has_many_is_left_out() -> None:
 
 
 @pytest.mark.parametrize("newest_first", [False, True])
-def test_every_page_of_the_ledger_comes_further(newest_first: bool) -> None:
-    """One that began in a command of many lines had seen enough, and named itself as the next."""
+def test_ledger_paging_always_makes_progress(newest_first: bool) -> None:
+    """A page that starts inside a command with many lines must not return its own cursor."""
     with CheckedStore(limits=Limits(page_scan_rows=5)) as store:
         store.execute([calls.put_item(sku) for sku in "ABCDEFG"])
         for _ in range(3):
@@ -104,11 +100,11 @@ def test_every_page_of_the_ledger_comes_further(newest_first: bool) -> None:
         assert len(found) == 21
 
 
-def test_when_a_server_writes_decides_nothing() -> None:
-    """An acknowledged command was lost: the leader had done it, and the next leader refused it.
+def test_outcome_does_not_depend_on_when_a_server_flushes() -> None:
+    """Stock checks must ignore the stale database rows of an emptied and deleted location.
 
-    Whether there is stock of an item was read from the database, where a location that was emptied
-    and deleted since was as full as when it was last written: on some servers, on others not.
+    Only some servers have such rows. A command that one leader acknowledged could then be rejected
+    by the next leader, and be lost.
     """
     log, other = Log(), StateMachine()
     steps = [
@@ -124,22 +120,22 @@ def test_when_a_server_writes_decides_nothing() -> None:
     ]
     session = log.open()
     for number, call in enumerate(steps, 1):
-        answer = log.send(session, number, call)
-        assert log.replay(other)[-1] == answer
-        assert isinstance(outcome(answer), Accepted)
+        result = log.send(session, number, call)
+        assert log.replay(other)[-1] == result
+        assert isinstance(outcome(result), Accepted)
         if number == 4:
             other.flush()
     assert other.state_digest() == log.machine.state_digest()
 
 
-# --- what does not fit a message --------------------------------------------------------------
+# --- results that exceed the message size -----------------------------------------------------
 
 
-def test_carts_that_all_expire_at_once_do_not_stop_the_servers() -> None:
-    """After an outage 70,000 reservations were due at once, and were told as one: 6 MB.
+def test_mass_expiry_does_not_overflow_a_watch_message() -> None:
+    """Expiries must be split into rows that each fit into a message.
 
-    No message holds that. The server that was asked by somebody who watched failed, he turned to
-    the next one, and so on until none was left.
+    After an outage, 70,000 due reservations would make a single 6 MB row. The server that sent it
+    to a watcher would fail, and the watcher would then bring down each remaining server in turn.
     """
 
     async def outage() -> int:
@@ -155,18 +151,18 @@ def test_carts_that_all_expire_at_once_do_not_stop_the_servers() -> None:
                 expired += isinstance(change, Change) and change.kind == "expire"
                 if expired == 200:
                     return (await inventory.level("A")).available
-        raise AssertionError("a watch does not end")
+        raise AssertionError("the watch ended unexpectedly")
 
     backend, options = jumping_clock()
     assert anyio.run(outage, backend=backend, backend_options=options) == 200
 
 
-def test_an_answer_that_no_message_holds_is_refused() -> None:
+def test_query_with_oversized_result_is_rejected() -> None:
     with CheckedStore(limits=SMALL) as store:
-        place = "x" * 100
-        store.put_location(place)
+        location = "x" * 100
+        store.put_location(location)
         skus = [f"{number:0100}" for number in range(50)]
         store.execute([calls.put_item(sku) for sku in skus])
         with pytest.raises(TooManyLines):
-            store.levels([(sku, place) for sku in skus] * 2)
-        assert len(store.levels([(sku, place) for sku in skus[:10]])) == 10
+            store.levels([(sku, location) for sku in skus] * 2)
+        assert len(store.levels([(sku, location) for sku in skus[:10]])) == 10

@@ -1,7 +1,7 @@
-"""Tills that work at the same time while servers fail, compared with the reference model.
+"""Concurrent clients on a cluster with failing servers, checked against the reference model.
 
-Every answer bears its place in the order, so a concurrent run is checked exactly: the model
-does the same commands one after the other, at the times that the servers gave them.
+Every result carries its seq, so a concurrent run can be checked exactly. The model executes the
+same commands in seq order, at the times that the servers assigned.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import anyio
 import pytest
 from attrs import evolve
-from plain_kit import LIMITS, Workload, reworded
+from reference_model_kit import LIMITS, Workload, reworded
 
 from distinv import InventoryClient, config
 from distinv.api.backend import backend_of
@@ -25,9 +25,9 @@ from distinv.testing.reference.model import OPENING, Operation, ReferenceModel, 
 from distinv.testing.reference.operations import Row
 
 CONFIG = evolve(config.test(), limits=evolve(LIMITS, page_scan_rows=1_000))
-"""With the patience of a real network: the clock jumps, and each heartbeat costs time."""
+"""Uses the timeouts of a real network, since every heartbeat slows down the virtual clock."""
 IDLE_S = 6.0
-"""After it nothing is due for a while: reservations are held for 5 seconds at most, or for 60."""
+"""Idle time after which no expiry is near, since TTLs are either at most 5 s or 60 s."""
 
 
 class Sent(NamedTuple):
@@ -35,43 +35,43 @@ class Sent(NamedTuple):
     key: str | None
 
 
-class Hour(NamedTuple):
-    """What the tills send at once, which server fails meanwhile, and how long it is quiet then."""
+class Round(NamedTuple):
+    """One round: concurrent commands, the server that fails meanwhile, and the pause afterwards."""
 
     sent: Sequence[Sent]
     fails: int | None
     quiet_s: float
 
 
-def draw_day(random: Random) -> list[Hour]:
-    work, day = Workload(random), []
+def draw_rounds(random: Random) -> list[Round]:
+    work, rounds = Workload(random), []
     work.command()
     for _ in range(random.randint(1, 12)):
         sent = []
         for _ in range(random.randint(1, 5)):
             sent.append(Sent(*work.command()))
-            if sent[-1].key is not None:  # somebody clicks twice
+            if sent[-1].key is not None:  # Simulate a double click.
                 sent.append(Sent(reworded(sent[-1].operations), sent[-1].key))
         fails = random.choice([None, None, None, 0, 1, 2])
-        day.append(Hour(sent, fails, random.choice([0.0, 0.0, 0.5, 2.0])))
-        work.wait(day[-1].quiet_s)
-    return day
+        rounds.append(Round(sent, fails, random.choice([0.0, 0.0, 0.5, 2.0])))
+        work.wait(rounds[-1].quiet_s)
+    return rounds
 
 
 class Records:
-    """What the tills were answered, and what somebody saw who watched."""
+    """The results that the clients received, and the changes that a watcher saw."""
 
     def __init__(self) -> None:
-        self.answers: list[tuple[Sent, Row]] = []
+        self.results: list[tuple[Sent, Row]] = []
         self.seen: list[Change | Progress] = []
         self.state: Row = {}
 
     async def send(self, till: InventoryClient, sent: Sent) -> None:
         try:
-            answer: Any = await till.execute([build(sent.operations)], idempotency_key=sent.key)
-        except DistinvError as refusal:
-            answer = refusal
-        self.answers.append((sent, plain(answer)))
+            result: Any = await till.execute([build(sent.operations)], idempotency_key=sent.key)
+        except DistinvError as rejection:
+            result = rejection
+        self.results.append((sent, plain(result)))
 
     async def watch(self, till: InventoryClient) -> None:
         async for change in till.watch(after=0):
@@ -83,7 +83,7 @@ class Records:
         self.state["digest"] = plain(await till.digest())
 
 
-async def live_through(day: Sequence[Hour]) -> Records:
+async def run_rounds(rounds: Sequence[Round]) -> Records:
     records = Records()
     async with (
         MemoryCluster(config=CONFIG) as cluster,
@@ -91,17 +91,17 @@ async def live_through(day: Sequence[Hour]) -> Records:
         cluster.client() as other,
         anyio.create_task_group() as watching,
     ):
-        # It knows nothing of the first till's keys.
+        # The second client must not know the first client's keys.
         backend_of(other).attempts = Attempts("another process")
         watching.start_soon(records.watch, other)
         await records.send(one, Sent(OPENING, None))
-        for hour in day:
+        for each_round in rounds:
             async with anyio.create_task_group() as busy:
-                for number, sent in enumerate(hour.sent):
+                for number, sent in enumerate(each_round.sent):
                     busy.start_soon(records.send, (one, other)[number % 2], sent)
-                if hour.fails is not None:
-                    busy.start_soon(cluster.restart, cluster.servers[hour.fails])
-            await anyio.sleep(hour.quiet_s)
+                if each_round.fails is not None:
+                    busy.start_soon(cluster.restart, cluster.servers[each_round.fails])
+            await anyio.sleep(each_round.quiet_s)
         await anyio.sleep(IDLE_S)
         await cluster.converged()
         await records.read(one)
@@ -110,28 +110,28 @@ async def live_through(day: Sequence[Hour]) -> Records:
 
 
 def replayed(records: Records) -> ReferenceModel:
-    """The same in the order of seq; every answer is as it was."""
+    """Replay the commands in the model in seq order, and check that every result matches."""
     model = ReferenceModel(LIMITS)
-    ordered = {row["seq"]: (sent, row) for sent, row in records.answers if not row.get("replayed")}
+    ordered = {row["seq"]: (sent, row) for sent, row in records.results if not row.get("replayed")}
     assert sorted(ordered) == [*range(1, len(ordered) + 1)]
     changes = [change for change in records.seen if isinstance(change, Change)]
-    for seq, (sent, answer) in sorted(ordered.items()):
-        model.pass_time(answer.get("at", model.state.time_us))
-        assert model.execute(*sent).receipt == answer
+    for seq, (sent, result) in sorted(ordered.items()):
+        model.pass_time(result.get("at", model.state.time_us))
+        assert model.execute(*sent).receipt == result
         for change in changes:
             if (change.seq, change.kind) == (seq, "expire"):
                 model.pass_time(plain(change.at))
-    for sent, answer in records.answers:
-        if answer.get("replayed"):
-            assert model.execute(*sent).receipt == answer
+    for sent, result in records.results:
+        if result.get("replayed"):
+            assert model.execute(*sent).receipt == result
     assert plain(changes) == model.changes
     return model
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_whatever_fails_there_is_one_order(seed: int) -> None:
+def test_cluster_matches_reference_model_despite_restarts(seed: int) -> None:
     backend, options = jumping_clock("asyncio")
-    day = draw_day(Random(seed))
-    records = anyio.run(live_through, day, backend=backend, backend_options=options)
+    rounds = draw_rounds(Random(seed))
+    records = anyio.run(run_rounds, rounds, backend=backend, backend_options=options)
     model = replayed(records)
     assert records.state == {name: model.query(name) for name in records.state}

@@ -1,4 +1,4 @@
-"""Random commands and queries in a store, compared with the reference model."""
+"""Differential tests of a store against the reference model, with random commands and queries."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 from inventory_kit import Clock
-from plain_kit import LIMITS, Workload, reworded
+from reference_model_kit import LIMITS, Workload, reworded
 
 from distinv import InventoryStore, calls
 from distinv.errors import DistinvError
@@ -33,10 +33,10 @@ from distinv.testing.reference.model import (
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 
 MEMORY = Path("/dev/shm")
-"""Files without a disk, where there are such: every command is synced, some thousand times here."""
+"""A RAM-backed directory, used if present because the tests sync thousands of commands."""
 
 
-def test_reference_model_defines_every_builder_and_draws_every_operation() -> None:
+def test_reference_model_covers_every_builder_and_operation() -> None:
     """A failure means that `distinv/testing/reference/operations.py` lacks an entry."""
     assert set(COMMANDS) == set(calls.__all__) - {"Call", "execute"}
     state, draw = ReferenceModel().state, Draw(Random(0))
@@ -45,7 +45,7 @@ def test_reference_model_defines_every_builder_and_draws_every_operation() -> No
 
 
 @pytest.mark.parametrize("name", COMMANDS)
-def test_store_accepts_the_example_of_the_reference_model(name: str) -> None:
+def test_store_accepts_reference_model_examples(name: str) -> None:
     for seed in range(3):
         model = ReferenceModel()
         model.execute(OPENING)
@@ -57,8 +57,8 @@ def test_store_accepts_the_example_of_the_reference_model(name: str) -> None:
         assert steps[-1][0] == name
 
 
-def answer_of(method: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
-    """Return the value or the error of a command."""
+def result_of(method: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
+    """Return the result or the error of a command, in the model's form."""
     try:
         return plain(method(*arguments, **named))
     except DistinvError as error:
@@ -66,7 +66,7 @@ def answer_of(method: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
 
 
 class Shop(RuleBasedStateMachine):
-    """Every step is done in a store and in the reference model."""
+    """Runs every step in both a store and the reference model."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -105,20 +105,20 @@ class Shop(RuleBasedStateMachine):
 
     @rule(seconds=st.sampled_from([1, 2, 5, 5, 24 * 3600, 4 * 24 * 3600]))
     def time_passes(self, seconds: int) -> None:
-        """Reservations that are due expire with the next command or query."""
+        """Advance the clock. Due reservations expire with the next command or query."""
         self.clock.now_us += seconds * 1_000_000
 
     def send(self, operations: Sequence[Operation], key: str | None) -> None:
-        """One operation goes through its own method, several through `execute`."""
+        """Send a single operation through its own method, and several through `execute`."""
         self.model.pass_time(self.clock())
         expected = self.model.execute(operations, key)
         if len(operations) == 1:
             ((name, arguments),) = operations
             method = getattr(self.store, name)
-            assert answer_of(method, **arguments, idempotency_key=key) == expected.value
+            assert result_of(method, **arguments, idempotency_key=key) == expected.value
         else:
             parts = [build([each]) for each in operations]
-            assert answer_of(self.store.execute, parts, idempotency_key=key) == expected.receipt
+            assert result_of(self.store.execute, parts, idempotency_key=key) == expected.receipt
         self.compare("list_levels")
         self.compare("list_reservations")
         if key is not None:
@@ -132,10 +132,10 @@ class Shop(RuleBasedStateMachine):
         if "after" in signature(method).parameters:
             method = partial(all_pages, method, limit=limit)
         try:
-            answer = plain(method(**arguments))
+            result = plain(method(**arguments))
         except DistinvError as error:
-            answer = {"code": error.code}
-        assert answer == self.model.query(name, **arguments)
+            result = {"code": error.code}
+        assert result == self.model.query(name, **arguments)
 
     @rule(limit=st.integers(1, 9))
     def queries(self, limit: int) -> None:
@@ -157,7 +157,7 @@ class Shop(RuleBasedStateMachine):
         self.watch(since)
 
     def watch(self, since: int) -> None:
-        """Resume a watch after one of the last changes."""
+        """Resume a watch from a recent token, and compare its changes with the model's."""
         known = max(0, len(self.tokens) - 1 - since)
         expected = self.model.changes[known:]
         changes = [*islice(self.store.watch(after=self.tokens[known]), len(expected))]
