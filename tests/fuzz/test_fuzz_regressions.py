@@ -299,9 +299,9 @@ FORGED = {
     "UPDATE expiries SET body = 7": "a row of expiries",
     "UPDATE reservations SET state = 'held'": "a row of reservations",
     "UPDATE reservations SET body = x'c1'": "a row of sessions, reservations",
-    "UPDATE reservations SET state = 1": "is not what its row says",
-    "DELETE FROM reservations WHERE state < 3": "set aside, its reservations have None",
-    "UPDATE counts SET state = 9": "is not what its row says",
+    "UPDATE reservations SET state = 1": "has an inconsistent id or state",
+    "DELETE FROM reservations WHERE state < 3": "reservations add up to None",
+    "UPDATE counts SET state = 9": "has an inconsistent id or state",
     "UPDATE thresholds SET reorder_point = -9": "a row of thresholds",
     "UPDATE reversals SET by_seq = -1": "a row of reversals",
 }
@@ -311,7 +311,7 @@ FORGED = {
 def test_a_snapshot_whose_sums_are_right_and_whose_rows_are_not(change: str) -> None:
     """It was installed, and the server failed on it at once, or after each restart."""
     data = forged(worked_copy(), lambda database: database.execute(change) and None)
-    with pytest.raises(StorageError, match=f"wrong: a row of|{FORGED[change]}"):
+    with pytest.raises(StorageError, match=f"inconsistent: a row of|{FORGED[change]}"):
         StateMachine.from_snapshot(data, head_of(data))
 
 

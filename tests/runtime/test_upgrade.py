@@ -72,6 +72,5 @@ async def test_a_command_of_a_later_release_stops_a_server_when_it_is_committed(
             await server.ready()
     told.append(str(refusal.value))
     assert set(told) == {
-        f"entry {index} holds a command that this release does not know: the cluster runs a later "
-        "one; upgrade this server"
+        f"entry {index} contains a command from a later release; upgrade this server"
     }, "every time, and it is not passed over"

@@ -46,22 +46,25 @@ def test_a_sound_store_is_sound(path: Path) -> None:
 
 CORRUPTIONS = {
     "stock from nowhere": ("UPDATE levels SET on_hand = on_hand + 1 WHERE sku = 'A'", "level"),
-    "units that nobody holds": ("UPDATE levels SET reserved = 7 WHERE sku = 'B'", "set aside"),
+    "units that nobody holds": ("UPDATE levels SET reserved = 7 WHERE sku = 'B'", "add up to"),
     "a level that is gone": ("DELETE FROM levels WHERE location = 'back'", "level"),
     "a hold that is forgotten": ("DELETE FROM reservations WHERE id = 3", "reservation 3"),
     "a hold that came back": ("UPDATE reservations SET state = 1 WHERE id = 1", "reservation 1"),
     "a key that is forgotten": ("DELETE FROM keys WHERE key = 'move'", "'move'"),
     "a key of something else": ("UPDATE keys SET hash = x'00' WHERE key = 'delivery'", "delivery"),
     "a sale that is forgotten": ("DELETE FROM ledger WHERE seq = 4", "seq"),
-    "a hold that began nowhere": ("DELETE FROM ledger WHERE seq = 6", "reservation 1 never began"),
-    "an expiry that is forgotten": ("DELETE FROM expiries", "set aside"),
+    "a hold that began nowhere": (
+        "DELETE FROM ledger WHERE seq = 6",
+        "reservation 1 was never created",
+    ),
+    "an expiry that is forgotten": ("DELETE FROM expiries", "reserved, committed"),
     "a count that is forgotten": ("DELETE FROM counts WHERE id = 2", "stocktake 2"),
     "a reversal that is forgotten": ("DELETE FROM reversals", "reversal"),
     "another threshold": ("UPDATE thresholds SET reorder_point = 11", "reorder point"),
     "an item that is gone": ("DELETE FROM items WHERE sku = 'B'", "item"),
-    "a document that is gone": ("DELETE FROM ledger_references", "by its reference"),
-    "a row that is no row": ("UPDATE ledger SET body = x'c1' WHERE seq = 9", "row of seq 9"),
-    "another time": ("UPDATE ledger SET time_us = 5 WHERE seq = 9", "older than the one before"),
+    "a document that is gone": ("DELETE FROM ledger_references", "reference index"),
+    "a row that is no row": ("UPDATE ledger SET body = x'c1' WHERE seq = 9", "row at seq 9"),
+    "another time": ("UPDATE ledger SET time_us = 5 WHERE seq = 9", "older than the preceding"),
 }
 
 
