@@ -43,7 +43,7 @@ def run(seed, plan):
 
 
 def assert_reach_what_is_rare(outcomes):
-    wanted = {"goes on from a snapshot", "has lost records", "is down for", "is told to stop"}
+    wanted = {"from a snapshot at entry", "has lost records", "is down for", "is told to stop"}
     for outcome in outcomes:
         assert outcome.failure == "", f"seed {outcome.seed}"
         wanted = {words for words in wanted if words not in "\n".join(outcome.lines)}
