@@ -1,9 +1,9 @@
-"""The file `applied` in a data directory: the last log entry that the server has applied.
+"""The `applied` file in a data directory, which names the last log entry that the server applied.
 
-The store's file lags behind by one open transaction, and the journal does not record what is
-committed. So the server overwrites this file before it replies, and other processes can tell how
-much of the journal belongs to its state, even if it hangs or was killed. The file is never synced:
-after a power failure it may name an earlier entry, but never an uncommitted one.
+The store file lags by one open transaction, and the journal does not record the commit index. The
+server therefore overwrites this file before it replies, so that other processes can tell how much
+of the journal is part of its state, even if it hangs or was killed. The file is never synced. After
+a power failure it may name an earlier entry, but never an uncommitted one.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ if sys.platform != "win32":
 APPLIED_FILE = "applied"
 _FORMAT = struct.Struct(f">Q{HASH_BYTES}sI")
 _TRIES = 3
-"""A read can overlap a write; the checksum shows it."""
+"""Number of read attempts. A read can overlap a write, which the checksum detects."""
 
 
 class Mark(NamedTuple):
@@ -34,10 +34,10 @@ class Mark(NamedTuple):
 
 
 class AppliedFile:
-    """The writer. It holds a shared lock, which tells readers that the file is up to date."""
+    """Writer of the `applied` file. Its shared lock tells readers that the file is current."""
 
     def __init__(self, data_dir: Path, mark: Mark) -> None:
-        """Raises StorageError."""
+        """Open the file and write `mark`. Raises StorageError."""
         self._path = data_dir / APPLIED_FILE
         self._index = -1
         try:
@@ -51,11 +51,14 @@ class AppliedFile:
         except BaseException:
             self.close()
             raise
-        with suppress(OSError):  # without the lock, readers only become more cautious
+        with suppress(OSError):  # Without the lock, readers are merely more cautious.
             fcntl.flock(self._file, fcntl.LOCK_SH | fcntl.LOCK_NB)
 
     def advance(self, index: int, entry_hash: bytes) -> None:
-        """Never goes back: a restarted server applies some entries again. Raises StorageError."""
+        """Record an applied entry. Raises StorageError.
+
+        The index never decreases, although a restarted server applies some entries again.
+        """
         if index > self._index:
             try:
                 os.pwrite(self._file.fileno(), _encode(index, entry_hash), 0)
@@ -68,7 +71,7 @@ class AppliedFile:
 
 
 def read_mark(data_dir: Path) -> Mark | None:
-    """None if the file is unreadable or missing. Earlier releases do not write it."""
+    """Return the mark, or None if the file is unreadable or missing (as in earlier releases)."""
     with suppress(OSError, struct.error):
         for _ in range(_TRIES):
             data = (data_dir / APPLIED_FILE).read_bytes()[: _FORMAT.size]
@@ -79,7 +82,7 @@ def read_mark(data_dir: Path) -> Mark | None:
 
 
 def has_writer(data_dir: Path) -> bool:
-    """Whether a server process keeps the file up to date."""
+    """Return whether a server process is keeping the file up to date."""
     if sys.platform == "win32":
         return False
     try:

@@ -1,7 +1,7 @@
-"""Committed entries that a store's file lacks, for tools that read a data directory from outside.
+"""Committed entries that are not yet in the store file, for tools that read a data directory.
 
-A running server flushes them within moments. If it hangs or was killed, they are read from its
-journal and applied to a copy of the store.
+A running server flushes these entries almost immediately. If the server hangs or was killed, they
+are read from its journal and applied to a copy of the store.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.tail import Tail, read_tail
 
 _FLUSH_WAIT_S = 1.0
-"""Five times the default `store_flush_us`."""
+"""Time to wait for the server to flush: five times the default `store_flush_us`."""
 _POLL_S = 0.02
 
 
@@ -30,24 +30,26 @@ _POLL_S = 0.02
 class Backlog:
     entries: tuple[Entry, ...] = ()
     warning: str = ""
-    """Why confirmed commands may be missing even with these entries."""
+    """Reason why acknowledged commands may be missing even after applying these entries."""
 
     def apply_to(self, copy: Path) -> None:
-        """`copy` was made of the store after this backlog was read. Raises StorageError."""
+        """Apply the entries to a store copy taken after the backlog was read. Raises
+        StorageError.
+        """
         if not self.entries:
             return
         with closing(StateMachine(str(copy))) as machine:
             missing = [entry for entry in self.entries if entry.index > machine.position.index]
             if not follows(machine.position, missing):
-                raise StorageError("the store was replaced while it was copied: try again")
+                raise StorageError("the store was replaced while it was being copied; try again")
             for entry in missing:
                 machine.apply(entry, answers=False)
 
 
 def read_backlog(data_dir: Path) -> Backlog:
-    """The entries that bring the store up to everything its server has applied by now.
+    """Return the entries that the server has applied but the store file does not contain yet.
 
-    Raises StorageError if they cannot be read, unless they are lost: then it only warns.
+    Raises StorageError if they cannot be read. If they are lost, the result has a warning instead.
     """
     store = data_dir / STORE_FILE
     running, mark = has_writer(data_dir), read_mark(data_dir)
@@ -67,8 +69,8 @@ def read_backlog(data_dir: Path) -> Backlog:
             f"the rest cannot be read from the journal{reason}"
         )
         if running or isinstance(tail.error, PermissionError):
-            raise StorageError(f"{data_dir}: {lacking}. Try again as the server's user")
-        return Backlog((), f"{lacking}: those entries are left out. Use another server if you can")
+            raise StorageError(f"{data_dir}: {lacking}. Try again as the user that runs the server")
+        return Backlog((), f"{lacking}. Those entries are omitted; use another server if you can")
     if running:
         return Backlog(tail.entries[:marked])
     committed = _count_committed(tail, state, marked)
@@ -76,17 +78,18 @@ def read_backlog(data_dir: Path) -> Backlog:
     warning = ""
     if unknown:
         warning = (
-            f"the journal's last entries with commands ({unknown}) are left out, because this "
-            "directory does not show whether they were committed. They may have been confirmed: "
-            "use a running server of this release if you can, or see `distinv recover`"
+            f"the last journal entries with commands ({unknown}) are omitted, because this "
+            "directory does not show whether they were committed. They may have been "
+            "acknowledged; use a running server of this release if you can, or see `distinv "
+            "recover`"
         )
     elif tail.error:
-        warning = f"the journal cannot be read{reason}, so the last commands may be left out"
+        warning = f"the journal cannot be read{reason}, so the latest commands may be missing"
     return Backlog(tail.entries[:committed], warning)
 
 
 def _count_marked(tail: Tail, state: StoreState, mark: Mark | None) -> int | None:
-    """How many entries of the tail the server has applied; None if the tail lacks some."""
+    """Return how many tail entries the server has applied, or None if some are missing."""
     if mark is None or mark.index <= state.index:
         return 0
     count = mark.index - state.index
@@ -95,7 +98,10 @@ def _count_marked(tail: Tail, state: StoreState, mark: Mark | None) -> int | Non
 
 
 def _count_committed(tail: Tail, state: StoreState, marked: int) -> int:
-    """On a shared log, and at a sole voter, an entry is committed once it is in the journal."""
+    """Return how many tail entries are known to be committed.
+
+    With a shared log or a single voter, an entry is committed as soon as it is in the journal.
+    """
 
     def has_no_other(voters: VoterSet | None) -> bool:
         return voters is not None and all(node == tail.node for node in voters.ids)

@@ -1,12 +1,10 @@
-"""`Cluster`: one server of a cluster, in this process.
+"""`Cluster`, the public interface for running one server in this process.
 
     async with Cluster("shop", data_dir="node-1", expect=3, key="shop.key") as cluster:
         await cluster.ready()
         await cluster.serve()
 
-`opening.py` puts the server together, `driver.py` runs it; this is its face. Leaving the context
-hands leadership over and stops; the vote is kept, so the cluster goes on counting this server
-until it is back.
+`opening.py` assembles the server and `driver.py` runs it.
 """
 
 from __future__ import annotations
@@ -51,7 +49,12 @@ from distinv.wire.messages import StatusReply
 
 
 class Cluster:
-    """This process's server in the cluster `name`: an async context manager."""
+    """One server of the cluster `name`, running in this process.
+
+    Use it as an async context manager. Entering the context starts the server. Exiting transfers
+    leadership if necessary and stops the server. A stopped server keeps its vote, so it still
+    counts toward the size of the quorum; call `leave` to remove it permanently.
+    """
 
     def __init__(
         self,
@@ -76,37 +79,53 @@ class Cluster:
         log: str | LogFactory | None = None,
         advertise: str | None = None,
     ) -> None:
-        """What is not given has a working default.
+        """Configure the server. Nothing is opened until the context is entered.
 
-        `data_dir` holds everything that this server must not forget; with the storage `memory`
-        nothing is written. `expect`: wait for so many servers before the cluster is born.
-        `election`, `multicast`, `discovery`, `transport` and `storage` name a plugin, or are a
-        factory; a discovery that wants to be told something is named as "NAME:ARGUMENT". `key`:
-        the cluster key, 32 bytes or the file that holds it, else what the environment's
-        DISTINV_KEY names; without one the server stays on loopback unless `insecure`. `bind`:
-        "HOST:PORT", "HOST" or ":PORT". `servers`: addresses to look for others at, instead of
-        announcing oneself. `preempt`: take leadership over from a lower id. `seed` makes what is
-        random reproducible, but for the ids. `log`: the URL of a shared log, or a factory. Then
-        that service orders the commands, every server takes them, and nobody is elected.
-        `advertise`: with `log`, the "HOST:PORT" or "HOST" at which clients reach this server, if
-        that is not its own address: behind a published port or NAT.
+        Args:
+            name: Name of the cluster to bootstrap or join.
+            data_dir: Directory for the server's persistent state. The `memory` storage writes
+                nothing to it.
+            expect: Number of servers to wait for before bootstrapping a new cluster.
+            election: Name or factory of the election plugin.
+            multicast: Name or factory of the multicast plugin.
+            discovery: Name or factory of the discovery plugin. Pass an argument to the plugin as
+                "NAME:ARGUMENT". Defaults to "static" if `servers` is given, and to "beacon"
+                otherwise.
+            transport: Name or factory of the transport plugin.
+            storage: Name or factory of the storage plugin.
+            key: The cluster key, as 32 bytes or the path of a key file. Defaults to the file named
+                by the DISTINV_KEY environment variable. Without a key, the server listens only on
+                loopback unless `insecure` is set.
+            bind: Address to listen on, as "HOST:PORT", "HOST" or ":PORT".
+            servers: Addresses of other servers to contact, instead of discovering them by beacons.
+            insecure: Allow listening on non-loopback interfaces without a key.
+            server_name: Name of this server in logs and status output. Defaults to the name of
+                `data_dir`.
+            plugins: Additional plugin objects to register.
+            config: Timing, limit and network settings. Defaults to `lan()`.
+            preempt: Take over leadership from a leader with a lower id.
+            seed: Seed that makes random choices reproducible. Ids remain random.
+            log: URL or factory of a shared log. With a shared log, the log service orders the
+                commands, every server accepts them, and no leader is elected.
+            advertise: The "HOST:PORT" or "HOST" at which clients reach this server, if it differs
+                from the bound address, for example behind NAT or a published port. Requires `log`.
 
-        Raises ConfigError and PluginError.
+        Raises:
+            ConfigError: An argument is invalid, or the key cannot be loaded.
+            PluginError: A plugin is unknown or fails to load.
         """
         self._config = config or lan()
         limits = self._config.limits
-        self._name = text_name("a cluster's name", name, limits)
+        self._name = text_name("the cluster name", name, limits)
         given = Path(data_dir).resolve().name if server_name is None else server_name
-        self._server_name = text_name("a server's name", given or "server", limits)
+        self._server_name = text_name("the server name", given or "server", limits)
         if expect is not None and not 1 <= expect <= limits.servers_max:
-            raise ConfigError(
-                f"expect is {expect}: a cluster has 1 to {limits.servers_max} servers"
-            )
+            raise ConfigError(f"expect must be between 1 and {limits.servers_max}, got {expect}")
         if advertise is not None and log is None:
             raise ConfigError(
-                "--advertise (advertise=) needs a shared log (--log). Without one, servers pass on "
-                "the addresses at which they hear each other: list the published addresses in "
-                "--servers, for servers and clients"
+                "--advertise (advertise=) requires a shared log (--log). Without one, servers "
+                "share the addresses from which they receive each other's traffic, so list the "
+                "published addresses in --servers, for both servers and clients"
             )
         addresses = parse_addresses(servers or (), self._config.network)
         registry = Plugins(plugins)
@@ -136,17 +155,19 @@ class Cluster:
         self._failure_raised = False
         self._stopping = False
 
-    # --- the context ----------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     async def __aenter__(self) -> Cluster:
-        """Open everything and take part.
+        """Open the data directory and the sockets, and start the server.
 
-        Raises StorageError for a data directory that is locked, damaged or another cluster's,
-        IdentityInUse for the copy of one whose server runs, and ConfigError for an address that
-        cannot be had.
+        Raises:
+            StorageError: The data directory is locked, is damaged or belongs to another cluster.
+            IdentityInUse: The data directory is a copy, and the original server is running.
+            ConfigError: The address cannot be bound, or this object was already entered.
+            PluginError: A plugin failed to start.
         """
         if self._opened is not None:
-            raise ConfigError("a Cluster can be entered only once: make another one")
+            raise ConfigError("a Cluster can be entered only once; create a new instance")
         async with AsyncExitStack() as stack:
             self._opened = await open_server(self._plan, stack)
             group = await stack.enter_async_context(anyio.create_task_group())
@@ -160,9 +181,9 @@ class Cluster:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """See `stop`. Raises the server's failure, if nobody has been told of it yet.
+        """Stop the server as `stop` does, and raise its failure if that has not been raised yet.
 
-        What the body raised is its own affair: it goes on as it is, and in no group.
+        An exception from the body propagates unchanged and is not wrapped in an exception group.
         """
         try:
             with anyio.CancelScope(shield=True):
@@ -173,7 +194,11 @@ class Cluster:
             self._raise_failure()
 
     async def ready(self) -> None:
-        """Wait until there is a leader and, when it is this server, until it serves."""
+        """Wait until the cluster has a leader and, if it is this server, until it is serving.
+
+        Raises:
+            StorageError: The server failed or was stopped while waiting.
+        """
         driver = self._require_driver()
         try:
             await driver.wait_until(self._is_ready)
@@ -181,16 +206,18 @@ class Cluster:
             self._failure_raised = self._failure_raised or driver.failure is not None
 
     async def serve(self) -> None:
-        """Take part until the context is left or `stop` is called.
+        """Wait until the server stops, for example because `stop` was called.
 
-        Raises StorageError when the disk failed: then the server has stopped by itself.
+        Raises:
+            StorageError: The server stopped because its storage failed.
+            IdentityInUse: The server stopped because another process has its id.
         """
         driver = self._require_driver()
         await driver.ended.wait()
         self._raise_failure()
 
     async def stop(self) -> None:
-        """Hand leadership over, if this server leads, and stop. The vote is kept."""
+        """Stop the server, after transferring leadership if it is the leader. It keeps its vote."""
         driver = self._require_driver()
         if self._stopping or driver.ended.is_set():
             await driver.ended.wait()
@@ -198,24 +225,32 @@ class Cluster:
         self._stopping = True
         await driver.sign_off()
         if self.is_leader and self._engine.node.other_voters() and await self._hand_over(None):
-            self._audience.say("has handed leadership over and stops")
+            self._audience.say("transferred leadership; stopping")
         else:
-            self._audience.say("stops")
+            self._audience.say("stopping")
         driver.stop()
         await driver.ended.wait()
 
     async def leave(self, *, timeout: float = 30.0) -> None:
-        """Give this server's vote up for good, and stop: the others go on as a smaller cluster.
+        """Leave the cluster permanently and stop. The other servers continue as a smaller cluster.
 
-        Returns when a majority of the remaining voters knows it; the data directory is not needed
-        any more. A server that leads hands over first. A server started again with the same
-        directory joins again.
+        A leader transfers leadership first. The call returns once a majority of the remaining
+        voters knows about the change, after which the data directory is no longer needed. A server
+        that is restarted with that directory rejoins the cluster.
 
-        Raises InvalidRequest when nobody else could vote (or be heard), and NoLeader when there was
-        none within `timeout` seconds: then it goes on, and keeps its vote. Raises OutcomeUnknown
-        when a leader was asked and has not confirmed it in time: the vote may go yet, and the
-        server stops then. Leave again, or see who votes. Raises StorageError when the server has
-        stopped before it had left. On a shared log nobody votes, and this is `stop`.
+        A shared log has no voters, so there this method is the same as `stop`.
+
+        Args:
+            timeout: Seconds to wait for the leader's confirmation.
+
+        Raises:
+            InvalidRequest: No other reachable server could vote in this server's place.
+            NoLeader: There was no leader within `timeout`. The server keeps running and keeps its
+                vote.
+            OutcomeUnknown: The leader did not confirm the request in time. The server may still
+                lose its vote, in which case it stops. Call `leave` again, or check the voters with
+                `status`.
+            StorageError: The server stopped before it had left.
         """
         if self._plan.log is not None:
             await self.stop()
@@ -236,80 +271,102 @@ class Cluster:
         if driver.ended.is_set():
             self._raise_failure()
             raise StorageError(
-                "The server was stopped before it had left. The others know whether it still "
-                "votes: see distinv status."
+                "The server was stopped before it had left the cluster. Run `distinv status` to "
+                "see whether it is still a voter."
             )
         driver.leave(give_up=True)
         if not self._engine.leaving.asked:
             raise NoLeader(
-                "There was no leader to let this server go: it goes on, and keeps its vote."
+                "The server could not leave because there was no leader. It is still running "
+                "and keeps its vote."
             )
         raise OutcomeUnknown(
-            "A leader was asked to let this server go, and has not confirmed it in time. It may "
-            "have lost its vote, or lose it yet, and then stops by itself. Leave again, which does "
-            "no harm, or see who votes (distinv status); distinv promote gives the vote back."
+            "The leader did not confirm the request to leave in time. This server may have lost "
+            "its vote or may still lose it, in which case it stops automatically. You can "
+            "safely leave again, or check the voters with `distinv status`; `distinv promote` "
+            "restores the vote."
         )
 
     async def transfer(self, target: str | NodeId | None = None) -> bool:
-        """Hand leadership over to a voter, given by name or id, or to the best follower.
+        """Transfer leadership to another voter.
 
-        True when another server leads now; False when that did not come about in time. Raises
-        NoLeader when this server does not lead, ConfigError when the target is no other voter.
+        Args:
+            target: Name or id of the new leader. By default, the most suitable follower is chosen.
+
+        Returns:
+            True if this server is no longer the leader, or False if the transfer timed out.
+
+        Raises:
+            NoLeader: This server is not the leader.
+            ConfigError: `target` is not another voter, or the cluster uses a shared log.
         """
         if not self.is_leader:
-            raise NoLeader("This server does not lead: ask the one that does.")
+            raise NoLeader(
+                "This server is not the leader. Only the leader can transfer leadership."
+            )
         if self._plan.log is not None:
-            raise ConfigError("on a shared log nobody votes or leads: every server serves")
+            raise ConfigError("cannot transfer leadership: a cluster on a shared log has no leader")
         return await self._hand_over(None if target is None else self._voter(target))
 
-    # --- what is known --------------------------------------------------------------------------
+    # --- state ----------------------------------------------------------------------------------
 
     @property
     def name(self) -> str:
+        """The name of the cluster."""
         return self._name
 
     @property
     def server_name(self) -> str:
+        """The name of this server."""
         return self._server_name
 
     @property
     def node_id(self) -> NodeId:
-        """Its id in its cluster. Another one should that cluster dissolve (docs/operations.md)."""
+        """This server's id. It changes if the cluster dissolves (see docs/operations.md)."""
         return self._engine.self_id
 
     @property
     def address(self) -> Address:
-        """Where this server is bound; the host may be 0.0.0.0."""
+        """The (host, port) that this server is bound to. The host may be 0.0.0.0."""
         return self._require_opened().address
 
     @property
     def is_leader(self) -> bool:
-        """This server leads and serves. On a shared log: it serves, as others may."""
+        """Whether this server is the leader and is serving.
+
+        On a shared log, this is true for every server that is serving.
+        """
         return self._takes_part and self._engine.node.serving
 
     @property
     def stopping(self) -> bool:
-        """This server has been told to stop."""
+        """Whether `stop` has been called."""
         return self._stopping
 
     @property
     def leader(self) -> NodeId | None:
-        """The leader, as far as this server knows; None once it has stopped."""
+        """The leader's id, or None if no leader is known or this server has stopped."""
         return self._engine.node.leader if self._takes_part else None
 
     def status(self) -> StatusReply:
-        """This server in the words of `distinv status`."""
+        """Return this server's status, as shown by `distinv status`."""
         return self._require_driver().status()
 
     def counters(self) -> dict[str, int]:
-        """Counts since the start: datagrams, repairs, what was dropped or not taken, and why."""
+        """Return this server's counters since startup, by name.
+
+        They count datagrams and retransmissions, as well as dropped datagrams and rejected commands
+        by reason.
+        """
         return self._require_driver().counters()
 
-    # --- inside ---------------------------------------------------------------------------------
+    # --- internals ------------------------------------------------------------------------------
 
     def _require_opened(self) -> Opened:
         if self._opened is None:
-            raise ConfigError("enter the Cluster first: async with Cluster(...) as cluster")
+            raise ConfigError(
+                "the Cluster has not been entered; use `async with Cluster(...) as cluster`"
+            )
         return self._opened
 
     def _require_driver(self) -> Driver:
@@ -334,7 +391,7 @@ class Cluster:
             raise failure
 
     async def _hand_over(self, target: NodeId | None) -> bool:
-        """Wait for the successor's first word: until then it may need this server's promise."""
+        """Transfer leadership and wait for the new leader, which may need this server's promise."""
         driver, node = self._require_driver(), self._engine.node
         driver.transfer(target)
 
@@ -342,7 +399,8 @@ class Cluster:
             called_off = isinstance(node.role, Leader) and not node.role.handing_over
             return called_off or driver.ended.is_set() or node.leader not in (None, node.self_id)
 
-        # As `HandOver.patience_us`: first for what is queued, then for the promises.
+        # This matches `HandOver.patience_us`: one period for queued entries and one for the
+        # promises.
         patience_us = 2 * node.with_writes_us(self._config.timing.transfer_us, 4)
         with anyio.move_on_after(patience_us / SECOND):
             await driver.wait_until(settled)
@@ -354,14 +412,14 @@ class Cluster:
         for name, voter in names.items():
             if target in (name, voter):
                 return voter
-        choices = ", ".join(sorted(names)) or "there is none"
+        choices = ", ".join(sorted(names)) or "(none)"
         raise ConfigError(
-            f"{target!r} is not another voter of this cluster; choose one of: {choices}"
+            f"{target!r} is not another voter of this cluster; the other voters are: {choices}"
         )
 
 
 def _label_of(election: str | ElectionFactory) -> str:
-    """What election messages are labelled with: the same on all servers."""
+    """Return the label for election messages, which is the same on all servers."""
     if isinstance(election, str):
         return election
     return str(getattr(election, "__qualname__", type(election).__qualname__))

@@ -1,11 +1,12 @@
-"""The only loop of a server: it drives the engine in turns (docs/architecture.md).
+"""The server loop, which drives the engine in turns (docs/architecture.md).
 
-A turn takes in what waits (durable writes, probes, datagrams up to a bound, what is due), ends
-the engine's turn, hands the write to the storage thread and the datagrams to the transport, and
-then applies what is committed, within its budget, and answers as it goes. So writes are committed
-and datagrams packed in groups. Whichever task has a reason takes the turn: a reader of the
-transport when datagrams came, the reader of the storage's committed, or the timekeeper. Nothing is
-awaited within a turn, so everything that touches the engine happens between two awaits.
+A turn processes pending input (completed writes, probe results, a bounded number of datagrams and
+expired timers) and ends the engine's turn. It passes the write to the storage thread and the
+datagrams to the transport. It then applies committed entries within a time budget, sending replies
+as it goes. This gives group commit and datagram batching.
+
+Any task that has work runs the turn: a transport reader, the reader of storage completions or the
+timer task. A turn never awaits, so all access to the engine happens between two awaits.
 """
 
 from __future__ import annotations
@@ -51,22 +52,22 @@ T = TypeVar("T")
 Renew = Callable[[Past], Awaitable[Resources]]
 
 _ANSWER_US = 1_000
-"""After so much time of applying, what was applied is answered: clients go on meanwhile."""
+"""Time spent applying entries before replies are sent, so that clients can continue."""
 _CLOCK_US = 10_000
-"""How often a busy server looks whether its wall clock was set."""
+"""Interval at which a busy server checks whether the wall clock has been changed."""
 _TICK_S = 1.0
-"""How often observers get a `Tick`, and the free disk space is measured."""
+"""Interval between `Tick` events and between measurements of free disk space."""
 _FOREVER_US = 3_600 * SECOND
-"""Nothing is due: whoever has set this wakes the loop."""
+"""Delay that means "no deadline". The code that sets it must wake the loop later."""
 
 
 def calendar_us() -> int:
-    """Microseconds since 1970, by a clock that somebody may set anew."""
+    """Return the wall-clock time in microseconds since 1970. This clock can jump."""
     return time.time_ns() // 1_000
 
 
 class Driver:
-    """Runs one engine until it is stopped or fails. Belongs to one event loop."""
+    """Runs one engine on one event loop until it is stopped or fails."""
 
     def __init__(
         self,
@@ -85,11 +86,17 @@ class Driver:
         log: SharedLog | None = None,
         on_applied: Callable[[], None] = lambda: None,
     ) -> None:
-        """`renew` sets aside what the engine has and makes a blank one, when its cluster has
-        dissolved. `in_memory`: the storage waits for nothing, so nothing is done in threads.
-        `group`: what is heard besides, if the multicast uses one. `measurements`: only when
-        there are observers. `log`: for an engine with a relay. `on_applied` is called after entries
-        were applied, before any reply about them is sent."""
+        """Connect an engine to its I/O.
+
+        Args:
+            renew: Archives the engine's data and creates an uninitialized engine, after a
+                dissolution or a rollback.
+            in_memory: Whether the storage never blocks, so that no threads are used.
+            group: Additional source of datagrams, if the multicast strategy uses a group.
+            measurements: Event collector, given only if there are observers.
+            log: The shared log, if the engine has a relay.
+            on_applied: Called after entries are applied, before their replies are sent.
+        """
         self.engine = engine
         self._transport = transport
         self._discovery = discovery
@@ -99,7 +106,7 @@ class Driver:
         self._limits = config.limits
         self._inbox: deque[Datagram] = deque()
         self.overflowed = 0
-        """Datagrams that met a full inbox, since the start."""
+        """Number of datagrams dropped because the inbox was full."""
         self._refused: deque[NodeId] = deque()
         self._probing: dict[NodeId, None] = {}
         self._committed = CommitSignal()
@@ -112,16 +119,16 @@ class Driver:
         self._log_worker = None if log is None else LogWorker(log, engine.node, snapshots, self)
         self._tasks: TaskGroup | None = None
         self._status_before: StatusReply | None = None
-        """The cluster has dissolved, and there is no other engine yet: no turns are taken."""
+        """The last status, kept while the engine is being replaced. No turns run meanwhile."""
         self._installing = False
-        """A snapshot that was received is being looked at."""
+        """Whether a received snapshot is being verified or installed."""
         self._jobs = 0
-        """How many run, or are about to: while they do, the store's file must stay what it is."""
+        """Number of scheduled or running jobs. The store file cannot be replaced until it is 0."""
         self._unflushed = 0
-        """Entries applied in the store's present transaction."""
+        """Number of entries applied in the store's current transaction."""
         self._flush_at: int | None = None
         self._deadline = 0
-        """When a turn is to be taken though nothing happens."""
+        """Time of the next turn if no input arrives."""
         self._clock_read_at = -_CLOCK_US
         self._alarm = Alarm()
         self._changed = anyio.Event()
@@ -129,16 +136,16 @@ class Driver:
         self._leadership: LeaderChanged | None = None
         self._stopping = False
         self.ended = anyio.Event()
-        """The loop has ended: nothing is heard or said any more."""
+        """Set when the loop has ended and nothing more is sent or received."""
         self.failure: Exception | None = None
-        """Why it ended, unless it was stopped."""
+        """The error that ended the loop, or None."""
 
-    # --- life -----------------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Run until `stop`, or a failure, which is kept in `failure`.
+        """Run until `stop` is called or an error occurs, which is stored in `failure`.
 
-        Cancelling does not end it: a leader in office has something to hand over first.
+        Cancellation does not end the loop, because a leader must first transfer leadership.
         """
         with anyio.CancelScope(shield=True):
             try:
@@ -163,12 +170,12 @@ class Driver:
                 await self._close()
 
     def stop(self) -> None:
-        """End the loop after the turn at hand."""
+        """End the loop after the current turn."""
         self._stopping = True
         self.wake()
 
     def _start(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
-        assert self._tasks is not None, "tasks are started only while `run` runs"
+        assert self._tasks is not None, "tasks can be started only while `run` is running"
         self._tasks.start_soon(self._keeping_failure, task, *args)
 
     async def _keeping_failure(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
@@ -179,13 +186,14 @@ class Driver:
             raise
 
     def _fail(self, error: Exception) -> None:
-        """The first failure says why: what fails behind it does so because of it."""
+        """Record and log the first failure. Later failures are only its consequences."""
         if self.failure is not None:
             return
         if isinstance(error, InvariantBroken):
             broken = StorageError(
-                f"the server has stopped because its own rules were broken ({error}). This is a "
-                "bug: please report it with the log. Nothing acknowledged is lost; start again"
+                f"the server stopped because an internal invariant was violated ({error}). This "
+                "is a bug; please report it and include the log. No acknowledged data is lost, "
+                "and you can restart the server"
             )
             broken.__cause__ = error
             error = broken
@@ -193,7 +201,7 @@ class Driver:
         if isinstance(error, DistinvError):
             self._audience.say(str(error), "error")
         else:
-            LOGGER.error("the server has stopped: unhandled exception", exc_info=error)
+            LOGGER.error("the server stopped because of an unhandled exception", exc_info=error)
 
     def _committer(self, storage: Storage) -> Committer:
         kind = StorageInline if self._in_memory else StorageThread
@@ -210,19 +218,19 @@ class Driver:
         self.ended.set()
         self._changed.set()
 
-    # --- what others may do between turns -------------------------------------------------------
+    # --- calls between turns --------------------------------------------------------------------
 
     def wake(self) -> None:
-        """There is something to do."""
+        """Schedule a turn."""
         self._alarm.ring()
 
     def transfer(self, target: NodeId | None) -> None:
-        """Begin to hand leadership over."""
+        """Start a leadership transfer."""
         self.engine.transfer(target, monotonic_us())
         self.wake()
 
     async def sign_off(self) -> None:
-        """Leave the server list of a shared log, and answer the commands under way."""
+        """Deregister from a shared log's server list, and reply to the commands in flight."""
         worker, node, timing = self._log_worker, self.engine.node, self._timing
         if worker is None or self.failure is not None or not node.hears_quorum():
             return
@@ -236,7 +244,7 @@ class Driver:
                 await self.sleep(timing.link_ack_us)
 
     def leave(self, *, give_up: bool = False) -> None:
-        """Begin to give the vote up, or stay after all."""
+        """Start leaving the cluster, or cancel that if `give_up` is set."""
         if give_up:
             self.engine.leaving.give_up()
         else:
@@ -245,20 +253,20 @@ class Driver:
 
     @property
     def renewing(self) -> bool:
-        """Its cluster has dissolved; it is about to begin anew."""
+        """Whether the engine is being replaced by an uninitialized one."""
         return self._status_before is not None
 
     def status(self) -> StatusReply:
-        """In the words of `distinv status`."""
+        """Return the status shown by `distinv status`."""
         return self._status_before or self.engine.status()
 
     def counters(self) -> dict[str, int]:
         return counters_of(self.engine) | {"dropped: inbox full": self.overflowed}
 
     async def wait_until(self, condition: Callable[[], bool]) -> None:
-        """Wait until `condition` holds; it is looked at when leadership changes here.
+        """Wait until `condition` is true, checking it whenever the leadership changes.
 
-        Raises the failure when the server fails meanwhile.
+        If the server fails in the meantime, raise its failure.
         """
         while not condition():
             if self.failure is not None:
@@ -283,7 +291,7 @@ class Driver:
         self._inbox.extend(datagrams)
 
     async def _read_discovery(self) -> None:
-        """Without announcements servers may still know each other: that is no reason to stop."""
+        """Receive announcements. A failure is not fatal, because known servers stay reachable."""
 
         def deliver(datagram: Datagram) -> None:
             self._take_in([datagram])
@@ -298,7 +306,7 @@ class Driver:
         with self._committed.reader() as committed:
             while True:
                 await committed.next()
-                if self._committed.outcomes:  # unless a turn in between has seen it
+                if self._committed.outcomes:  # Another turn may already have processed them.
                     self._take_turn()
 
     async def _probe(self, peer: NodeId, address: Address) -> None:
@@ -324,9 +332,9 @@ class Driver:
             self._jobs -= 1
 
     async def install(self, head: SnapshotHead) -> None:
-        """Look at the snapshot that was received, beside the loop, and exchange the stores.
+        """Verify a received snapshot in a thread, then replace the store with it.
 
-        The exchange itself takes milliseconds, and nothing else happens meanwhile.
+        The replacement itself blocks the loop for a few milliseconds.
         """
         engine, snapshots = self.engine, self._snapshots
         try:
@@ -335,7 +343,7 @@ class Driver:
             snapshots.discard()
             rest_s = engine.refused_snapshot(monotonic_us()) // SECOND
             self._audience.say(
-                f"cannot use the snapshot that was received: {error} Asks again in {rest_s} s",
+                f"cannot use the received snapshot: {error} Retrying in {rest_s} s",
                 "warning",
             )
         else:
@@ -350,7 +358,7 @@ class Driver:
         self._alarm.ring()
 
     async def _begin_anew(self, past: Past) -> None:
-        """The engine is done: another one, which is blank, takes its place."""
+        """Archive the current engine's data and continue with an uninitialized engine."""
         self._audience.say(_why_anew(past), "warning")
         with anyio.CancelScope(shield=True):
             while self._jobs:
@@ -358,7 +366,7 @@ class Driver:
             await self._run_blocking(self._storage.close)
             self._process_commits(monotonic_us())
             resources = await self._renew(past)
-            assert resources.engine is not None, "made for this"
+            assert resources.engine is not None, "`renew` must create an engine"
             self.engine, self._snapshots = resources.engine, resources.snapshots
             self._storage = self._committer(resources.storage)
         self._unflushed, self._flush_at = 0, None
@@ -368,7 +376,7 @@ class Driver:
         self._alarm.ring()
 
     async def _run_blocking(self, work: Callable[[], T], *, abandon: bool = False) -> T:
-        """What takes too long for the loop runs in a thread, unless all is in memory."""
+        """Run blocking work in a thread, or inline if the storage is in memory."""
         if self._in_memory:
             return work()
         return await anyio.to_thread.run_sync(work, abandon_on_cancel=abandon)
@@ -382,7 +390,9 @@ class Driver:
                 if self._tasks is not None:
                     self._take_turn()
             except Exception as error:
-                self._fail(error)  # at once: the log may await something before it passes this on
+                # Fail immediately, because the log may await something before it propagates the
+                # error.
+                self._fail(error)
                 raise
 
     async def sleep(self, duration_us: int) -> None:
@@ -400,19 +410,19 @@ class Driver:
     # --- turns ----------------------------------------------------------------------------------
 
     async def _keep_time(self) -> None:
-        """Take a turn when something is due, when somebody calls, and while work is left."""
+        """Run a turn when a deadline passes, when `wake` is called, and while work remains."""
         with closing(self._alarm):
             self._alarm.ring()
             while not self._stopping:
                 await self._alarm.wait()
                 self._take_turn()
-            self._take_turn()  # what is still to be said
+            self._take_turn()  # Send any remaining output.
 
     def _take_turn(self) -> None:
-        """One turn, by whichever task has a reason; none of them awaits anything in it.
+        """Run one turn, without awaiting anything.
 
-        What was heard is answered and written before anything is applied: the disk and the
-        other servers work meanwhile. After a failure there is none: the store may be closed.
+        Responses and writes go out before entries are applied, so that the disk and the other
+        servers work in parallel. No turn runs after a failure, because the store may be closed.
         """
         if self._status_before is not None or self.failure is not None:
             return
@@ -435,7 +445,7 @@ class Driver:
         if self._flush_at is not None and self._flush_at <= now:
             self._flush()
         if engine.leaving.done and not self._stopping:
-            self._audience.say("has left the cluster: its data directory is not needed any more")
+            self._audience.say("left the cluster; the data directory is no longer needed")
             self.stop()
         past = None if self._installing or self._stopping else engine.past(now)
         if past is not None:
@@ -463,7 +473,7 @@ class Driver:
             data, address = inbox.popleft()
             receive(data, address, now)
             if monotonic_us() >= until:
-                break  # a large datagram holds hundreds of commands
+                break  # One large datagram can hold hundreds of commands.
         if self._deadline <= now:
             engine.on_deadline(now)
 
@@ -476,7 +486,7 @@ class Driver:
             self.engine.persisted(ticket, now)
 
     def _answer_and_write(self, now: int) -> None:
-        """End the engine's turn; when the disk is done after a moment, end it once more."""
+        """End the engine's turn, and end it again if the disk write completes quickly."""
         engine, committed = self.engine, self._committed
         turn = engine.end_turn(now)
         if turn.write is None:
@@ -485,7 +495,7 @@ class Driver:
         else:
             committed.expect()
             self._carry_out(turn)
-            done = committed.wait()  # perhaps for an earlier write
+            done = committed.wait()  # The completed write may be an earlier one.
         if done:
             now = monotonic_us()
             self._process_commits(now)
@@ -493,7 +503,7 @@ class Driver:
                 self._carry_out(engine.end_turn(now))
 
     def _apply(self, now: int) -> None:
-        """Apply what is committed, until it is time to answer."""
+        """Apply committed entries until it is time to send replies."""
         applier, most = self.engine.applier, self._limits.store_flush_entries
         at, until = now, now + _ANSWER_US
         while applier.waiting and at < until:
@@ -523,7 +533,7 @@ class Driver:
             self._installing = True
             self._start(self.install, turn.snapshot)
         if turn.jobs:
-            self._jobs += len(turn.jobs)  # not by their tasks, which begin some time
+            self._jobs += len(turn.jobs)  # Count the jobs here, because their tasks start later.
             for job in turn.jobs:
                 self._start(self._run_job, job)
         while self._log_worker is not None and self.engine.log_requests:
@@ -556,7 +566,7 @@ class Driver:
             await anyio.sleep(_TICK_S)
 
     def _tell(self, turn: Turn, situation: tuple[Any, ...]) -> None:
-        """Spread the news: lines, who leads, and to those who listen how far the log has come."""
+        """Publish the turn's log messages, leadership changes and, for observers, progress."""
         node = self.engine.node
         events: list[object] = list(turn.lines)
         if situation != self._situation:
@@ -577,11 +587,8 @@ class Driver:
 
 def _why_anew(past: Past) -> str:
     if isinstance(past, Dissolved):
-        return (
-            f"cluster {past.cluster_id:016x} is dissolved: this server sets aside what it has of "
-            "it, and begins anew"
-        )
+        return f"cluster {past.cluster_id:016x} is dissolved; archiving its data and starting over"
     return (
-        f"sets aside the earlier state that it was put back to (outdated-{past.node:016x} in its "
-        "data directory), and joins its cluster again as a new server"
+        f"archiving the rolled-back state as outdated-{past.node:016x} in the data directory, "
+        "and rejoining the cluster as a new server"
     )

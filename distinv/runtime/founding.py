@@ -1,4 +1,4 @@
-"""A new cluster from a store: an id of its own, one voter, and it goes on where the stock was."""
+"""Create a new cluster from a store, with a new id, a single voter and the store's inventory."""
 
 from __future__ import annotations
 
@@ -35,89 +35,93 @@ T = TypeVar("T")
 
 @frozen
 class Rescued:
-    """What a backup holds, or a new cluster begins with."""
+    """Summary of a backup or of a restored store."""
 
     cluster_name: str
     seq: int
-    """Of the last command in it."""
+    """Seq of the last command."""
     time_us: int
-    """The cluster's time there, in microseconds since 1970."""
+    """Log time of the last entry, in microseconds since 1970."""
     position: Position
-    """Its last log entry."""
+    """Position of the last log entry."""
     digest: str
     """The inventory digest at `seq`."""
     path: Path
     warning: str = ""
-    """Why a backup may lack confirmed commands."""
+    """Reason why a backup may lack acknowledged commands."""
 
 
 def resolved(data_dir: Path) -> Path:
-    """Directories are made beside it, so it must be named, wherever one is."""
+    """Resolve `data_dir` to an absolute path with a name, from which sibling names are derived."""
     try:
         data_dir = data_dir.resolve()
     except RuntimeError:
-        raise ConfigError(f"{data_dir} is a link that leads in a circle") from None
+        raise ConfigError(f"{data_dir} is a symbolic link loop") from None
     if not data_dir.name:
-        raise ConfigError(f"{data_dir} is no place for a server's data: name a directory in it")
+        raise ConfigError(f"{data_dir} cannot be a data directory; use a subdirectory")
     return data_dir
 
 
 def not_mounted(data_dir: Path) -> Path:
-    """Raises ConfigError."""
+    """Return `data_dir`, or raise ConfigError if it is a mount point."""
     if os.path.ismount(data_dir):
         raise ConfigError(
-            f"{data_dir} is a mount point, and no directory can take its place: name a directory "
-            "in it; what a server has in it directly has to be copied to one first"
+            f"{data_dir} is a mount point and cannot be replaced; use a subdirectory, and first "
+            "copy any existing server files into it"
         )
     return data_dir
 
 
 def store_in(data_dir: Path) -> Path:
-    """Raises ConfigError."""
+    """Return the path of the store. Raises ConfigError if it is missing or incomplete."""
     store = data_dir / STORE_FILE
     if is_unfinished(data_dir):
         raise ConfigError(
-            f"{data_dir} belonged to a cluster that has dissolved, and a crash came while that was "
-            "set aside: start the server once, it goes on with it"
+            f"{data_dir} belonged to a dissolved cluster, and a crash interrupted its archiving; "
+            "start the server once to finish it"
         )
     if is_half_exchanged(store):
         raise ConfigError(
-            f"a crash came while a snapshot took the place of {store}: start the server once, it "
-            "goes on with it"
+            f"a crash interrupted the replacement of {store} by a snapshot; start the server "
+            "once to finish it"
         )
     if not store.is_file():
-        raise ConfigError(f"{data_dir} is no server's data directory: it holds no {STORE_FILE}")
+        raise ConfigError(
+            f"{data_dir} is not a server's data directory: it contains no {STORE_FILE}"
+        )
     return store
 
 
 def _refused(data_dir: Path, error: OSError) -> StorageError:
-    where = error.filename2 or error.filename or data_dir  # of a copy the second is written
+    # For a copy, `filename2` is the destination.
+    where = error.filename2 or error.filename or data_dir
     reason = error.strerror or str(error)
     if error.errno in DISK_FULL:
         return _full(where, reason)
     return StorageError(
-        f"{where}: the system refused ({reason}). "
-        "Nothing is lost: see to that, then give the command again"
+        f"{where}: file system error ({reason}). No data is lost; fix the problem and run the "
+        "command again"
     )
 
 
 def _full(where: object, reason: str) -> StorageError:
     return StorageError(
-        f"{where}: the disk is full ({reason}). Nothing is lost: free some space, then give the "
+        f"{where}: the disk is full ({reason}). No data is lost; free some space and run the "
         "command again"
     )
 
 
 @contextmanager
 def telling(data_dir: Path) -> Iterator[None]:
-    """What the system refuses is told in one line, and not as a server would tell it."""
+    """Convert OS errors into one-line messages worded for a command rather than for a server."""
     try:
         yield
     except OSError as error:
         raise _refused(data_dir, error) from error
     except StorageError as error:
         cause = error.__cause__
-        if isinstance(cause, OSError) and not isinstance(cause, BlockingIOError):  # that is a lock
+        # BlockingIOError means that the directory is locked.
+        if isinstance(cause, OSError) and not isinstance(cause, BlockingIOError):
             raise _refused(data_dir, cause) from error
         if getattr(cause, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL:
             raise _full(data_dir, str(cause)) from error
@@ -132,9 +136,9 @@ def found(
     *,
     keep_numbers: bool = False,
 ) -> Rescued:
-    """A new directory with a copy of this store, and a journal that begins behind it.
+    """Create a data directory with a copy of `store` and a journal that starts after it.
 
-    All of it is on the disk then, but for the directory's own name.
+    Everything is synced to disk except the directory's entry in its parent.
     """
     name, node = name_for(store, cluster_name), random_id()
     voters = VoterSet(name, ClusterId(random_id()), (Voter(node, server_name),))
@@ -149,7 +153,7 @@ def found(
 
 
 def first_records(node: NodeId, voters: VoterSet, position: Position, time_us: int) -> list[Record]:
-    """The journal of a restored cluster's first server."""
+    """Return the initial journal records for the first server of a restored cluster."""
     return [
         IdentityRecord(node, voters.cluster_name),
         PromiseRecord(position.ballot),
@@ -158,21 +162,23 @@ def first_records(node: NodeId, voters: VoterSet, position: Position, time_us: i
 
 
 def name_for(store: Path, cluster_name: str | None) -> str:
-    """Of the cluster that begins with this store. Raises StorageError, ConfigError."""
+    """Return the name for a cluster restored from `store`. Raises StorageError or ConfigError."""
     state = state_of(store)
     if not state.position.index:
-        raise StorageError(f"{store} is empty: there is nothing to begin with")
+        raise StorageError(f"{store} is empty, so there is nothing to restore")
     if cluster_name is not None:
-        return text_name("a cluster's name", cluster_name, Limits())
+        return text_name("the cluster name", cluster_name, Limits())
     if state.voters is None:
-        raise ConfigError(f"{store} belongs to no cluster yet: give it a name with --cluster")
+        raise ConfigError(
+            f"{store} does not belong to a cluster; specify a cluster name with --cluster"
+        )
     return state.voters.cluster_name
 
 
 def copy_for_cluster(
     store: Path, target: Path, voters: VoterSet, *, keep_numbers: bool = False
 ) -> tuple[Position, int]:
-    """A checked copy that belongs to a new cluster. Returns its position and its time."""
+    """Copy and check a store, assign it to a new cluster, and return its position and time."""
     _copy_store(store, target)
     with closing(StateMachine(str(target))) as machine:
         problem = next(iter(machine.problems()), None)
@@ -193,10 +199,9 @@ def _copy_store(store: Path, target: Path) -> None:
 
 
 def keep_owner(old: Path, made: Path) -> None:
-    """Whose `old` is, and who may read it, holds for `made` too: often another user, as root,
-    gives the command.
+    """Copy the ownership and permissions of `old` to `made`, since the command often runs as root.
 
-    No file is more open than the one of its name was, nor than the store; it may be less.
+    No file becomes more permissive than the old file of the same name or than the old store.
     """
     owner, store = old.stat(), old / STORE_FILE
     of_files = store.stat().st_mode if store.exists() else 0o777
@@ -230,10 +235,10 @@ def described(store: Path) -> Rescued:
 
 
 def read_with(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:
-    """Raises StorageError."""
+    """Call `read` with a connection to the store. Raises StorageError."""
     try:
         return read_store(store, read)
     except (OSError, sqlite3.Error) as error:
         raise StorageError(
-            f"{store} cannot be read: {error}. It is damaged, or no store of distinv's"
+            f"{store} cannot be read: {error}. It is damaged or is not a distinv store"
         ) from error

@@ -1,10 +1,10 @@
-"""The cluster keys of one server, in its data directory, once they have been changed while it ran.
+"""The `keyring` file, which persists a server's cluster keys after a rotation.
 
-    <64 hex digits>         a key; the first one seals
-    dropped <8 hex digits>  the fingerprint of one that is not used any more
+    <64 hex digits>         a key; the first key encrypts
+    dropped <8 hex digits>  the fingerprint of a dropped key
 
-So a server that is started with the key of before goes on with those that the others have. One that
-is given a key which was never here uses that alone.
+A server that is restarted with the old key therefore continues with the cluster's current keys. A
+server that is given a key it has never seen uses only that key.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class _Kept:
     dropped: list[bytes]
 
     def keep(self, keys: Sequence[bytes]) -> None:
-        """Raises StorageError."""
+        """Save `keys` atomically, and record removed keys as dropped. Raises StorageError."""
         gone = [KeySeal(key).key_print for key in self.keys if key not in keys]
         new = [KeySeal(key).key_print for key in keys]
         dropped = [each for each in dict.fromkeys([*self.dropped, *gone]) if each not in new]
@@ -53,7 +53,7 @@ class _Kept:
 
 
 def open_keyring(data_dir: Path, given: bytes, say: Callable[[str], None]) -> Keyring:
-    """The keys of a server that was started with the cluster key `given`. Raises StorageError."""
+    """Load the keyring of a server started with the cluster key `given`. Raises StorageError."""
     kept = _Kept(data_dir / KEYRING_FILE, [], [])
     try:
         text = kept.path.read_text("ascii", "replace")
@@ -70,25 +70,25 @@ def open_keyring(data_dir: Path, given: bytes, say: Callable[[str], None]) -> Ke
         (kept.keys if match[1] is None else kept.dropped).append(bytes.fromhex(match[2]))
     if not kept.keys or not text.endswith("\n"):
         raise StorageError(
-            f"{kept.path} is damaged: delete it, and start this server with the present cluster key"
+            f"{kept.path} is damaged; delete it and start this server with the current cluster key"
         )
     own = KeySeal(given).key_print
     if own in kept.dropped:
         present = KeySeal(kept.keys[0]).key_print
         say(
-            f"the cluster key {own.hex()} that this server was started with was dropped: it goes "
-            f"on with {present.hex()}. Give it that one; or delete {kept.path} on every server, to "
-            "go back"
+            f"this server was started with the dropped cluster key {own.hex()}; using "
+            f"{present.hex()} instead. Configure the new key, or delete {kept.path} on every "
+            "server to return to the old key"
         )
     elif given not in kept.keys:
-        # Not written down: the right one may come with the next start.
-        say(f"the cluster key is another one than before: {own.hex()}")
+        # Do not save this key, because the next start may use the right key again.
+        say(f"the cluster key {own.hex()} is not in the saved keyring; using only this key")
         kept.keys = [given]
     if len(kept.keys) > 1:
         having = ", ".join([KeySeal(key).key_print.hex() for key in kept.keys])
         say(
-            f"a change of the cluster key is not finished: it opens with {having}, and seals with "
-            f"the first. Finish it with `distinv key`; or stop all servers, and delete {kept.path} "
-            "on each"
+            f"a cluster key rotation is unfinished: this server accepts {having} and encrypts "
+            "with the first. Finish it with `distinv key`, or stop all servers and delete "
+            f"{kept.path} on each"
         )
     return Keyring(kept.keys, kept.keep)

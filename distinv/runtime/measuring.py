@@ -1,4 +1,4 @@
-"""Measures a running server, and makes the events of `distinv.runtime.observers` from it."""
+"""Instrumentation of a running server, which produces the events in `distinv.runtime.observers`."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from distinv.wire.messages import DiskSpace, Request
 
 @frozen
 class TimedStorage:
-    """Reports how long each commit takes. Called in the storage thread."""
+    """Storage wrapper that reports the duration of each commit. It runs in the storage thread."""
 
     storage: Storage
     clock_us: Callable[[], int]
@@ -37,12 +37,12 @@ class TimedStorage:
 
 
 class Measurements:
-    """Collects events until the driver takes them, at the end of each turn."""
+    """Collects events until the driver takes them at the end of each turn."""
 
     def __init__(self, clock_us: Callable[[], int]) -> None:
         self._clock_us = clock_us
         self._events: deque[object] = deque()
-        """The storage thread appends to it as well."""
+        """Pending events. The storage thread appends to this queue too."""
         self._progress: Progress | None = None
         self._elected = NO_BALLOT
 
@@ -53,10 +53,10 @@ class Measurements:
         engine.front.on_answered = partial(self._on_answered, engine)
 
     def take(self, engine: Engine) -> list[object]:
-        """What has happened since the last call."""
+        """Return the events since the last call."""
         node = engine.node
         events = [self._events.popleft() for _ in range(len(self._events))]
-        # The ballot of a relay has no owner: nobody was elected.
+        # A relay's ballot has no owner, because there was no election.
         if node.leader == node.leader_ballot.node and node.leader_ballot != self._elected:
             self._elected = node.leader_ballot
             events.append(LeaderElected(node.leader, node.name_of(node.leader), self._elected.term))
@@ -74,7 +74,7 @@ class Measurements:
             outcome = decided.code
         else:
             outcome = "replayed" if decided.replayed else "accepted"
-        # It has passed the same check when it was taken, and is usually still cached.
+        # The command passed the same decoding when it was accepted, and is usually still cached.
         kind = kind_of(decode_command_untrusted(request.command).operations)
         index, now = engine.machine.position.index, self._clock_us()
         self._events.append(
@@ -83,7 +83,7 @@ class Measurements:
 
 
 def disk_space(path: str) -> DiskSpace | None:
-    """Measure the file system that holds `path`. May block: call it in a thread."""
+    """Measure the file system that holds `path`. This may block, so call it in a thread."""
     try:
         usage = shutil.disk_usage(path)
     except OSError:
@@ -99,7 +99,7 @@ def counters_of(engine: Engine) -> dict[str, int]:
 
 
 def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
-    """`inbox`: how many datagrams wait."""
+    """Build a `Tick` event. `inbox` is the number of queued datagrams."""
     node, servers = engine.node, engine.servers()
     (own,) = [server for server in servers if server.node == node.self_id]
     commit = max(node.commit, node.role.leader_commit if type(node.role) is Follower else 0)

@@ -1,6 +1,7 @@
-"""A new shared log from a backup or from a server: a snapshot, and then the header.
+"""Create a shared log from a backup or a stopped server, by writing a snapshot and then the header.
 
-It is a new cluster, as after any restore. No log is overwritten, and the source is not changed.
+As with any restore, the result is a new cluster. An existing log is never overwritten, and the
+source is not modified.
 """
 
 from __future__ import annotations
@@ -31,18 +32,22 @@ async def restore_to_log(
     keep_numbers: bool = False,
     plugins: Iterable[object] = (),
 ) -> Rescued:
-    """Begin the shared log `log` with a backup, or with the file of an `InventoryStore`.
+    """Create the shared log `log` from a backup or from the file of an `InventoryStore`.
 
-    `keep_numbers`: see `rescue.restore`.
-    Raises ConfigError when that log exists, StorageError, and LogUnavailable: then call it again.
+    For `keep_numbers`, see `rescue.restore`.
+
+    Raises:
+        ConfigError: The log already exists, or the backup does not.
+        StorageError: The backup is empty or damaged.
+        LogUnavailable: The log service failed. The call can be retried.
     """
     if not path.is_file():
-        raise ConfigError(f"there is no backup {path}")
+        raise ConfigError(f"the backup {path} does not exist")
     header = records.Header(name_for(path, cluster_name), random_id(), restored=True)
     chosen = Plugins(plugins).log(log, header.cluster_name)
     taken = ConfigError(
-        f"{chosen.label} exists already, and is left as it is: end the URL with #NEW-NAME, here "
-        "and for the servers"
+        f"{chosen.label} already exists and was not changed; append #NEW-NAME to the URL, both "
+        "here and for the servers"
     )
     async with aclosing(await chosen.open()) as opened:
         if await opened.get(records.HEADER) is not None:
@@ -60,7 +65,7 @@ async def restore_to_log(
 async def recover_to_log(
     data_dir: Path, log: str | LogFactory, *, plugins: Iterable[object] = ()
 ) -> Rescued:
-    """The same with all that a stopped server has, its journal included."""
+    """Create the shared log `log` from a stopped server's store and journal."""
     with TemporaryDirectory(prefix="distinv-") as folder:
         store = await anyio.to_thread.run_sync(copy_everything, data_dir, Path(folder))
         return evolve(await restore_to_log(store, log, plugins=plugins), path=data_dir)
@@ -77,12 +82,12 @@ def _prepare(
 
 
 async def _begin(log: SharedLog, header: records.Header, snapshot: Snapshot) -> bool:
-    """False when somebody else was first."""
+    """Upload the snapshot and the header. Return False if another process created the log first."""
     upload = snapshots.Upload(log, snapshot.head, snapshot.read, VALUE_BYTES_MAX)
     while not upload.is_complete:
         await upload.put_piece()
     if not await upload.publish():
-        raise LogUnavailable("the log service has lost a piece of the snapshot: try again")
+        raise LogUnavailable("the log service lost a chunk of the snapshot; try again")
     if not await log.last_index():
         await log.put(records.HEADER, records.encode(header))
     return await log.get(records.HEADER) == records.encode(header)

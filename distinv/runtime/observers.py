@@ -1,8 +1,8 @@
-"""Who hears what happens in a server: the log of the program, and the observers plugged in.
+"""Server events, and their delivery to the `distinv` logger and to observer plugins.
 
-All of them are resolved once, at the start, and called once per turn in which something
-happened, with the batch of what happened: `Tell` (a line for people), `LeaderChanged`, and the
-classes below. An observer that raises is logged, and heard no more of.
+Observers are created once at startup. After each turn that produced events, every observer receives
+them as one batch of `Tell` (a log message), `LeaderChanged` and the classes below. If an observer
+raises an exception, the error is logged and the observer is disabled.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _LEVELS = {
 
 @frozen
 class Progress:
-    """How far this server has come, as log indexes and as the seq of the inventory."""
+    """This server's commit index, applied index and inventory seq."""
 
     commit: int
     applied: int
@@ -39,7 +39,7 @@ class Progress:
 
 @frozen
 class Started:
-    """The server takes part. Sent again, with another id, if it has to join as a new server."""
+    """The server has started. Sent again with a new id if it has to rejoin as a new server."""
 
     node: int
     address: Address
@@ -47,14 +47,14 @@ class Started:
 
 @frozen
 class Stopped:
-    """The last event of a server that has `Started`."""
+    """The server has stopped. This is the last event after `Started`."""
 
     failure: Exception | None
 
 
 @frozen
 class LeaderElected:
-    """Sent once for each leadership that this server learns of, its own included."""
+    """A leader was elected. Sent once per leadership that this server sees, including its own."""
 
     leader: int
     name: str
@@ -63,62 +63,62 @@ class LeaderElected:
 
 @frozen
 class Tick:
-    """The server's state: once a second, and when the leader changes."""
+    """The server's state, sent once a second and whenever the leader changes."""
 
     role: str
-    """leader, follower, learner, candidate or blank; on a shared log relay or waiting."""
+    """One of leader, follower, learner, candidate or blank; on a shared log, relay or waiting."""
     term: int
     has_leader: bool
-    """It follows a leader, or it leads and serves."""
+    """Whether the server follows a leader or is itself a serving leader."""
     progress: Progress
     lag: int
-    """Log entries that are known to be committed and are not applied here."""
+    """Number of log entries that are known to be committed but are not yet applied here."""
     servers: tuple[ServerInfo, ...]
-    """All of the cluster, each with `node`, `name`, `role`, `votes` and `lag`."""
+    """All servers of the cluster, each with `node`, `name`, `role`, `votes` and `lag`."""
     clients: int
     queues: Mapping[str, int]
     counters: Mapping[str, int]
-    """As `Cluster.counters` returns them."""
+    """The counters returned by `Cluster.counters`."""
     log: LogStatus | None = None
-    """The shared log, if there is one: its `label`, `problem` and `warnings`."""
+    """Status of the shared log (`label`, `problem` and `warnings`), or None without one."""
     stalled_us: int = 0
-    """How long it has waited in vain for a log entry to be committed and applied."""
+    """Time that the server has been waiting for a log entry to be committed and applied."""
     disk: DiskSpace | None = None
     """The `free_bytes` and `total_bytes` of the data directory's file system."""
 
 
 @frozen
 class Synced:
-    """The storage has made a write durable. Times are those of `time.monotonic_ns`, in µs."""
+    """The storage has made a write durable. Times are from `time.monotonic_ns`, in microseconds."""
 
     index: int
-    """Of the last log entry in it; 0 when it held none."""
+    """Index of the last log entry in the write, or 0 if it had none."""
     start_us: int
     end_us: int
 
 
 @frozen
 class CommandAnswered:
-    """This server has taken a command as the leader, and now answers it."""
+    """This server is replying to a command that it accepted as the leader."""
 
     kind: str
-    """ship, receive, put_item, …; `execute` for several kinds in one command."""
+    """The operation, such as ship, receive or put_item, or `execute` for a mix of operations."""
     outcome: str
-    """accepted, replayed, or the `code` of the refusal."""
+    """Either accepted, replayed, or the `code` of the rejection."""
     seq: int
     index: int
-    """Of the log entry that holds it."""
+    """Index of the log entry that contains the command."""
     start_us: int
     end_us: int
     trace: bytes
-    """What the client's tracer has sent with it; usually empty."""
+    """Trace context sent by the client's tracer; usually empty."""
 
 
 class Audience:
-    """Everybody who listens to one server."""
+    """Delivers one server's events to the logger and to its observers."""
 
     attentive = False
-    """Somebody besides the log listens."""
+    """Whether there is at least one observer in addition to the logger."""
 
     def __init__(
         self, factories: Iterable[tuple[str, ObserverFactory]], cluster_name: str, server_name: str
@@ -130,19 +130,19 @@ class Audience:
             try:
                 self._observers.append((name, factory(context)))
             except Exception as error:
-                raise PluginError(f"the observer {name} failed at the start: {error!r}") from error
+                raise PluginError(f"the observer {name} failed to start: {error!r}") from error
         self.attentive = bool(self._observers)
 
     def say(self, text: str, level: str = "info") -> None:
-        """One line that the runtime itself has to say."""
+        """Log a message from the runtime at `level` (debug, info, warning or error)."""
         self.tell((Tell(level, text),))
 
     def complain(self, text: str, error: Exception) -> None:
-        """A plugin has failed: the line comes with a traceback."""
+        """Log a plugin failure as an error, with its traceback."""
         self.tell((Tell("error", f"{text}: {error!r}", error),))
 
     def tell(self, events: Sequence[object]) -> None:
-        """What happened in one turn, in order."""
+        """Deliver the events of one turn, in order."""
         for event in events:
             if isinstance(event, Tell):
                 level, name = _LEVELS[event.level], self._server_name
@@ -154,7 +154,7 @@ class Audience:
                 self._observers.remove((name, observer))
                 self.attentive = bool(self._observers)
                 LOGGER.exception(
-                    "%s: the observer %s failed and is told nothing more: %r",
+                    "%s: the observer %s failed and has been disabled: %r",
                     self._server_name,
                     name,
                     error,

@@ -1,8 +1,8 @@
-"""Putting one server together: directory, store, network, engine, driver.
+"""Server startup: open the data directory, store and network, and build the engine and driver.
 
-The data directory comes first, since that is what two servers must not share. Whatever fails
-here fails before the server has said a word to anybody, as one clear line, and everything that
-was opened is closed again.
+The data directory is opened before the network, because two servers must never share it. A startup
+failure is reported as a one-line error before the server participates in the cluster, and
+everything opened so far is closed.
 """
 
 from __future__ import annotations
@@ -50,14 +50,14 @@ from distinv.wire.keyring import Keyring
 class Opened:
     driver: Driver
     address: Address
-    """Where it is bound; the host may be 0.0.0.0."""
+    """The bound address. The host may be 0.0.0.0."""
 
 
 async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
-    """Open everything; `stack` closes it. The driver is yet to be run.
+    """Open a server and register its cleanup on `stack`. The caller must run the driver.
 
-    Raises ConfigError, StorageError (IdentityInUse when another process runs under the identity
-    that the directory holds), PluginError.
+    Raises ConfigError, PluginError or StorageError. The latter includes IdentityInUse, if another
+    process is running with the id stored in the directory.
     """
     binding = await choose_binding(
         plan.config.network,
@@ -82,7 +82,7 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
     if found is not None:
         roll = _make_roll_call(plan, holder.resources.keyring, found, boot, transport, discovery)
         await call_the_roll(roll, transport, discovery)
-    plan.audience.say(f"takes part in the cluster {name!r} on {host}:{port}")
+    plan.audience.say(f"listening on {host}:{port} as a server of cluster {name!r}")
     shared_log = _log_settings(plan, binding, transport)
     engine = _make_engine(plan, holder.resources, boot, transport, discovery, shared_log)
     group = _join_group(plan, transport) if engine.uses_group else None
@@ -106,7 +106,8 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
         in_memory=holder.resources.inline,
         group=group,
         log=log,
-        on_applied=lambda: holder.resources.mark_applied(),  # `renew` replaces them
+        # `renew` replaces the resources, so look them up on each call.
+        on_applied=lambda: holder.resources.mark_applied(),
         measurements=Measurements(monotonic_us) if plan.audience.attentive else None,
     )
     return Opened(driver, transport.address)
@@ -114,7 +115,7 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
 
 @define
 class _Holder:
-    """Closes what the server stands on at the end: another one than at first, perhaps."""
+    """Holds the server's current resources, so that the right ones are closed after a reset."""
 
     resources: Resources
 
@@ -153,12 +154,12 @@ def _log_settings(plan: Plan, binding: Binding, transport: Transport) -> LogSett
     if binding.advertised is None:
         return LogSettings(plan.log.label, lambda: _addresses(transport))
     host, port = binding.advertised[0], binding.advertised[1] or transport.address[1]
-    plan.audience.say(f"advertises the address {host}:{port}")
+    plan.audience.say(f"advertising the address {host}:{port}")
     return LogSettings(plan.log.label, lambda: [(host, port)], advertised=True)
 
 
 def _addresses(transport: Transport) -> list[Address]:
-    """Where others may reach this server."""
+    """Return the addresses at which this server may be reachable."""
     host, port = transport.address
     if host != EVERYWHERE:
         return [(host, port)]
@@ -173,14 +174,17 @@ def _group_of(plan: Plan, transport: Transport) -> Address | None:
 
 
 def _join_group(plan: Plan, transport: Transport) -> GroupListener | None:
-    """Who cannot hear the group is served over the links, and may still send to it."""
+    """Join the multicast group, or return None if that fails.
+
+    Outside the group, a server receives messages over its links and can still send to the group.
+    """
     group = _group_of(plan, transport)
     assert isinstance(transport, GroupTransport)
     assert group is not None
     try:
         return transport.join_group(group)
     except ConfigError as problem:
-        plan.audience.say(f"{problem}: this server is served over its links", "warning")
+        plan.audience.say(f"{problem}; this server will receive over its links instead", "warning")
         return None
 
 
@@ -203,7 +207,7 @@ def _make_roll_call(
     transport: Transport,
     discovery: Discovery,
 ) -> RollCall:
-    """For an identity that lies on the disk: it may have been copied."""
+    """Create the identity check for an id found on disk, which may have been copied."""
     stranger, stranger_boot = random_id(), random_id()
     return RollCall(
         node=node,

@@ -1,8 +1,8 @@
-"""Files that root creates in a data directory go to the user whose server it is.
+"""Transfer files that root creates in a data directory to the user that runs the server.
 
-Otherwise that server cannot open them. systemd does not repair this below a `StateDirectory` that
-has the right owner itself. This is best effort: some file systems and containers do not let root
-change owners.
+Otherwise the server could not open them. systemd does not fix ownership inside a `StateDirectory`
+that itself has the right owner. The transfer is best effort, because some file systems and
+containers do not let root change owners.
 """
 
 from __future__ import annotations
@@ -27,9 +27,9 @@ def inherit_owner(data_dir: Path) -> None:
 
 
 def give(path: Path, *, like: Path) -> None:
-    """Give what root owns at and below `path` to the owner of `like`, if this process is root.
+    """If running as root, give root's files at and below `path` to the owner of `like`.
 
-    Nothing happens if `like` is shared, as /tmp is.
+    Nothing happens if `like` is a shared directory such as /tmp.
     """
     with suppress(OSError):
         owner = like.stat()
@@ -38,7 +38,7 @@ def give(path: Path, *, like: Path) -> None:
 
 
 def _change_tree(path: Path, owner: os.stat_result) -> None:
-    """Symbolic links are not followed, and files with several names are skipped."""
+    """Change ownership recursively, without following symlinks or changing hard-linked files."""
 
     def change(name: Path | str, parent: int | None = None) -> None:
         found = os.stat(name, dir_fd=parent, follow_symlinks=False)

@@ -1,10 +1,10 @@
-"""Do a store and a journal agree? Checked once, before a server sends anything.
+"""The startup check that the store and the journal agree, made before the server sends anything.
 
-Invariant: the store is never below the journal's base, nor above the journal's end, and both have
-the same entry where the store stands. One crash breaks that: between the exchange of the store by
-a snapshot and the journal's new base. The snapshot's head, which is kept until that base is
-durable, tells this from a journal of which a part is missing. What such a store holds is
-committed, so the journal begins anew behind it; the promise is kept.
+Invariant: the store's position lies between the journal's base and its end, and both have the same
+entry at that position. Only one crash breaks this invariant: after a snapshot has replaced the
+store but before the journal's new base is written. The snapshot's head is kept until that base is
+durable, which distinguishes this case from a truncated journal. Everything in such a store is
+committed, so the journal restarts at the store's position and keeps its promise.
 """
 
 from __future__ import annotations
@@ -17,26 +17,27 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.storage.api import BaseRecord, Recovered
 
 _WAY_FORWARD = (
-    "Keep the directory. If the other servers of the cluster run, start this one with an empty "
-    "data directory: it joins as a new server and copies everything. Without them, restore the "
-    "directory from a backup"
+    "Keep this directory. If the cluster's other servers are running, start this server with an "
+    "empty data directory, so that it joins as a new server and copies their data. Otherwise, "
+    "restore from a backup"
 )
 
 
 def reconcile(
     machine: StateMachine, recovered: Recovered, installed: SnapshotHead | None, where: object
 ) -> tuple[Recovered, BaseRecord | None]:
-    """What the server begins with, and what the journal has to be told first, if anything.
+    """Return the state to start from, and a base record to write to the journal first, if any.
 
-    `installed` is the snapshot that was being installed last. A store of an earlier version
-    learns who votes. Raises StorageError for two different stories, naming `where` they lie.
+    `installed` is the head of the snapshot whose installation was last started. The voter set is
+    added to a store from an earlier version. If the store and the journal conflict, this raises
+    StorageError with `where` as the location.
     """
     position = machine.position
     base = recovered.base.position.index if recovered.base is not None else 0
     if position.index < base:
         raise StorageError(
             f"{where}: the store is at log entry {position.index}, but the journal begins after "
-            f"{base}: the store is older than the journal. {_WAY_FORWARD}."
+            f"{base}, so the store is older than the journal. {_WAY_FORWARD}."
         )
     if position.index == 0:
         return recovered, None
@@ -51,17 +52,17 @@ def reconcile(
     end = base + len(recovered.entries)
     if position.index > end:
         raise StorageError(
-            f"{where}: the store is at log entry {position.index}, but the journal ends at {end}: "
-            f"a part of the journal is missing. {_WAY_FORWARD}."
+            f"{where}: the store is at log entry {position.index}, but the journal ends at "
+            f"{end}, so part of the journal is missing. {_WAY_FORWARD}."
         )
     raise StorageError(
-        f"{where}: the store and the journal differ at log entry "
-        f"{position.index}: they belong to different servers. {_WAY_FORWARD}."
+        f"{where}: the store and the journal differ at log entry {position.index}, so they "
+        f"belong to different servers. {_WAY_FORWARD}."
     )
 
 
 def hash_at(recovered: Recovered, index: int) -> bytes | None:
-    """The hash of an entry at or above the base; None behind the journal's end."""
+    """Return the hash of an entry at or above the base, or None past the journal's end."""
     base = recovered.base
     if base is not None and index == base.position.index:
         return base.position.hash
@@ -74,7 +75,7 @@ def hash_at(recovered: Recovered, index: int) -> bytes | None:
 
 
 def _learn_voters(machine: StateMachine, recovered: Recovered, base: int) -> None:
-    """A store of an earlier version does not know who votes; the journal does."""
+    """Copy the voter set from the journal into a store from an earlier version, which lacks it."""
     if machine.voters is not None:
         return
     for entry in reversed(recovered.entries[: machine.position.index - base]):

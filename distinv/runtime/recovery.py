@@ -1,8 +1,8 @@
-"""Beginning anew from what one server has, when a majority of the others is lost for good.
+"""Recover a cluster from one server after a majority of the servers is permanently lost.
 
-The new directory is made in a folder beside the old one, and the two are exchanged by two renames,
-which cannot be one step: before the first the new one is whole and on the disk, and has the name
-that says so. Whatever comes in between is gone on with; a server does not start meanwhile.
+The new data directory is built in a folder next to the old one, and two renames then swap them. The
+swap is not atomic, so the new directory is first synced and given a name that marks it as complete.
+An interrupted swap can be resumed, and the server does not start until it is finished.
 """
 
 from __future__ import annotations
@@ -43,20 +43,20 @@ from distinv.storage.scan import scan
 from distinv.storage.segments import segment_numbers, segment_path
 
 _WHOLE = "whole"
-"""A new directory that has everything and is on the disk, in the folder of a recovery."""
+"""Name of the new directory inside the recovery folder, once it is complete and durable."""
 _JOURNAL = "journal"
 _NEEDED = (STORE_FILE, f"{STORE_FILE}-wal", HEAD_FILE)
-"""Beside the journal; the rest is what was set aside, or made for others."""
+"""Files needed in addition to the journal. The rest are archives or outgoing snapshots."""
 
 
 class _Stage(Enum):
-    """How far an earlier recovery has come."""
+    """Progress of an earlier recovery."""
 
     NONE = auto()
     EXCHANGING = auto()
-    """The old directory is put aside, and the new one is not in its place."""
+    """The new directory is complete and the old one has been moved, but the swap is unfinished."""
     EXCHANGED = auto()
-    """Only its last traces were left to remove."""
+    """The swap is done, and only cleanup remains."""
 
 
 def _aside(data_dir: Path) -> Path:
@@ -77,25 +77,25 @@ def _stage(data_dir: Path) -> _Stage:
 
 
 def check_not_interrupted(data_dir: Path) -> None:
-    """For a server that is to start: it would begin with nothing. Raises ConfigError."""
+    """Raise ConfigError if a recovery is unfinished, because a server would start with no data."""
     data_dir = resolved(data_dir)
     try:
         stage = _stage(data_dir)
     except OSError:
-        return  # whoever opens the directory finds out why
+        return  # Opening the directory will report the error.
     if stage is _Stage.EXCHANGING:
         raise ConfigError(
-            f"a recovery of {data_dir} was interrupted, or is under way: give `distinv recover "
-            f"--data {data_dir}` again, it goes on with it; then start the server"
+            f"a recovery of {data_dir} was interrupted or is still running; run `distinv recover "
+            f"--data {data_dir}` again to finish it, then start the server"
         )
 
 
 def recover(data_dir: Path) -> Rescued:
-    """Make a stopped server the first one of a new cluster, with everything that it has.
+    """Make a stopped server the first server of a new cluster, keeping all of its data.
 
-    It keeps its whole log, also what it does not know to be committed: some of that may have been
-    acknowledged. What only the lost servers had is lost. The old directory is kept beside the new
-    one, as `….before-recovery`. What was interrupted is gone on with. Raises StorageError,
+    The whole log is kept, including entries not known to be committed, because some may have been
+    acknowledged. Entries that only the lost servers had are lost. The old directory is kept as
+    `….before-recovery`. Calling this again resumes an interrupted recovery. Raises StorageError or
     ConfigError.
     """
     with telling(data_dir):
@@ -104,12 +104,14 @@ def recover(data_dir: Path) -> Rescued:
         if stage is _Stage.NONE:
             if aside.exists():
                 raise ConfigError(
-                    f"{aside} exists already: {data_dir} was recovered before. Move that away "
-                    "first, if it has to be done again"
+                    f"{aside} already exists, so {data_dir} has been recovered before. To "
+                    "recover it again, move the old copy away first"
                 )
             store_in(data_dir)
-            with locked(data_dir):  # a server that had looked before finds it locked to the end
-                inherit_owner(data_dir)  # the lock may be new
+            # Hold the lock to the end, to keep out a server that has already passed its startup
+            # check.
+            with locked(data_dir):
+                inherit_owner(data_dir)  # The lock file may have just been created.
                 _prepare(data_dir, folder)
                 _put_aside(data_dir)
                 _put_in_place(data_dir)
@@ -127,10 +129,10 @@ def _put_aside(data_dir: Path) -> None:
     except OSError as error:
         if not aside.exists():
             shutil.rmtree(_folder(data_dir), ignore_errors=True)
-        if error.errno == errno.EBUSY:  # as a part of another file system that is mounted here
+        if error.errno == errno.EBUSY:  # This happens with a bind mount.
             raise ConfigError(
-                f"{data_dir} cannot be renamed ({error.strerror}), as a mount point cannot: name a "
-                "directory in it; what a server has in it directly has to be copied to one first"
+                f"{data_dir} cannot be renamed ({error.strerror}) and is probably a mount point; "
+                "use a subdirectory, and first copy any existing server files into it"
             ) from error
         raise
     sync_directory(data_dir.parent)
@@ -143,7 +145,10 @@ def _put_in_place(data_dir: Path) -> None:
 
 
 def _make_room(data_dir: Path) -> None:
-    """A server that was started in between has left its lock; one that has left more began anew."""
+    """Remove a `data_dir` that was recreated during the swap and contains only a lock file.
+
+    Any other file means that a server started there with no data, which raises ConfigError.
+    """
     if not data_dir.exists():
         return
     if {path.name for path in data_dir.iterdir()} <= {LOCK_FILE}:
@@ -152,16 +157,16 @@ def _make_room(data_dir: Path) -> None:
             data_dir.rmdir()
         return
     raise ConfigError(
-        f"a server was started on {data_dir} while its recovery was interrupted, and began with "
-        "nothing there: stop it, move that directory away, and give the command again. What is "
-        f"recovered is safe in {_folder(data_dir)}: leave it there"
+        f"a server was started on {data_dir} during an interrupted recovery, and began with no "
+        "data; stop it, move that directory away, and run the command again. The recovered data "
+        f"is safe in {_folder(data_dir)}; leave it there"
     )
 
 
 def inspect(data_dir: Path) -> Rescued:
-    """What a stopped server has: `seq` is as far as its store has come, `position` its log's end.
+    """Summarize a stopped server's data. Raises StorageError or ConfigError.
 
-    Raises StorageError, ConfigError.
+    In the result, `seq` is the store's last seq and `position` is the end of the log.
     """
     with telling(data_dir):
         data_dir = resolved(data_dir)
@@ -172,17 +177,17 @@ def inspect(data_dir: Path) -> Rescued:
             log = _log_of(data_dir)
             if log.node is None and seen.position.index:
                 raise StorageError(
-                    f"{data_dir} has a store, and a journal that holds nothing. {_way_on(data_dir)}"
+                    f"{data_dir} has a store, but its journal is empty. {_way_on(data_dir)}"
                 )
     name = log.cluster_name or seen.cluster_name
     return evolve(seen, cluster_name=name, position=max(log.last, seen.position, key=_place))
 
 
 def _log_of(data_dir: Path) -> JournalState:
-    """Nothing is written. Raises StorageError."""
+    """Read the journal without modifying it. Raises StorageError."""
     if not (data_dir / _JOURNAL).is_dir():
         raise StorageError(
-            f"{data_dir} has a store and no journal, so nobody knows what its log held. "
+            f"{data_dir} has a store but no journal, so the contents of its log are unknown. "
             f"{_way_on(data_dir)}"
         )
     try:
@@ -193,9 +198,9 @@ def _log_of(data_dir: Path) -> JournalState:
 
 def _way_on(data_dir: Path) -> str:
     return (
-        f"If nothing else is left: `distinv backup FILE --data {data_dir}` saves what is in the "
-        "store, and `distinv restore FILE --data ANOTHER` begins with it in another directory; "
-        "what only the journal held, its last part, is lost"
+        f"As a last resort, save the store with `distinv backup FILE --data {data_dir}` and "
+        "restore it into another directory with `distinv restore FILE --data ANOTHER`. The "
+        "latest commands, which were only in the journal, will be lost"
     )
 
 
@@ -207,10 +212,11 @@ def _place(position: Position) -> tuple[Ballot, int]:
 
 
 def _prepare(data_dir: Path, folder: Path) -> None:
-    """Make the new directory, whole and durable, in `folder`."""
+    """Build the complete new data directory in `folder`, and sync it."""
     _log_of(data_dir)
     if folder.exists():
-        shutil.rmtree(folder)  # of an attempt that was interrupted: the old directory is in place
+        # This is left from an interrupted attempt, and the old directory is still in place.
+        shutil.rmtree(folder)
     folder.mkdir(0o700)
     copy, made = folder / "copy", folder / "made"
     try:
@@ -218,13 +224,16 @@ def _prepare(data_dir: Path, folder: Path) -> None:
         _apply_everything(copy, data_dir)
         found(copy / STORE_FILE, made, data_dir.name)
         shutil.rmtree(copy)
-        if (data_dir / KEYRING_FILE).exists():  # else a key that was dropped would open it again
+        # Without the keyring, the server would accept a dropped key again.
+        if (data_dir / KEYRING_FILE).exists():
             shutil.copy2(data_dir / KEYRING_FILE, made / KEYRING_FILE)
         keep_owner(data_dir, made)
-        give(folder, like=data_dir)  # a server must be able to see that it was interrupted
+        # The server's user must be able to detect an interrupted recovery.
+        give(folder, like=data_dir)
     except StorageError as error:
         shutil.rmtree(folder, ignore_errors=True)
-        told = str(error).replace(str(copy), str(data_dir))  # of the copy nobody knows
+        # The user does not know about the copy.
+        told = str(error).replace(str(copy), str(data_dir))
         raise type(error)(told) from error.__cause__
     except Exception:
         shutil.rmtree(folder, ignore_errors=True)
@@ -235,7 +244,7 @@ def _prepare(data_dir: Path, folder: Path) -> None:
 
 
 def copy_everything(data_dir: Path, folder: Path) -> Path:
-    """Make a store in `folder` that holds all of a stopped server's log."""
+    """Create a store in `folder` with a stopped server's entire log applied."""
     with telling(data_dir):
         store_in(data_dir)
         with locked(data_dir):
@@ -257,7 +266,7 @@ def _copy_needed(data_dir: Path, copy: Path) -> None:
 
 
 def _apply_everything(copy: Path, data_dir: Path) -> None:
-    """Bring the store in `copy`, which was made of `data_dir`, to the end of the log."""
+    """Apply the rest of the log to the store in `copy`, which is a copy of `data_dir`."""
     with closing(journal_storage(StorageContext(copy))) as storage:
         recovered = storage.recover()
         with closing(StateMachine(str(copy / STORE_FILE))) as machine:

@@ -1,10 +1,10 @@
-"""Backups, and beginning anew with one.
+"""Backup and restore.
 
-Either way back from the loss of a majority (from a backup, or from one server: `recovery.py`)
-begins a *new* cluster, with an id of its own and one voter, which goes on where the stock was: what
-is left of the old one never mixes with it (both raise an alarm when they meet), and new servers
-join it as they join any other. Nothing is changed in place: all is made beside, and gets its name
-at the end.
+After the loss of a majority, both restoring a backup and recovering from one server (`recovery.py`)
+create a *new* cluster, with a new id, a single voter and the old inventory. Surviving servers of
+the old cluster never mix with it (both sides log an error if they meet), and new servers join it as
+usual. Nothing is modified in place: the result is built under a temporary name and renamed at the
+end.
 """
 
 from __future__ import annotations
@@ -44,37 +44,45 @@ from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.files import Files
 
 _TRIES = 3
-"""A server takes minutes from one snapshot to the next."""
+"""Number of attempts to copy the store. A server's snapshot installs are minutes apart."""
 _NO_LINKS = (errno.EPERM, errno.EACCES, errno.EMLINK, errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP)
-"""What file systems without links answer, and systems that forbid them."""
+"""Error numbers that mean that hard links are unsupported or forbidden."""
 
 
 def back_up(data_dir: Path, path: Path) -> Rescued:
-    """Copy a server's store to the file `path`, whether or not the server runs.
+    """Copy a server's store to the file `path`. The server may be running.
 
-    The copy holds everything that the server has applied when this is called, and nothing
-    uncommitted; if it may lack confirmed commands, `warning` says why. It is checked before it gets
-    its name. Raises StorageError, and ConfigError when `path` exists or there is no store.
+    The backup contains everything that the server had applied at the time of the call, and nothing
+    uncommitted. If acknowledged commands may be missing, the result's `warning` says why. The
+    backup is checked before it gets its final name.
+
+    Raises:
+        ConfigError: `path` exists, or `data_dir` contains no store.
+        StorageError: The store is empty or damaged, or the copy failed.
     """
     with telling(path):
         check_not_interrupted(data_dir)
         store = store_in(data_dir)
         if os.path.lexists(path):
-            raise ConfigError(f"{path} exists already: name another file")
+            raise ConfigError(f"{path} already exists; choose another file name")
         parent = path.absolute().parent
         if not parent.is_dir():
-            raise ConfigError(f"there is no directory {path.parent}: make it, or name another file")
+            raise ConfigError(
+                f"the directory {path.parent} does not exist; create it, or choose another path"
+            )
         if parent.resolve().is_relative_to(resolved(data_dir)):
-            raise ConfigError(f"{path} is in the server's own directory: name a file elsewhere")
+            raise ConfigError(
+                f"{path} is inside the server's data directory; choose a path outside it"
+            )
         backlog = read_backlog(data_dir)
         if not backlog.entries and read_with(store, read_state).voters is None:
-            raise StorageError(f"{store} is empty as yet: try again in a moment")
+            raise StorageError(f"{store} is still empty; try again in a moment")
         with _beside(path) as folder:
             copy = folder / "backup"
             _copy(store, copy)
             try:
                 backlog.apply_to(copy)
-            finally:  # if that failed, damage is the likely reason
+            finally:  # If applying failed, the likely cause is damage, so report that.
                 read_with(copy, lambda database: _believe(database, store))
             sync_file(copy)
             told = described(copy)
@@ -84,8 +92,10 @@ def back_up(data_dir: Path, path: Path) -> Rescued:
 
 
 def _copy(store: Path, path: Path) -> None:
-    """A server may put a snapshot in the place of its store meanwhile. What was read then may be
-    the old file without its log, or half of it."""
+    """Copy the store, and retry if the server replaces it with a snapshot in the meantime.
+
+    Such a copy could be the old file without its WAL, or only part of it.
+    """
     for _ in range(_TRIES):
         before = store.stat().st_ino
         try:
@@ -96,7 +106,7 @@ def _copy(store: Path, path: Path) -> None:
         else:
             if _is_still(store, before):
                 return
-    raise StorageError(f"{store} is exchanged again and again: try again in a moment")
+    raise StorageError(f"{store} keeps being replaced by snapshots; try again in a moment")
 
 
 def _is_still(store: Path, inode: int) -> bool:
@@ -104,7 +114,7 @@ def _is_still(store: Path, inode: int) -> bool:
 
 
 def _believe(database: sqlite3.Connection, store: Path) -> None:
-    """Raises StorageError when it could not be restored."""
+    """Raise StorageError if the copy could not be restored."""
     try:
         check_copy(database, str(store))
         problem = next(every_problem(database, read_state(database), LIMITS), None)
@@ -112,28 +122,29 @@ def _believe(database: sqlite3.Connection, store: Path) -> None:
         problem = str(error)
     if problem is not None:
         raise StorageError(
-            f"{store} is damaged, and so would be its backup ({problem}): back up another server, "
-            "and give this one an empty directory: it fetches everything anew"
+            f"{store} is damaged ({problem}), so its backup would be too; back up another "
+            "server, and restart this server with an empty data directory so that it fetches "
+            "all data again"
         )
 
 
 def _publish(made: Path, path: Path) -> None:
-    """Give it its name, which nobody may have taken meanwhile."""
+    """Give the backup its final name, without overwriting a file created in the meantime."""
     try:
         os.link(made, path)
     except FileExistsError:
-        raise ConfigError(f"{path} exists already: name another file") from None
+        raise ConfigError(f"{path} already exists; choose another file name") from None
     except OSError as error:
         if error.errno not in _NO_LINKS:
             raise
         if os.path.lexists(path):
-            raise ConfigError(f"{path} exists already: name another file") from None
+            raise ConfigError(f"{path} already exists; choose another file name") from None
         made.rename(path)
 
 
 @contextmanager
 def _beside(path: Path) -> Iterator[Path]:
-    """A folder of one's own beside `path`, for as long as the work takes."""
+    """Create a private temporary directory next to `path`."""
     folder = Path(tempfile.mkdtemp(prefix=f".{path.name[:100]}.", dir=path.absolute().parent))
     try:
         yield folder
@@ -144,20 +155,27 @@ def _beside(path: Path) -> Iterator[Path]:
 def restore(
     path: Path, data_dir: Path, *, cluster_name: str | None = None, keep_numbers: bool = False
 ) -> Rescued:
-    """Make `data_dir` the first server of a new cluster with what the backup holds.
+    """Restore a backup into `data_dir`, as the first server of a new cluster.
 
-    `path` may be the file of an `InventoryStore`, which needs a `cluster_name`.
-    New seqs and ids skip those that may have been issued after the backup; `keep_numbers`
-    continues without a gap, which is safe only if nothing happened after it.
-    Run as root, it gives the files to the owner of `data_dir`, or else of the directory above.
-    Raises StorageError for a backup that is damaged, ConfigError when `data_dir` exists.
+    When run as root, this gives the files to the owner of `data_dir` or of its parent.
+
+    Args:
+        path: A backup, or the file of an `InventoryStore`.
+        data_dir: The directory to create. If it exists, it must be empty.
+        cluster_name: Name of the new cluster. Required for the file of an `InventoryStore`.
+        keep_numbers: Continue seqs and ids without a gap, which is safe only if nothing happened
+            after the backup. By default, numbers that may have been issued since are skipped.
+
+    Raises:
+        ConfigError: The backup does not exist, or `data_dir` is not empty.
+        StorageError: The backup is damaged.
     """
     with telling(data_dir):
         if not path.is_file():
-            raise ConfigError(f"there is no backup {path}")
+            raise ConfigError(f"the backup {path} does not exist")
         data_dir = not_mounted(resolved(data_dir))
         check_not_interrupted(data_dir)
-        taken = f"{data_dir} exists already and is not empty: name another directory"
+        taken = f"{data_dir} already exists and is not empty; choose another directory"
         if data_dir.exists() and (not data_dir.is_dir() or any(data_dir.iterdir())):
             raise ConfigError(taken)
         if missing := [parent for parent in data_dir.parents if not parent.exists()]:
@@ -171,7 +189,7 @@ def restore(
                 keep_owner(data_dir, folder / "made")
             give(folder / "made", like=data_dir.parent)
             try:
-                (folder / "made").rename(data_dir)  # in the place of one that is empty, too
+                (folder / "made").rename(data_dir)  # This also replaces an empty directory.
             except OSError:
                 if data_dir.exists() and any(data_dir.iterdir()):
                     raise ConfigError(taken) from None

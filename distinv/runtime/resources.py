@@ -1,7 +1,7 @@
-"""A server's resources: its journal, its store, and the place where snapshots are put together.
+"""A server's persistent resources: its journal, its store and its snapshot storage.
 
-Opened at the start, and again when the server's cluster has dissolved: then what there was is set
-aside, and the server is blank.
+They are opened at startup. After a dissolution or a rollback, the old data is archived and they are
+opened again, uninitialized.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from distinv.wire.keyring import Keyring
 
 @frozen(kw_only=True)
 class Plan:
-    """Everything that is known of a server before it is opened."""
+    """The complete configuration of a server that has not been opened yet."""
 
     settings: Settings
     config: Config
@@ -63,16 +63,21 @@ class Plan:
 
 
 class KeepsStore:
-    """For a storage in memory that outlives its server: a compacted journal needs the store too."""
+    """Mixin that keeps the store for an in-memory storage that outlives its server.
+
+    A compacted journal cannot be recovered without the store.
+    """
 
     _store: Snapshot | None = None
 
     def keep_store(self, machine: StateMachine) -> None:
-        """Raises StorageError when it is closed, or knows no voters yet."""
+        """Keep a snapshot of `machine`. Raises StorageError if it is closed or has no voters
+        yet.
+        """
         self._store = machine.snapshot_writer(Path())()
 
     def open_store(self, snapshots: Snapshots) -> StateMachine | None:
-        """Install what was kept, as if it had come from another server."""
+        """Install the kept snapshot, if any, as if it had come from another server."""
         if self._store is None:
             return None
         head = self._store.head
@@ -86,19 +91,19 @@ class KeepsStore:
 class Resources:
     storage: Storage
     inline: bool
-    """The storage waits for nothing, and nothing is kept on disk."""
+    """Whether the storage is in memory and never blocks."""
     recovered: Recovered
     machine: StateMachine
-    """As it was opened: a snapshot may have taken its place in the engine since."""
+    """The machine as opened. The engine may since have replaced it with a snapshot."""
     snapshots: Snapshots
     remembered: tuple[Dissolved, ...]
-    """The dissolved clusters that this server has belonged to."""
+    """The dissolved clusters that this server belonged to."""
     keyring: Keyring | None
-    """The cluster keys, if there is any."""
+    """The cluster keys, or None if the server has no key."""
     applied: AppliedFile | None = None
-    """None if nothing is kept on disk."""
+    """The `applied` file, or None for an in-memory storage."""
     engine: Engine | None = None
-    """Who uses it."""
+    """The engine that uses these resources."""
 
     def mark_applied(self) -> None:
         """Record how far the engine has applied the log. Raises StorageError."""
@@ -107,14 +112,14 @@ class Resources:
             self.applied.advance(position.index, position.hash)
 
     def close(self) -> None:
-        """Closing twice is allowed."""
+        """Close the store and the storage. This is idempotent."""
         machine = self.machine if self.engine is None else self.engine.machine
         try:
             if isinstance(self.storage, KeepsStore) and isinstance(machine, StateMachine):
                 self.storage.keep_store(machine)
             machine.close()
         except StorageError:
-            machine.abandon()  # what cannot be flushed any more is in the journal
+            machine.abandon()  # Entries that cannot be flushed are still in the journal.
         finally:
             if self.applied is not None:
                 self.applied.close()
@@ -122,7 +127,10 @@ class Resources:
 
 
 async def open_resources(plan: Plan) -> Resources:
-    """Raises StorageError, PluginError, ConfigError while a recovery of it is under way."""
+    """Open the journal and the store.
+
+    Raises StorageError or PluginError, or ConfigError if a recovery is in progress.
+    """
     check_not_interrupted(plan.data_dir)
     with blaming("storage"):
         storage = plan.storage(StorageContext(plan.data_dir))
@@ -139,9 +147,10 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
     inline = bool(getattr(storage, "in_memory", False))
     if not inline and is_unfinished(plan.data_dir):
         await anyio.to_thread.run_sync(finish, plan.data_dir)
-        plan.audience.say("what it had before is set aside now")
+        plan.audience.say("finished archiving the previous data")
     recovered = storage.recover() if inline else await anyio.to_thread.run_sync(storage.recover)
-    check_not_interrupted(plan.data_dir)  # once more: one may have begun before the lock was taken
+    # Check again, because a recovery may have started before we took the lock.
+    check_not_interrupted(plan.data_dir)
     _check_directory(plan, recovered)
     machine = _open_store(plan, in_memory=inline)
     try:
@@ -169,7 +178,7 @@ async def _open_on(plan: Plan, storage: Storage) -> Resources:
 
 
 def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -> AppliedFile:
-    """Keep the mark of a run that was killed, if the journal has that entry."""
+    """Open the `applied` file, keeping a killed run's mark if the journal has that entry."""
     mark, position = read_mark(data_dir), machine.position
     if mark is None or mark.index <= position.index or hash_at(recovered, mark.index) != mark.hash:
         mark = Mark(position.index, position.hash)
@@ -177,10 +186,10 @@ def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -
 
 
 async def begin_anew(plan: Plan, resources: Resources, past: Past) -> Resources:
-    """Set aside all that is here, and open what is blank instead. Raises StorageError.
+    """Archive the current data and open uninitialized resources. Raises StorageError.
 
-    A storage in memory that outlives its being closed has a method `set_aside`, which is called
-    then.
+    An in-memory storage that keeps its data after `close` must have a `set_aside` method, which is
+    called to archive that data.
     """
     resources.close()
     if not resources.inline:
@@ -192,8 +201,8 @@ async def begin_anew(plan: Plan, resources: Resources, past: Past) -> Resources:
     if opened.recovered.node is not None:
         opened.close()
         raise StorageError(
-            f"{plan.data_dir}: the storage still holds what was set aside; it keeps something "
-            "outside of the data directory"
+            f"{plan.data_dir}: the storage still returns the archived state, because it keeps "
+            "data outside the data directory"
         )
     opened.keyring = resources.keyring
     if opened.inline:
@@ -206,10 +215,10 @@ def _check_directory(plan: Plan, recovered: Recovered) -> None:
     if recovered.cluster_name not in (None, name):
         raise StorageError(
             f"{plan.data_dir} belongs to the cluster {recovered.cluster_name!r}, not to "
-            f"{name!r}: give this server a data directory of its own"
+            f"{name!r}; give this server its own data directory"
         )
     if recovered.torn:
-        plan.audience.say("the last write before the stop was torn, and is dropped")
+        plan.audience.say("discarded a torn write at the end of the journal")
 
 
 def _check_kind_of_log(plan: Plan, recovered: Recovered) -> None:
@@ -220,13 +229,14 @@ def _check_kind_of_log(plan: Plan, recovered: Recovered) -> None:
         voters = decode_voters(recovered.entries[0].payload)
     if voters is not None and not voters.voters and plan.log is None:
         raise ConfigError(
-            f"{plan.data_dir} belongs to a cluster on a shared log: give its URL with --log. To go "
-            "on without that log, use `distinv backup` and `distinv restore`"
+            f"{plan.data_dir} belongs to a cluster on a shared log; pass its URL with --log. To "
+            "continue without that log, use `distinv backup` and `distinv restore`"
         )
     if voters is not None and voters.voters and plan.log is not None:
         raise ConfigError(
-            f"{plan.data_dir} belongs to a cluster that keeps its own log. To move it, use "
-            "`distinv backup` and `distinv restore --log`, and give the servers empty directories"
+            f"{plan.data_dir} belongs to a cluster that uses the built-in log. To move it to a "
+            "shared log, use `distinv backup` and `distinv restore --log`, and start the "
+            "servers with empty data directories"
         )
 
 
@@ -242,11 +252,11 @@ def _open_store(plan: Plan, *, in_memory: bool) -> StateMachine:
 
 @contextmanager
 def blaming(kind: str) -> Iterator[None]:
-    """A plugin that fails in its own way is named, in one line."""
+    """Convert an unexpected exception from a plugin into a one-line PluginError."""
     try:
         yield
     except DistinvError:
         raise
     except Exception as error:
         text = " ".join(f"{type(error).__name__}: {error}".split())
-        raise PluginError(f"the {kind} plugin failed at the start: {text}") from error
+        raise PluginError(f"the {kind} plugin failed to start: {text}") from error

@@ -1,8 +1,8 @@
-"""The window in which a server asks whether another process has its identity, and no more.
+"""Run the startup identity check over the server's transport and discovery.
 
-What arrives meanwhile and is no answer is dropped: it was sent to an earlier run of this server,
-or to everybody, and is repeated. A transport or discovery that fails is the driver's affair: it
-meets the same failure next, and says it.
+Unrelated datagrams that arrive during the check are dropped. They were broadcast or meant for an
+earlier run of this server, and will be resent. Transport and discovery errors are ignored here,
+because the driver will hit and report the same error.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from distinv.transport.api import Datagram, Transport
 
 
 async def call_the_roll(roll: RollCall, transport: Transport, discovery: Discovery) -> None:
-    """Ask, and hear the answers. Raises IdentityInUse when this server must not start."""
+    """Run the identity check. Raises IdentityInUse if this server must not start."""
     caller = _Caller(roll, transport, discovery)
     async with anyio.create_task_group() as group:
         group.start_soon(caller.read_transport)
@@ -54,7 +54,7 @@ class _Caller:
         self._news.set()
 
     async def call(self) -> None:
-        """Until the window is over, or an answer has come that counts."""
+        """Send probes and process replies until the check is over."""
         roll = self._roll
         while True:
             now = monotonic_us()

@@ -1,10 +1,12 @@
-"""What a server held before it began anew: set aside in its data directory, and never deleted.
+"""Archives of a server's earlier data, which are kept in its data directory and never deleted.
 
-`dissolved-<cluster id>/` holds all that the server had of a dissolved cluster, its journal with the
-last entry included; `outdated-<server id>/` an earlier state that its disk was put back to. A file
-`successor` in it names the cluster in which the server goes on. A crash on the way leaves
-`dissolving-…/` or `outdating-…/`: then the move is decided, nothing new was begun, and whoever
-opens the directory next finishes the move first. Without such a folder nothing was moved.
+`dissolved-<cluster id>/` holds the server's data from a dissolved cluster, including the journal
+with its final entry. `outdated-<server id>/` holds a state that the disk was rolled back to. In
+both, the file `successor` names the cluster that the server joins next.
+
+A crash during archiving leaves `dissolving-…/` or `outdating-…/`. No new data exists at that point,
+and the next process to open the directory finishes the move first. If there is no such folder,
+nothing has been moved.
 """
 
 from __future__ import annotations
@@ -25,9 +27,9 @@ _SUCCESSOR = "successor"
 
 
 def set_aside(data_dir: Path, past: Past) -> None:
-    """Put away all that `data_dir` holds but for the cluster keys; it is blank then.
+    """Archive everything in `data_dir` except the cluster keys, leaving it uninitialized.
 
-    Nobody may have it open. Raises StorageError.
+    The directory must not be in use. Raises StorageError.
     """
     if not data_dir.is_dir():
         return
@@ -49,15 +51,15 @@ def set_aside(data_dir: Path, past: Past) -> None:
 
 
 def is_unfinished(data_dir: Path) -> bool:
-    """A crash came while the directory was set aside; `finish` goes on with it."""
+    """Return whether a crash interrupted archiving, which `finish` can then complete."""
     try:
         return any(_BEGUN.fullmatch(name) for name in os.listdir(data_dir))
     except OSError:
-        return False  # whoever opens it finds out why
+        return False  # Opening the directory will report the error.
 
 
 def finish(data_dir: Path) -> None:
-    """Go on with what a crash interrupted. Raises StorageError."""
+    """Finish an interrupted archiving. Raises StorageError."""
     try:
         with locked(data_dir):
             _finish(data_dir)
@@ -87,7 +89,7 @@ def _move_all(data_dir: Path, folder: Path) -> None:
 
 
 def _free_name(data_dir: Path, name: str) -> Path:
-    """A directory that was restored from a copy may come to it once more."""
+    """Return an unused archive path. A restored directory may archive the same id twice."""
     path, count = data_dir / name, 1
     while path.exists():
         count += 1
@@ -96,7 +98,7 @@ def _free_name(data_dir: Path, name: str) -> Path:
 
 
 def put_back_us(data_dir: Path) -> int:
-    """When a state that the disk had been put back to was last set aside; 0: none is here."""
+    """Return the time of the latest archive of a rolled-back state, or 0 if there is none."""
     latest_ns = 0
     try:
         for name in os.listdir(data_dir):
@@ -109,7 +111,7 @@ def put_back_us(data_dir: Path) -> int:
 
 
 def remembered(data_dir: Path) -> tuple[Dissolved, ...]:
-    """The clusters that `data_dir` has belonged to and that are dissolved, oldest first."""
+    """Return the dissolved clusters that `data_dir` belonged to, oldest first."""
     try:
         names = os.listdir(data_dir)
         found = [
@@ -124,7 +126,7 @@ def remembered(data_dir: Path) -> tuple[Dissolved, ...]:
 
 
 def _successor_in(folder: Path) -> int:
-    """0 when it was not written any more, or cannot be read."""
+    """Return the successor's cluster id, or 0 if the file is missing or unreadable."""
     try:
         return int((folder / _SUCCESSOR).read_text("ascii"), 16) & ((1 << 63) - 1)
     except (OSError, ValueError):

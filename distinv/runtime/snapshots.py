@@ -1,8 +1,8 @@
-"""A server's snapshots on disk: those it makes for others, and the one that it receives.
+"""Storage for a server's outgoing and incoming snapshots.
 
-`snapshot-<n>.sqlite3` is a copy for others, removed when it is closed or at the next start.
-`incoming.sqlite3` is what another server's copy has come to so far, and `incoming.head` tells which
-one it is: a restart goes on with it.
+`snapshot-<n>.sqlite3` is an outgoing copy, which is removed when it is closed or at the next start.
+`incoming.sqlite3` holds the chunks received so far, and `incoming.head` identifies their snapshot,
+so that the transfer can resume after a restart.
 """
 
 from __future__ import annotations
@@ -38,44 +38,48 @@ STORE_FILE = "store.sqlite3"
 HEAD_FILE = "incoming.head"
 _INCOMING = "incoming.sqlite3"
 _MADE = re.compile(r"snapshot-\d+\.sqlite3(\.part)?(-\w+)?")
-"""Its own names and no others: whoever keeps a copy here calls it something else."""
+"""Matches only generated snapshot names, so that an operator's own copies are not deleted."""
 
 _head_decoder = msgspec.msgpack.Decoder(SnapshotHead)
 
 
 class Snapshots(Pieces, Protocol):
-    """Where a server keeps the pieces that it receives, and makes a store of them."""
+    """Creates outgoing snapshots, and turns received chunks into a store."""
 
     def maker(self, machine: StateMachine) -> Callable[[], Snapshot]: ...
 
     def look(self, head: SnapshotHead) -> None:
-        """Read all of it, and make it durable. For a thread. Raises StorageError when it is not
-        what it should be."""
+        """Verify the received snapshot and make it durable.
+
+        Call this in a thread. Raises StorageError if the snapshot is invalid.
+        """
         ...
 
     def continues(self, machine: StateMachine) -> bool:
-        """Whether what was looked at holds the last command that `machine` has accepted."""
+        """Return whether the verified snapshot contains the last command that `machine`
+        accepted.
+        """
         ...
 
     def install(self, head: SnapshotHead) -> StateMachine:
-        """What was looked at is the store from now on; the old one is closed. Milliseconds."""
+        """Replace the closed store with the verified snapshot. This takes only milliseconds."""
         ...
 
     def installed(self) -> SnapshotHead | None:
-        """What was installed last, or was about to be; forgotten when another one begins."""
+        """Return the head of the snapshot last installed or about to be, until another begins."""
         ...
 
     def discard(self) -> None:
-        """It is of no use: the next one begins anew."""
+        """Discard the received snapshot, so that the next transfer starts from scratch."""
         ...
 
 
 def replace_store(
     engine: Engine, snapshots: Snapshots, head: SnapshotHead, now: int, *, from_log: bool = False
 ) -> bool:
-    """Make the snapshot that `look` has accepted the engine's store, or discard it: False.
+    """Install a verified snapshot in the engine and return True, or discard it and return False.
 
-    A snapshot `from_log` must continue the store, since a shared log may have lost records.
+    A snapshot `from_log` must extend the current store, because a shared log may have lost records.
     """
     if from_log and not snapshots.continues(cast("StateMachine", engine.machine)):
         snapshots.discard()
@@ -91,7 +95,7 @@ def replace_store(
 
 
 class FileSnapshots:
-    """In the data directory."""
+    """Snapshot storage in the data directory."""
 
     def __init__(self, data_dir: Path, limits: Limits) -> None:
         self._data_dir = data_dir
@@ -102,26 +106,26 @@ class FileSnapshots:
         try:
             for left in data_dir.iterdir() if data_dir.exists() else ():
                 if _MADE.fullmatch(left.name):
-                    left.unlink()  # of a run before this one: nobody reads them any more
+                    left.unlink()  # This file is left over from an earlier run.
         except OSError as error:
             raise disk_failure(data_dir, error) from error
 
-    # --- for others ---------------------------------------------------------------------------
+    # --- outgoing -----------------------------------------------------------------------------
 
     def maker(self, machine: StateMachine) -> Callable[[], Snapshot]:
-        """Called on the loop: what makes a snapshot of `machine` in a thread."""
+        """Return a function that snapshots `machine` in a thread. Call this on the loop."""
         self._made += 1
         write = machine.snapshot_writer(self._data_dir / f"snapshot-{self._made}.sqlite3")
         return lambda: _nameless(write())
 
-    # --- from another server ------------------------------------------------------------------
+    # --- incoming -----------------------------------------------------------------------------
 
     def resume(self) -> tuple[SnapshotHead, int] | None:
         try:
             head = _head_decoder.decode(self._head.read_bytes())
             return head, min(self._incoming.stat().st_size, head.size_bytes)
         except (OSError, msgspec.MsgspecError, ValueError):
-            return None  # nothing was begun, or nothing that can be gone on with
+            return None  # There is no transfer that can be resumed.
 
     def begin(self, head: SnapshotHead) -> None:
         try:
@@ -143,7 +147,7 @@ class FileSnapshots:
 
     def look(self, head: SnapshotHead) -> None:
         look_at_snapshot(self._incoming, head)
-        try:  # here, in a thread, rather than where the loop waits
+        try:  # Sync here, in a thread, so that the loop does not have to wait for it.
             sync_file(self._head)
             sync_directory(self._data_dir)
         except OSError as error:
@@ -155,7 +159,8 @@ class FileSnapshots:
 
     def install(self, head: SnapshotHead) -> StateMachine:
         store = self._data_dir / STORE_FILE
-        install_snapshot(self._incoming, store)  # and the head stays: see `reconcile`
+        # The head file stays, because `reconcile` needs it.
+        install_snapshot(self._incoming, store)
         return StateMachine(str(store), self._limits)
 
     def installed(self) -> SnapshotHead | None:
@@ -173,21 +178,21 @@ class FileSnapshots:
 
 
 def _nameless(snapshot: Snapshot) -> Snapshot:
-    """Its file goes when it is closed, whatever happens to this process."""
+    """Unlink the snapshot's file, so that it disappears on close even if the process is killed."""
     if isinstance(snapshot, SnapshotFile):
         snapshot.path.unlink(missing_ok=True)
     return snapshot
 
 
 class MemorySnapshots:
-    """For a server that keeps nothing on disk."""
+    """Snapshot storage for a server that keeps nothing on disk."""
 
     def __init__(
         self,
         limits: Limits,
         open_copy: Callable[[bytes, SnapshotHead], StateMachine] | None = None,
     ) -> None:
-        """`open_copy` makes the store of a snapshot that is whole."""
+        """`open_copy` opens a complete snapshot as a store."""
         self._open_copy = open_copy or partial(StateMachine.from_snapshot, limits=limits)
         self._head: SnapshotHead | None = None
         self._data = bytearray()
@@ -211,13 +216,13 @@ class MemorySnapshots:
         self._found = self._open_copy(bytes(self._data), head)
 
     def continues(self, machine: StateMachine) -> bool:
-        assert self._found is not None, "it was not looked at"
+        assert self._found is not None, "the snapshot has not been verified"
         return self._found.last_record(machine.seq) == machine.last_record(machine.seq)
 
     def install(self, head: SnapshotHead) -> StateMachine:
         found, self._found = self._found, None
         if found is None:
-            raise StorageError("The snapshot was not looked at.")
+            raise StorageError("The snapshot has not been verified.")
         self.discard()
         self._installed = head
         return found

@@ -1,7 +1,7 @@
-"""The thread in which a server's commits run, so that a slow disk never stops its loop.
+"""The thread that runs a server's storage commits, so that a slow disk never blocks the loop.
 
-What is submitted while a sync runs goes to disk together, with one sync: group commit. The thread
-knows no event loop: it calls the owner back, whose `CommitSignal` wakes one.
+Writes submitted during a sync share the next sync (group commit). The thread is independent of the
+event loop: it reports results through a callback, and `CommitSignal` then wakes the loop.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from distinv.storage.api import Record
 
 _END: tuple[int, Sequence[Record]] = (0, ())
 _LOOK_EVERY_S = 5.0
-"""How often the storage is asked whether all is well, with a commit of nothing."""
+"""Interval between storage health checks, which are empty commits."""
 
 
 class Commits(Protocol):
-    """The part of a `Storage` that is used here."""
+    """The subset of `Storage` that this module uses."""
 
     def commit(self, records: Sequence[Record]) -> None: ...
 
 
 class Committer(Protocol):
-    """Where a driver hands its writes."""
+    """The interface through which a driver submits its writes."""
 
     def submit(self, ticket: int, records: Sequence[Record]) -> None: ...
 
@@ -39,10 +39,10 @@ class Committer(Protocol):
 
 
 class StorageThread:
-    """Runs the commits of a recovered `storage`, in order.
+    """Runs the commits of a recovered `storage` in order, in a thread.
 
-    `done` is called from the thread: with the highest ticket that is durable, or once, as the
-    last call, with the error after which nothing more will be. It must not block or raise.
+    The thread calls `done` with the highest durable ticket. After a failure, it calls `done` one
+    last time with the error. `done` must not block or raise.
     """
 
     __slots__ = ("_done", "_is_over", "_queue", "_storage", "_thread")
@@ -51,16 +51,16 @@ class StorageThread:
         self._storage = storage
         self._done = done
         self._queue: SimpleQueue[tuple[int, Sequence[Record]]] = SimpleQueue()
-        """Bounded by what the core leaves unacknowledged."""
+        """Pending writes, bounded by the core's limit on unacknowledged writes."""
         self._is_over = False
-        """Closed, or failed: nothing is taken any more."""
+        """Whether the thread has been closed or has failed, and accepts no more writes."""
         self._thread = threading.Thread(target=self._run, name="distinv-storage", daemon=True)
         self._thread.start()
 
     def submit(self, ticket: int, records: Sequence[Record]) -> None:
-        """Commit `records` after all that was submitted before. Tickets increase. Never blocks.
+        """Queue `records` after all earlier writes, without blocking. Tickets must increase.
 
-        After a failure, or `close`, nothing happens: there will be no answer.
+        After a failure or `close`, the write is ignored and `done` is not called.
         """
         if not self._is_over:
             self._queue.put((ticket, records))
@@ -93,7 +93,7 @@ class StorageThread:
                 self._done(batch[-1][0])
 
     def _take(self) -> list[tuple[int, Sequence[Record]]]:
-        """Everything queued, as soon as there is something; nothing after a quiet time."""
+        """Wait for writes and return all that are queued, or an empty list after a timeout."""
         queue = self._queue
         try:
             batch = [queue.get(timeout=_LOOK_EVERY_S)]
@@ -105,9 +105,9 @@ class StorageThread:
 
 
 class StorageInline:
-    """The same without a thread, for a storage in memory: its commits wait for nothing.
+    """Commits without a thread, for an in-memory storage that never blocks.
 
-    Then nothing happens beside the event loop, and a clock that jumps cannot run away from it.
+    All work then happens on the event loop, so a virtual clock cannot jump ahead of it.
     """
 
     __slots__ = ("_done", "_has_ended", "_storage")
@@ -118,7 +118,7 @@ class StorageInline:
         self._has_ended = False
 
     def submit(self, ticket: int, records: Sequence[Record]) -> None:
-        """Commit at once. After a failure, or `close`, nothing happens."""
+        """Commit immediately. After a failure or `close`, the write is ignored."""
         if self._has_ended:
             return
         try:
@@ -135,7 +135,7 @@ class StorageInline:
 
 
 def _as_failure(error: Exception) -> StorageError:
-    """A broken plugin stops the server as cleanly as a bad disk."""
+    """Wrap any error as StorageError, so that a faulty plugin stops the server cleanly."""
     if isinstance(error, StorageError):
         return error
     failure = StorageError(f"the storage failed: {error!r}")
@@ -143,20 +143,21 @@ def _as_failure(error: Exception) -> StorageError:
     return failure
 
 
-# --- how the loop learns that a commit has finished ---------------------------------------------
-#
-# After a slow sync the thread wakes the loop through a socket pair. A quick one is waited for:
-# going to sleep and being woken takes longer than the sync itself.
+# --- notifying the loop of finished commits -----------------------------------------------------
+# After a slow sync, the thread wakes the loop through a socket pair. For a fast sync the loop
+# blocks instead, because sleeping and waking up would take longer than the sync itself.
 
 
 _PATIENCE_S = 0.003
-"""A solid-state disk needs some hundredths of it; a busy processor may need the rest."""
+"""Maximum time to block for a commit. An SSD needs a few percent of it; the rest allows for a busy
+CPU.
+"""
 _IMPATIENT_WRITES = 10
-"""After a commit that took longer, so many are not waited for."""
+"""Number of writes that the loop does not block for after a slow commit."""
 
 
 class CommitSignal:
-    """`put` may be called from another thread, everything else by the loop."""
+    """Signals finished commits to the loop. Only `put` may be called from another thread."""
 
     def __init__(self) -> None:
         self.outcomes: deque[int | StorageError] = deque()
@@ -165,7 +166,7 @@ class CommitSignal:
         self._near.setblocking(False)
         self._far.setblocking(False)
         self._waits = False
-        """The loop waits for `_come`, so it need not be woken through the sockets."""
+        """Whether the loop is blocking on `_come`, so that no socket wake-up is needed."""
         self._come: SimpleQueue[None] = SimpleQueue()
         self._impatient = 0
 
@@ -177,16 +178,17 @@ class CommitSignal:
         try:
             self._far.send(b"\0")
         except OSError:
-            pass  # the loop will be woken anyway, or has ended
+            pass  # The loop is already being woken, or has ended.
 
     def expect(self) -> None:
-        """Call before a write is handed over, and `wait` behind it."""
+        """Prepare to wait for a commit. Call this before submitting the write, and `wait` after."""
         while not self._come.empty():
-            self._come.get()  # of a commit that took longer than the loop waited
+            # Discard the signal of a commit that finished after the wait timed out.
+            self._come.get()
         self._waits = self._impatient == 0
 
     def wait(self) -> bool:
-        """Wait a moment; whether any commit has finished."""
+        """Block briefly, and return whether any commit has finished."""
         if not self._waits:
             self._impatient -= 1
         elif not self.outcomes:
@@ -197,12 +199,12 @@ class CommitSignal:
         return self.forget()
 
     def forget(self) -> bool:
-        """From now on every commit wakes the loop. Whether one has finished before that."""
+        """Switch back to socket wake-ups, and return whether any commit has already finished."""
         self._waits = False
         return bool(self.outcomes)
 
     def reader(self) -> closing[SocketReader[bytes]]:
-        """Its `next` returns when the storage thread has woken the loop."""
+        """Return a reader whose `next` returns when the storage thread wakes the loop."""
         return closing(SocketReader(self._near, lambda: self._near.recv(256)))
 
     def close(self) -> None:

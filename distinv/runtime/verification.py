@@ -1,4 +1,4 @@
-"""Is a store what its own history says? Read while its server runs, or when it does not."""
+"""Verify a store against its own ledger. The server may be running or stopped."""
 
 from __future__ import annotations
 
@@ -28,25 +28,34 @@ from distinv.storage.tail import read_tail
 
 @frozen
 class Verified:
-    """What was found in one store."""
+    """The result of verifying one store."""
 
     path: Path
     seq: int
-    """Of the last command that it has applied."""
+    """Seq of the last applied command."""
     records: int
-    """Commands in its history, from which everything was derived again."""
+    """Number of ledger records from which the state was derived."""
     problems: tuple[str, ...]
-    """What differs, in plain words; empty when nothing does."""
+    """Descriptions of the differences found; empty if the store is consistent."""
     warning: str = ""
-    """Why the last confirmed commands may not have been checked."""
+    """Reason why the latest acknowledged commands may not have been checked."""
 
 
 def verify(path: Path) -> Verified:
-    """Derive levels, reservations, stocktakes, keys and items from the ledger, and compare.
+    """Recompute a store's state from its ledger, and compare it with the stored state.
 
-    `path` is a server's data directory, or the file of an `InventoryStore`. The check covers
-    everything that the server has applied; it keeps running. Raises ConfigError when there is
-    no store, StorageError when it cannot be opened: that says nothing about what is in it.
+    The check covers levels, reservations, stocktakes, idempotency keys and items, up to the last
+    entry that the server has applied. The server can keep running.
+
+    Args:
+        path: A server's data directory, or the file of an `InventoryStore`.
+
+    Returns:
+        The result, whose `problems` is empty if the store is consistent.
+
+    Raises:
+        ConfigError: There is no store at `path`.
+        StorageError: The store cannot be opened. This does not imply that it is damaged.
     """
     with telling(path):
         if path.is_file():
@@ -54,7 +63,8 @@ def verify(path: Path) -> Verified:
         store = store_in(path)
         try:
             backlog = read_backlog(path)
-        except StorageError as error:  # the store itself can still be checked, or is the reason
+        # The store can still be checked, and may be the cause of this error.
+        except StorageError as error:
             backlog = Backlog(warning=str(error))
         found = _verified(store)
     if found.problems:
@@ -67,7 +77,9 @@ def verify(path: Path) -> Verified:
                 backlog.apply_to(copy)
                 found = evolve(_verified(copy), path=store)
         except (OSError, StorageError) as error:
-            return evolve(found, warning=f"commands after seq {found.seq} are left out: {error}")
+            return evolve(
+                found, warning=f"commands after seq {found.seq} were not checked: {error}"
+            )
     return evolve(found, warning=backlog.warning)
 
 
@@ -88,17 +100,27 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
         # A new server writes even the default location only with its first flush.
         blank = not (state.index or rows or database.execute("SELECT 1 FROM locations").fetchone())
         for problem in () if blank else every_problem(database, state, LIMITS):
-            found.append(problem)  # one by one: what follows may be unreadable
+            found.append(problem)  # Append one at a time, because a later row may be unreadable.
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         found.append(str(error).rstrip("."))
     return Verified(store, 0 if state is None else state.seq, rows, tuple(dict.fromkeys(found)))
 
 
 async def compare_with_log(store: Path, log: str | LogFactory) -> str:
-    """Why a store is not of this shared log as it is now; empty when it is.
+    """Check that a store matches the current contents of a shared log.
 
-    Entries that only its server's journal holds so far count as the store's.
-    Raises ConfigError when that cannot be told, LogUnavailable.
+    Entries that are so far only in the server's journal count as part of the store.
+
+    Args:
+        store: Path of the store file.
+        log: URL or factory of the shared log.
+
+    Returns:
+        A description of the mismatch, or "" if the store matches the log.
+
+    Raises:
+        ConfigError: The store is not from a shared log, or the log has been trimmed past it.
+        LogUnavailable: The log service cannot be reached.
     """
     state = state_of(store)
     last, voters, voters_index = state.position, state.voters, state.voters_index
@@ -108,18 +130,22 @@ async def compare_with_log(store: Path, log: str | LogFactory) -> str:
             if entry.kind == EntryKind.VOTERS:
                 voters, voters_index = decode_voters(entry.payload), entry.index
     if voters is None or voters.voters:
-        raise ConfigError(f"{store} is of no server on a shared log: leave --log out")
+        raise ConfigError(f"{store} does not belong to a server on a shared log; omit --log")
     chosen, number = Plugins().log(log, voters.cluster_name), last.index - voters_index
     async with aclosing(await chosen.open_read_only()) as opened:
         header = await opened.get(records.HEADER)
         if header is None or records.decode_header_untrusted(header).voters != voters:
-            return f"{chosen.label} is not the log of this store: check the URL"
+            return f"{chosen.label} is not the log of this store; check the URL"
         if not number:
             return ""
         if await opened.last_index() >= number:
             record = (await read_range(opened, number, number))[0]
             if record.number > number:
-                raise ConfigError(f"{chosen.label} is trimmed beyond this store: start its server")
+                raise ConfigError(
+                    f"{chosen.label} has been trimmed past this store; start its server to catch up"
+                )
             if records.is_source(record, last):
                 return ""
-    return f"{chosen.label} has lost record {number}, which this store holds: see distinv recover"
+    return (
+        f"{chosen.label} has lost record {number}, which this store contains; see `distinv recover`"
+    )

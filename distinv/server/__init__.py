@@ -1,1 +1,1 @@
-"""One server without I/O: consensus, clients, store and links put together."""
+"""A complete server without I/O: consensus, client handling, the store and the links."""

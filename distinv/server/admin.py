@@ -1,7 +1,7 @@
-"""Requests about the cluster itself: who votes, who leads, who leaves, whose credentials end. Only
-a leader grants them.
+"""Admin requests: voter changes, leadership transfers, departures and revocations.
 
-What is so already is done, so a request may be sent again, to whoever leads then.
+Only a leader grants these requests. A request whose effect is already in place succeeds, so a
+client can safely retry it with any later leader.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ from distinv.wire.messages import AdminRequest, Answer, Message, QueryFailed
 from distinv.wire.seal import FINGERPRINT_BYTES
 
 ASK_AGAIN = ("not_leader", "no_leader", "not_yet", "overloaded")
-"""Reasons after which the client asks again; any other one is for people to read."""
+"""Rejection reasons that make the client retry. Any other reason is shown to the user."""
 
 UNKNOWN = "unknown_server"
 
 _NEED_NO_RIGHT = ("whoami", "check")
 
 REVOCATIONS_SINCE = 2
-"""The protocol since which a log may hold one."""
+"""First protocol version that allows revocations in the log."""
 
 
 class AdminRequests:
-    """Who waits for which request. Volatile: a new leader is asked anew."""
+    """Pending admin requests. They are kept only in memory; clients retry with a new leader."""
 
     def __init__(
         self, limits: Limits, permissions: Permissions, key_print: Callable[[], bytes] = bytes
     ) -> None:
-        """`key_print` gives the fingerprint of the cluster key that this server seals with."""
+        """`key_print` returns the fingerprint of the cluster key that this server encrypts with."""
         self._key_print = key_print
         self._limit = limits.servers_max
         self._revoked_max = limits.revoked_max
@@ -46,7 +46,7 @@ class AdminRequests:
         self._next_ticket = 1
         self._answer_from_term = 0
         self.naming: list[tuple[NodeId, AdminRequest, bytes]] = []
-        """Who waits for a name to be revoked, or allowed again, and what to answer."""
+        """Pending `revoke` and `allow` requests, each with its client and the reply to send."""
         self.outbox: list[tuple[NodeId, Message]] = []
 
     def take_messages(self) -> list[tuple[NodeId, Message]]:
@@ -54,7 +54,7 @@ class AdminRequests:
         return out
 
     def denies(self, client: NodeId, request: AdminRequest, situation: Situation) -> bool:
-        """Whether the client's credential forbids the request; if so, send the denial."""
+        """Reject the request if the client's credential forbids it, and return True if so."""
         claims = self._permissions.holders.get(client)
         if claims is None:
             return False
@@ -68,10 +68,10 @@ class AdminRequests:
     def on_request(
         self, client: NodeId, request: AdminRequest, situation: Situation, term: int | None = None
     ) -> events.VoteChange | events.TransferLeadership | Revocation | KeyDrop | None:
-        """What the core is to be asked or the log is to hold, if anything.
+        """Handle a request, and return the resulting core event or log command, if any.
 
-        `term`: of a shared log. A revocation ends it even if it changes nothing, so that no
-        earlier request takes effect afterwards through another server.
+        `term` is the current term of a shared log. A revocation ends that term even if it changes
+        nothing, so that no earlier request can take effect later through another server.
         """
         if self.denies(client, request, situation):
             return None
@@ -110,7 +110,7 @@ class AdminRequests:
                 confirmed=request.confirmed,
             )
         else:
-            self._deny(client, request, f"there is no request {request.what[:20]!r}", situation)
+            self._deny(client, request, f"unknown admin request {request.what[:20]!r}", situation)
             return None
         self._waiting[ticket] = (client, request)
         self._next_ticket += 1
@@ -119,17 +119,22 @@ class AdminRequests:
     def _on_key_drop(
         self, client: NodeId, request: AdminRequest, situation: Situation
     ) -> KeyDrop | None:
-        """The client asks until the drop is applied. A second copy in the log changes nothing."""
+        """Handle a request to drop a cluster key.
+
+        The client retries until the drop is applied. A duplicate in the log has no effect.
+        """
         machine, fingerprint = self._permissions.machine, b""
         with suppress(ValueError):
             fingerprint = bytes.fromhex(request.name)
         if client in self._permissions.holders:
-            denied = "dropping a key needs the cluster key"
+            denied = "dropping a key requires the cluster key"
             self._deny(client, request, denied, situation, "permission_denied")
         elif fingerprint in machine.dropped_keys:
             self.outbox.append((client, Answer(request.number, b"")))
         elif len(fingerprint) != FINGERPRINT_BYTES or self._key_print() in (b"", fingerprint):
-            self._deny(client, request, "name a key that the server does not seal with", situation)
+            self._deny(
+                client, request, "invalid key, or the server still encrypts with it", situation
+            )
         elif max(situation.protocol, machine.agreement.protocol) < KEY_DROPS_SINCE:
             refusal = situation.explain_protocol("dropping a key", KEY_DROPS_SINCE)
             self._deny(client, request, refusal or "not_yet", situation)
@@ -138,26 +143,27 @@ class AdminRequests:
             return KeyDrop(fingerprint)
         return None
 
-    # --- names --------------------------------------------------------------------------------
+    # --- revocations --------------------------------------------------------------------------
 
     def _on_name(
         self, client: NodeId, request: AdminRequest, situation: Situation, term: int | None
     ) -> Revocation | None:
         permissions, revoke = self._permissions, request.what == "revoke"
         revoked = permissions.machine.revoked
-        # Who is down says nothing of itself; but the log may tell that everybody could once.
+        # A server that is down cannot report its protocol, but the log may show that all servers
+        # already support it.
         protocol = max(situation.protocol, permissions.machine.agreement.protocol)
         refusal = ""
         if not request.name:
-            refusal = "say whose credentials: a name is missing"
+            refusal = "the name of the credential is required"
         elif len(request.name) > self._name_chars:
-            refusal = f"nobody has so long a name: at most {self._name_chars} characters"
+            refusal = f"the name exceeds {self._name_chars} characters"
         elif protocol < REVOCATIONS_SINCE:
             refusal = situation.explain_protocol(request.what, REVOCATIONS_SINCE) or "not_yet"
         elif revoke and len(revoked) >= self._revoked_max and request.name not in revoked:
             refusal = (
-                f"{len(revoked)} names are revoked already: change the cluster key, which ends all "
-                "credentials, then allow old names again"
+                f"{len(revoked)} names are already revoked, which is the limit; change the "
+                "cluster key to invalidate all credentials, then allow the old names again"
             )
         if refusal:
             self._deny(client, request, refusal, situation)
@@ -167,7 +173,8 @@ class AdminRequests:
         seen = SEEN if known else b""
         under_way = [each.what for _, each, _ in self.naming if each.name == request.name]
         if under_way and request.what not in under_way:
-            self._deny(client, request, "not_yet", situation)  # the other way round
+            # The opposite request is still pending.
+            self._deny(client, request, "not_yet", situation)
             return None
         if term is None and not under_way and (request.name in revoked) is revoke:
             self.outbox.append((client, Answer(request.number, seen)))
@@ -183,7 +190,7 @@ class AdminRequests:
         return Revocation(request.name, revoke, "" if claims is None else claims.name)
 
     def on_applied(self) -> None:
-        """Something was applied: tell whoever has what was wished."""
+        """Reply to the `revoke` and `allow` requests that have taken effect."""
         if self._permissions.machine.position.ballot.term < self._answer_from_term:
             return
         revoked, revoking = self._permissions.machine.revoked, self._permissions.revoking
@@ -198,7 +205,7 @@ class AdminRequests:
     def on_not_appended(
         self, names: Container[str], situation: Situation, reason: str = "no_leader"
     ) -> None:
-        """The log does not hold these names' revocations: ask again."""
+        """Tell clients to retry, because the revocations of `names` were not appended."""
         waiting, self.naming = self.naming, []
         for client, request, seen in waiting:
             if request.name in names:
@@ -208,15 +215,14 @@ class AdminRequests:
                 self.naming.append((client, request, seen))
 
     def on_leadership(self, situation: Situation) -> None:
-        """The leader changed: whoever still waits asks the new one, which knows what the log holds
-        in the end."""
+        """Tell waiting clients to retry with the new leader, which knows the final log."""
         self.on_not_appended([request.name for _, request, _ in self.naming], situation, "not_yet")
 
     def ask_again(self, client: NodeId, request: AdminRequest, situation: Situation) -> None:
-        """The client takes it for possible that the request has had its effect."""
+        """Tell the client to retry, without ruling out that the request has taken effect."""
         self._deny(client, request, "not_yet", situation)
 
-    # --- answers ------------------------------------------------------------------------------
+    # --- replies ------------------------------------------------------------------------------
 
     def on_answered(self, answered: events.RequestAnswered, situation: Situation) -> None:
         found = self._waiting.pop(answered.ticket, None)
@@ -237,7 +243,10 @@ class AdminRequests:
         reason: str = "invalid_request",
     ) -> None:
         if detail == UNKNOWN:
-            reason, detail = UNKNOWN, "the leader knows no such server: see distinv status"
+            reason, detail = (
+                UNKNOWN,
+                "the leader does not know this server; `distinv status` lists the servers",
+            )
         elif detail in ASK_AGAIN:
             reason = detail
         leader, address = situation.leader or 0, situation.leader_address

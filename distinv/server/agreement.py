@@ -1,8 +1,9 @@
-"""What all servers agree on, once everybody can: an `Agreement` in the log.
+"""Cluster settings: the protocol version and shared limits, recorded in the log.
 
-The leader puts it before the first commands that it orders from then on. So it stands at one place
-in the log, and a cluster without commands has none. An operation of a later protocol is accepted
-only after that protocol's `Agreement` has been applied.
+Once all servers support the settings, the leader appends an `Agreement` ahead of its next commands.
+The settings therefore change at a single log position, and a cluster without commands has no such
+entry. An operation of a newer protocol is accepted only after that protocol's `Agreement` has been
+applied.
 """
 
 from __future__ import annotations
@@ -20,30 +21,31 @@ from distinv.wire.messages import Beacon
 from distinv.wire.shared_limits import TOLD_SINCE, differences, told
 
 AGREEMENTS_SINCE = 2
-"""The protocol since which a log may hold one."""
+"""First protocol version that allows cluster settings in the log."""
 
 
 class AgreementProposer:
     def __init__(self, node: Sequencer, limits: Limits) -> None:
         self._node = node
         self._limits = told(limits)
-        """Of all servers that it reaches: see `other_limits`."""
+        """This server's shared limits. `OtherLimits` excludes peers whose limits differ."""
         self.forget()
 
     def forget(self) -> None:
-        """Serving has begun or ended: what was ordered may not have reached the log."""
+        """Forget the last proposal, which may not have reached the log if leadership changed."""
         self._asked = NO_BALLOT, Agreement(0)
-        """What this server, as the leader of that ballot, has ordered already."""
+        """The settings that this server last proposed, and the ballot in which it did so."""
         self.settled_in = NO_BALLOT
-        """As the leader of that ballot it has nothing more to order: no need to call `before`."""
+        """Ballot in which nothing is left to propose, so that `before` can be skipped."""
 
     def before(
         self, commands: list[LogCommand], machine: Machine, *, needed: bool = False
     ) -> list[LogCommand]:
-        """The commands, behind what has to be agreed on before they are carried out.
+        """Return `commands`, preceded by new cluster settings if these must change first.
 
-        `needed`: an operation waits for a later protocol. Only such a request may rely on the
-        remembered protocol of a silent member, which may have been downgraded since.
+        `needed` means that an operation is waiting for a newer protocol. Only then may the leader
+        rely on the last known protocol of an unreachable member, which may have been downgraded
+        since.
         """
         node, present = self._node, machine.agreement
         may_change = present.protocol < AGREEMENTS_SINCE or node.may_change_agreement
@@ -53,13 +55,13 @@ class AgreementProposer:
             newest = min(newest, AGREEMENTS_SINCE if Revocation in kinds else 0)
         protocol = max(present.protocol, newest)
         if protocol < KEY_DROPS_SINCE:
-            # A key drop must follow the agreement that allows it. Its client asks again.
+            # A key drop must follow the settings entry that allows it. The client will retry.
             commands = [each for each in commands if not isinstance(each, KeyDrop)]
         wanted = Agreement(protocol, self._limits)
         if not node.serving or protocol < AGREEMENTS_SINCE:
             return commands
         if wanted == present:
-            if protocol == node.protocol:  # the newest that it speaks
+            if protocol == node.protocol:  # This server supports nothing newer.
                 self.settled_in = node.leader_ballot
             return commands
         if not may_change or (node.leader_ballot, wanted) == self._asked:
@@ -68,35 +70,34 @@ class AgreementProposer:
         return [wanted, *commands]
 
 
-# --- other limits -----------------------------------------------------------------------------
+# --- mismatched limits ------------------------------------------------------------------------
+# Servers that are configured with different shared limits are excluded.
 #
-# Servers of this cluster that are configured with other shared limits: none takes part with them.
-#
-# Each says in its beacons what it has, and each leaves out whoever has something else. So a
-# majority that agrees goes on, and a server that was configured by mistake has no say, as if it
-# were cut off. What a process has never changes: a recorded beacon tells nothing wrong of the
-# process that sent it.
+# Each server announces its limits in its beacons and ignores peers whose limits differ. A majority
+# with equal limits keeps working, and a misconfigured server behaves as if it were partitioned. The
+# limits of a process never change, so a replayed beacon is still accurate for the process that sent
+# it.
 
 
 class OtherLimits:
     def __init__(
         self, endpoint: Endpoint, limits: Limits, timing: Timing, tell: Callable[[str, str], None]
     ) -> None:
-        """`tell(text, level)` takes a line for people."""
+        """`tell(text, level)` logs a message."""
         self._endpoint = endpoint
         self._own = told(limits)
         self._most = limits.servers_max
         self._tell = tell
         self._alarms = Throttle(timing.alarm_us, limits.servers_max)
         self.servers: dict[NodeId, None] = {}
-        """Whose messages do not count."""
+        """Servers whose messages are ignored."""
 
     def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
-        """A server of this cluster, or one without a cluster, says what it has."""
+        """Check the limits announced by a server of this cluster or by an uninitialized server."""
         peer = incoming.peer
         present = incoming.fresh or incoming.known
         if not present and self._endpoint.connected(peer):
-            return  # of an earlier process
+            return  # The beacon is from an earlier process.
         if beacon.limits == self._own or beacon.newest_protocol < TOLD_SINCE:
             self.servers.pop(peer, None)
             return
@@ -106,8 +107,8 @@ class OtherLimits:
         if self._alarms.allows((peer, beacon.limits), now):
             host, port = incoming.address
             self._tell(
-                f"takes no part with server {beacon.server_name} at {host}:{port}, which is "
-                f"configured otherwise: {differences(self._own, beacon.limits)}. Give all servers "
-                "of the cluster the same limits, and start them again",
+                f"ignoring server {beacon.server_name} at {host}:{port} because its limits "
+                f"differ: {differences(self._own, beacon.limits)}. Configure the same limits on "
+                "all servers of the cluster and restart them",
                 "error",
             )

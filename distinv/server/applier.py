@@ -1,15 +1,15 @@
-"""Applies committed entries to the store, and wakes the parts that wait for them.
+"""Apply committed entries to the store, and wake the components that wait for them.
 
-Entries cost less when many are applied together, so an idle follower applies them at most once per
-heartbeat. Invariants:
+Applying entries in bulk is cheaper, so an idle follower applies them at most once per heartbeat.
+Invariants:
 
-1. No answer relies on the commit index. A linearizable read, a read with `min_seq`, a barrier and a
-   new leader wait for the store to reach their position. A local read, a watch, a snapshot and the
-   status report the position of the store that they come from.
-2. Only a follower that has a leader defers, and only while no command, read, watcher or commit
-   check waits at it.
-3. Deferring ends one heartbeat after the last apply, even if nothing arrives: `Engine.deadline` is
-   no later than `defer_until` while entries wait.
+1. No response relies on the commit index. A linearizable read, a read with `min_seq`, a barrier and
+   a new leader all wait for the store to reach their position. A local read, a watch, a snapshot
+   and the status report the store position that they were taken from.
+2. Only a follower that has a leader defers applying, and only while it has no pending command,
+   read, watcher or commit check.
+3. Deferral ends one heartbeat after the last apply, even if nothing arrives: while entries are
+   waiting, `Engine.deadline` is no later than `defer_until`.
 """
 
 from __future__ import annotations
@@ -43,20 +43,20 @@ class Applier:
         self._watchers = watchers
         self.machine = machine
         self.commit = machine.position.index
-        """The last entry that may be applied: committed, and durable here."""
+        """Index of the last entry that can be applied (committed and locally durable)."""
         self.waiting = False
-        """Committed entries wait to be applied."""
+        """Whether committed entries are waiting to be applied."""
         self.defer_until = 0
-        """A heartbeat after the store last caught up; 0 while it works through a backlog."""
+        """One heartbeat after the store last caught up, or 0 while there is a backlog."""
         self.has_readers_until = 0
-        """A client has sent a query, and will probably send another before this time."""
+        """Time until which a client that recently sent a query is expected to send another."""
 
     def on_committed(self, effect: events.Committed, now: int) -> None:
         self.commit = max(self.commit, effect.index)
         self.waiting = self.machine.position.index < self.commit
 
     def defers(self, now: int) -> bool:
-        """Whether the driver should leave committed entries unapplied in this turn."""
+        """Return whether the driver should leave committed entries unapplied in this turn."""
         node, front = self._context.node, self._front
         return (
             self.has_readers_until <= now < self.defer_until
@@ -95,7 +95,7 @@ class Applier:
             front.reads.serve()
 
     def on_installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
-        """Continue with `machine`, which is open on a received snapshot."""
+        """Switch to `machine`, which was opened on a received snapshot."""
         self.machine, self.commit, self.waiting = machine, head.position.index, False
         self._control.keys.enforce(machine.dropped_keys)
         base = BaseRecord(

@@ -1,4 +1,4 @@
-"""The parts of a server that depend on where its log is kept. An engine chooses them once."""
+"""The server components that depend on where the log is kept, chosen once per engine."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ from distinv.server.neighbours import Neighbours
 
 @frozen
 class Backend:
-    """The defaults rely on a leader: while it serves, no other server has applied more."""
+    """The components for one kind of log.
+
+    The defaults assume a leader: while it is serving, no other server has applied more entries.
+    """
 
     make_node: Callable[[Startup], Sequencer]
     front: type[Front] = Front
@@ -26,7 +29,7 @@ class Backend:
 
 
 def consensus_backend(settings: Settings, election: ElectionFactory, joins: int) -> Backend:
-    """Return the backend of servers that replicate the log among themselves."""
+    """Return the backend for servers that replicate the log among themselves."""
 
     def make_node(startup: Startup) -> Node:
         context = ElectionContext(startup.self_id, plugin_random(startup.random), startup.timing)

@@ -1,7 +1,7 @@
-"""Work that takes longer than a turn may: it is done beside the loop, and its askers wait.
+"""Work that is too slow for one turn and therefore runs in a worker thread.
 
-A job touches nothing of the engine while it runs. One of a kind runs at a time; whoever
-asks meanwhile shares the next one, which sees everything applied before it began.
+A running job never touches the engine. Only one job of each kind runs at a time. Requests that
+arrive in the meantime share the next run, which sees everything applied before it started.
 """
 
 from __future__ import annotations
@@ -12,24 +12,23 @@ from typing import Any, TypeAlias
 from attrs import frozen
 
 Then: TypeAlias = Callable[[Any, int], None]
-"""Called between turns with the result and the time in microseconds."""
+"""Callback that receives the result and the time in microseconds, between turns."""
 
 
 @frozen
 class BackgroundJob:
-    """Call `run` in a thread, then one of the others, between two turns."""
+    """A background job: call `run` in a worker thread, then `finish` or `fail` between turns."""
 
     run: Callable[[], Any]
     finish: Then
-    """Takes the result and the time in microseconds."""
     fail: Callable[[], None]
-    """Nobody is answered; who still wants to know asks again."""
+    """Called if `run` raises. No reply is sent, so clients that are still waiting retry."""
     fatal: bool = False
-    """A failure stops the server: its own store cannot be trusted any more."""
+    """Whether a failure stops the server, because its store can no longer be trusted."""
 
 
 class BackgroundJobs:
-    """Who waits for what. A kind is the question itself."""
+    """Callbacks that wait for background jobs, grouped by kind (the encoded query)."""
 
     def __init__(self, limit: int) -> None:
         self._limit = limit
@@ -38,7 +37,7 @@ class BackgroundJobs:
         self._running: dict[bytes, list[Then]] = {}
 
     def ask(self, kind: bytes, then: Then) -> bool:
-        """False: too many wait already."""
+        """Queue a callback for a job of this kind. Return False if the queue is full."""
         if self._count >= self._limit:
             return False
         self._count += 1
@@ -46,7 +45,7 @@ class BackgroundJobs:
         return True
 
     def take(self, start: Callable[[bytes], Callable[[], Any]]) -> list[BackgroundJob]:
-        """The jobs to run now; `start` makes the work of a kind."""
+        """Return the jobs to start now. `start(kind)` builds the function that a job runs."""
         kinds = [kind for kind in self.waiting if kind not in self._running]
         return [self._begin(kind, start(kind)) for kind in kinds]
 

@@ -1,7 +1,7 @@
-"""Clients' queries: each is answered once this server has applied enough for it.
+"""Client queries, each answered once this server has applied enough of the log.
 
-A linearizable read waits for the index that the core names (`core/reads.py`), a local one for its
-`min_seq`. Rights are checked again when the answer leaves.
+A linearizable read waits for the read index from the core (`core/reads.py`), and a local read waits
+for its `min_seq`. Permissions are checked again when the response is sent.
 """
 
 from __future__ import annotations
@@ -33,11 +33,11 @@ class _Read:
     client: NodeId
     query: Query
     claims: Claims | None
-    """Of the client's credential: it may be revoked before the answer is there."""
+    """Claims of the client's credential, which may be revoked before the result is ready."""
     index: int = -1
-    """-1 until the core says from which index on it may be served."""
+    """Log index at which the read can be served, or -1 until the core provides it."""
     then: Callable[[], None] | None = None
-    """Of a barrier: called instead of answering the query."""
+    """For a barrier, the callback to run instead of answering the query."""
 
 
 class ClientReads:
@@ -58,11 +58,11 @@ class ClientReads:
         self._send = send
         self._next_ticket = 1
         self.linearizable: dict[int, _Read] = {}
-        """Those that wait, by ticket."""
+        """Pending linearizable reads, by request id."""
         self.behind: list[_Read] = []
-        """Local reads that wait for their min_seq."""
+        """Local reads that are waiting for their `min_seq`."""
         self.asked: list[int] = []
-        """Tickets that the core has not been given yet."""
+        """Ids of reads that have not been passed to the core yet."""
 
     @property
     def waiting(self) -> int:
@@ -73,7 +73,7 @@ class ClientReads:
         return tickets
 
     def keep(self, clients: Container[NodeId]) -> None:
-        """The others have gone, and the seq that they wait for may never come."""
+        """Drop the local reads of disconnected clients, whose `min_seq` may never be reached."""
         self.behind = [read for read in self.behind if read.client in clients]
 
     def on_installed(self, machine: Machine) -> None:
@@ -81,7 +81,7 @@ class ClientReads:
         self.serve()
 
     def denies_query(self, client: NodeId, query: Query) -> bool:
-        """Whether the client may not ask that; then it is told."""
+        """Reject the query if the client lacks permission, and return True if so."""
         return self._denies(client, query, self._permissions.holders.get(client))
 
     def _denies(self, client: NodeId, query: Query, claims: Claims | None) -> bool:
@@ -111,8 +111,10 @@ class ClientReads:
         self._ask_core(_Read(client, query, claims))
 
     def after_barrier(self, client: NodeId | None, number: int, then: Callable[[], None]) -> None:
-        """Call `then` when all is applied that any server has answered until now. If that fails,
-        so does the query `number` of the client, if there is one."""
+        """Call `then` once this server has applied everything acknowledged by any server so far.
+
+        If the barrier fails and `client` is given, the client's query `number` fails too.
+        """
         self._ask_core(_Read(client or _NOBODY, Query(number, True, 0, b""), None, then=then))
 
     def _ask_core(self, read: _Read) -> None:
@@ -124,7 +126,7 @@ class ClientReads:
         self.asked.append(ticket)
 
     def tell(self, watchers: Iterable[tuple[NodeId, Query, Claims | None]]) -> None:
-        """Answer those that have waited for news. Most of them ask the same: it is read once."""
+        """Answer waiting watchers. Most send the same query, so each query runs only once."""
         answers: dict[bytes, bytes] = {}
         for client, query, claims in watchers:
             if self._denies(client, query, claims):
@@ -142,7 +144,7 @@ class ClientReads:
         self.serve(tickets)
 
     def serve(self, tickets: Iterable[int] | None = None) -> None:
-        """Answer every read whose index is applied."""
+        """Answer every read whose index has been applied."""
         position = self._machine.position.index
         for ticket in list(self.linearizable) if tickets is None else tickets:
             read = self.linearizable.get(ticket)
@@ -183,7 +185,8 @@ class ClientReads:
             return
         if self._denies(read.client, read.query, read.claims):
             return
-        if read.query.min_seq > self._machine.seq:  # linearizable: nobody has come further
+        # The read is linearizable, so no server has reached that seq.
+        if read.query.min_seq > self._machine.seq:
             self._fail_lost(read.client, read.query)
             return
         if self._machine.takes_long(read.query.query):

@@ -1,11 +1,11 @@
-"""The steps by which the cluster key is changed while everything runs, on one server.
+"""The server side of rotating the cluster key without downtime.
 
-Who asks has looked whether a step cuts somebody off (`distinv.client.key_change`); here it is only
-refused if this server could not go on.
+The client checks whether a step would lock out a client or server (`distinv.client.key_change`).
+The server rejects a step only if it could not keep running afterwards.
 
-A drop is also recorded in the log. Invariant: a server that has applied it accepts nothing under
-that key. A server applies everything before it serves, so one that was stopped during the change
-takes no command under the old key.
+Dropping a key is also recorded in the log. Invariant: a server that has applied the drop accepts
+nothing encrypted with that key. A server applies the whole log before it serves, so even a server
+that was down during the rotation accepts no command under the old key.
 """
 
 from __future__ import annotations
@@ -27,7 +27,9 @@ from distinv.wire.seal import PlainSeal
 def make_endpoint(
     node: NodeId, boot: int, keyring: Keyring | None, config: Config, random: Random, payload: int
 ) -> Endpoint:
-    """Return a server's endpoint for datagrams of `payload` bytes, which accepts all its keys."""
+    """Return a server endpoint that accepts all keys in `keyring` and sends `payload` bytes per
+    datagram.
+    """
     endpoint = Endpoint(
         self_id=node,
         boot=boot,
@@ -46,8 +48,9 @@ class ClusterKeys:
     def __init__(
         self, context: Context, keyring: Keyring | None, announce: Callable[[], None]
     ) -> None:
-        """Without a `keyring` this server has no key, or none that can be changed. `announce` sends
-        a beacon at once."""
+        """`keyring` is None if the server has no key that can be changed. `announce` sends a beacon
+        immediately.
+        """
         self.keyring = keyring
         self._endpoint = context.endpoint
         self._node = context.node.self_id
@@ -55,19 +58,19 @@ class ClusterKeys:
         self._announce = announce
         self._tell = context.tell
         self.dropped: tuple[bytes, ...] = ()
-        """The fingerprints that the log has dropped, as far as this server has applied it."""
+        """Fingerprints of the keys dropped by the entries applied so far."""
         if keyring is not None:
             self._endpoint.change_seals(keyring.seals)
 
     def enforce(self, dropped: tuple[bytes, ...]) -> None:
-        """Give up the keys that the log has dropped. Raises ConfigError if no other is left."""
+        """Remove the keys that the log has dropped. Raises ConfigError if no key would remain."""
         self.dropped = dropped
         held = [] if self.keyring is None else [seal.key_print for seal in self.keyring.seals]
         kept = [each for each in held if each not in dropped]
         if held and not kept:
             raise ConfigError(
-                f"the cluster key {held[0].hex()} has been dropped, and this server has no other: "
-                "start it with the current key (--key)"
+                f"the cluster key {held[0].hex()} has been dropped, and this server has no other "
+                "key; start it with the current key (--key)"
             )
         for key in held:
             if key in dropped:
@@ -75,10 +78,12 @@ class ClusterKeys:
                 self.change("drop", key)
 
     def on_request(self, message: KeyRequest, refusal: str = "") -> KeyAnswer:
-        """With a `refusal`, no key is changed. Raises StorageError."""
+        """Perform the requested step, unless `refusal` gives a reason not to. Raises
+        StorageError.
+        """
         keyring, public = self.keyring, b""
         if keyring is None:
-            refusal = "it has no cluster key"
+            refusal = "the server has no cluster key"
         elif message.step == "offer":
             public = keyring.offer()
         elif not refusal:
@@ -86,9 +91,12 @@ class ClusterKeys:
         return KeyAnswer(message.number, self._node, self._settings.server_name, public, refusal)
 
     def change(self, step: str, key: bytes) -> str:
-        """Carry out one step. Returns why not, in words, or nothing. Raises StorageError."""
+        """Perform one rotation step, and return an error message, or "" on success.
+
+        Raises StorageError if the keyring cannot be saved.
+        """
         keyring = self.keyring
-        assert keyring is not None, "without a key there is none to change"
+        assert keyring is not None, "a server without a key cannot change keys"
         add = partial(keyring.add_untrusted, dropped=self.dropped)
         steps: dict[str, Callable[[bytes], str]] = {
             "add": add,
@@ -96,12 +104,12 @@ class ClusterKeys:
             "drop": keyring.drop,
         }
         if step not in steps:
-            return f"there is no step {step[:20]!r}"
+            return f"unknown key rotation step {step[:20]!r}"
         before = keyring.seals
         refusal = steps[step](key)
         if keyring.seals is not before:
             self._endpoint.change_seals(keyring.seals)
-            self._announce()  # so others learn under which key it speaks
+            self._announce()  # Let peers learn which key this server uses.
             names = ", ".join([seal.key_print.hex() for seal in keyring.seals])
-            self._tell(f"the cluster keys are {names}: it seals with the first", "info")
+            self._tell(f"the cluster keys are now {names}; encrypting with the first", "info")
         return refusal

@@ -1,7 +1,8 @@
-"""Whether commits really happen. Heartbeats and reads can go on while nothing commits.
+"""Checks that the cluster can commit. Heartbeats and reads can succeed while commits are stalled.
 
-A check succeeds when this server applies an entry that was committed after the check arrived. If
-nobody writes, the leader appends a no-op: it changes no stock, takes no seq and needs no session.
+A check succeeds when this server applies an entry that was committed after the check arrived. If no
+client is writing, the leader appends a no-op, which changes no stock, uses no seq and needs no
+session.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ from distinv.server.front import Front
 from distinv.wire.messages import Answer, NoopRequest, QueryFailed
 
 NOOP_REQUESTS_SINCE = 3
-"""The protocol since which a follower can ask its leader for a no-op."""
+"""First protocol version in which a follower can ask its leader for a no-op."""
 
 
 class CommitChecks:
@@ -21,28 +22,30 @@ class CommitChecks:
         self._context = context
         self._front = front
         self.waiting: dict[tuple[NodeId, int], None] = {}
-        """Clients, and the numbers of their requests: the next entry answers them."""
+        """Pending checks as (client, request number). The next applied entry completes them."""
         self.stalled_us = 0
-        """How long this server has waited in vain to apply an entry, as of the last `monitor`."""
+        """Time spent waiting for an expected entry to be applied, as of the last `monitor` call."""
         self.leader_last_index = 0
-        """By the leader's last heartbeat."""
+        """The leader's last log index, according to its latest heartbeat."""
         self._applied = -1
         self._expected_since: int | None = None
         self._check_at = 0
 
     def on_request(self, client: NodeId, number: int) -> None:
-        """A client asks. The barrier keeps a lagging server from counting old entries."""
+        """Start a check for a client. The barrier keeps a lagging server from counting old
+        entries.
+        """
         self._front.reads.after_barrier(client, number, lambda: self._wait(client, number))
 
     def _wait(self, client: NodeId, number: int) -> None:
         context = self._context
         if len(self.waiting) >= context.limits.pending_reads:
-            del self.waiting[next(iter(self.waiting))]  # a client that still waits asks again
+            del self.waiting[next(iter(self.waiting))]  # The evicted client will retry.
         if self._request_entry(context.node.now):
             self.waiting[client, number] = None
             return
         reason = "no_leader" if context.node.leader is None else "invalid_request"
-        detail = "The leader's release cannot check commits: upgrade it."
+        detail = "The leader's version does not support commit checks. Upgrade the leader."
         self._front.outbox.append((client, QueryFailed(number, reason, detail, 0, None)))
 
     def on_applied(self) -> None:
@@ -50,7 +53,9 @@ class CommitChecks:
         self.waiting.clear()
 
     def monitor(self, now: int) -> None:
-        """Update `stalled_us`, and check an idle log now and then. Call it about once a second."""
+        """Update `stalled_us`, and periodically check an idle log. Call this about once a
+        second.
+        """
         node, interval_us = self._context.node, self._context.timing.commit_check_us
         if node.applied != self._applied:
             self._applied, self._expected_since = node.applied, None
@@ -65,7 +70,7 @@ class CommitChecks:
         self.stalled_us = 0 if self._expected_since is None else now - self._expected_since
 
     def _request_entry(self, now: int) -> bool:
-        """Make sure that another entry is on its way. False if nobody can be asked for one."""
+        """Ask the leader to append an entry. Return False if no leader can be asked."""
         context, node = self._context, self._context.node
         if node.leader is None:
             return False

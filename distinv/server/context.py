@@ -1,4 +1,4 @@
-"""What the parts of one server share."""
+"""State and callbacks shared by the components of one server."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from distinv.wire.messages import ORDERED
 
 @define
 class Settings:
-    """Who this server is."""
+    """This server's identity and cluster options."""
 
     cluster_name: str
     server_name: str
@@ -31,7 +31,9 @@ class Settings:
     election_label: str
     preempt: bool = False
     put_back_us: int = 0
-    """When it last set aside a state that its disk had been put back to; 0: none is there."""
+    """Time when this server last archived a rolled-back data directory, or 0 if there is no such
+    archive.
+    """
 
 
 def plugin_random(random: Random) -> Random:
@@ -41,7 +43,7 @@ def plugin_random(random: Random) -> Random:
 
 @frozen
 class Context:
-    """An engine gives this to its parts."""
+    """The shared objects that an engine passes to its components."""
 
     node: Sequencer
     endpoint: Endpoint
@@ -50,9 +52,9 @@ class Context:
     limits: Limits
     random: Random
     step: Callable[[events.Event, int], None]
-    """`step(event, now)` gives the node an event and carries out its effects."""
+    """`step(event, now)` passes an event to the node and executes the resulting effects."""
     update_situation: Callable[[], None]
-    """Brings `Front.situation` up to date."""
+    """Callback that refreshes `Front.situation`."""
     read_log: Callable[[int, int, int], list[Entry]]
     """`read_log(first, last, bytes_max)` reads entries from storage."""
     lines: list[events.Tell]
@@ -67,39 +69,39 @@ class Context:
 
 
 class Situation(msgspec.Struct, frozen=True):
-    """What the front must know of consensus at this moment."""
+    """The client handler's view of the current leadership."""
 
     serving: bool
     handing_over: bool
     quorum: bool
-    """A majority of the voters is heard."""
+    """Whether a majority of the voters is reachable."""
     leader: NodeId | None
     leader_address: tuple[str, int] | None
     dissolving: bool = False
-    """This cluster gives way to another: its leader takes nothing any more."""
+    """Whether this cluster is dissolving in favor of another, so its leader accepts no commands."""
     protocol: int = SPEAKS[0]
-    """While serving: the newest that every server speaks."""
+    """The newest protocol version that all servers support. Valid only while serving."""
     holdouts: tuple[Holdout, ...] = ()
 
     def explain_protocol(self, what: str, needed: int) -> str | None:
-        """Return the error for a request that needs more than `protocol`.
+        """Return the error message for a request that needs a version newer than `protocol`.
 
-        None means that the client should retry: a member is about to state its protocol.
+        None means that the client should retry, because a member is about to report its version.
         """
         old = [each for each in self.holdouts if 0 < each.protocol < needed]
         unknown = [each for each in self.holdouts if not each.protocol]
         if old:
             why = (
-                f"server {old[0].name} speaks only protocol {old[0].protocol}: "
-                "upgrade all servers first"
+                f"server {old[0].name} supports only protocol {old[0].protocol}; upgrade all "
+                "servers first"
             )
         elif any(each.reached for each in unknown):
             return None
         elif unknown:
             why = (
-                f"server {unknown[0].name} does not answer, so its protocol is unknown: "
-                "start it, or remove it from the cluster"
+                f"server {unknown[0].name} does not answer, so its protocol is unknown; start "
+                "it, or remove it from the cluster"
             )
         else:
-            why = f"a server speaks only protocol {self.protocol}: upgrade all servers first"
+            why = f"a server supports only protocol {self.protocol}; upgrade all servers first"
         return f"{what} needs protocol {needed}, but {why}"[:TEXT_CHARS_MAX]

@@ -1,4 +1,4 @@
-"""What clients ask about a server or the cluster: pings, status, admin requests, keys."""
+"""Control requests from clients: pings, status, admin requests and key changes."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ CONTROL_MESSAGES = (Ping, StatusRequest, AdminRequest, KeyRequest)
 _DIGEST = b""
 """The kind of background job that computes the inventory digest."""
 
-_NOT_CURRENT = "it has not read the log to its end: give the command again when it has caught up"
+_NOT_CURRENT = "the server has not read the whole log yet; retry when it has caught up"
 
 
 class Control:
@@ -53,7 +53,7 @@ class Control:
         """Kept up to date by the driver."""
 
     def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
-        machine = self._permissions.machine  # a snapshot may have replaced the first one
+        machine = self._permissions.machine  # A snapshot may have replaced the original machine.
         status = self._presence.status(machine, number, digest)
         return msgspec.structs.replace(status, disk=self.disk)
 
@@ -71,7 +71,10 @@ class Control:
                 self._on_key_request(client, message, now)
 
     def _on_key_request(self, client: NodeId, message: KeyRequest, now: int) -> None:
-        """A key is added only after a barrier: the client's own key may have been dropped."""
+        """Handle a key request.
+
+        A key is added only after a barrier, because the client's own key may have been dropped.
+        """
         node, keys, dropped = self._node, self.keys, self.keys.dropped
 
         def decide() -> None:
@@ -96,7 +99,7 @@ class Control:
             self._on_cluster_request(client, message, now)
 
     def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
-        """A serving leader has applied every earlier request, so it decides at once."""
+        """Decide immediately, because a serving leader has applied every earlier request."""
         self._decide_admin_request(client, message, now)
 
     def _decide_admin_request(
@@ -121,7 +124,9 @@ class Control:
         self._send(client, pong, now)
 
     def _on_status(self, client: NodeId, message: StatusRequest, now: int) -> None:
-        """The inventory digest takes long: the answer waits for it, if it is wanted."""
+        """Send the status. If the inventory digest is requested, compute it in the background
+        first.
+        """
         claims = self._permissions.holders.get(client)
 
         def may_read() -> bool:
@@ -132,9 +137,11 @@ class Control:
         def answer(digest: StoreDigest | None, now: int) -> None:
             status = self.status(message.number, digest if may_read() else None)
             if claims is not None:
-                status = msgspec.structs.replace(status, keys=())  # they name the other clients
+                # The key list names other clients.
+                status = msgspec.structs.replace(status, keys=())
             self._send(client, status, now)
 
         wanted = message.digest and may_read()
-        if not wanted or not self._front.jobs.ask(_DIGEST, answer):  # or too many want to know it
+        # The digest is also omitted if too many requests are already waiting for it.
+        if not wanted or not self._front.jobs.ask(_DIGEST, answer):
             answer(None, now)

@@ -1,12 +1,13 @@
-"""What a server has to do with other clusters of its name, and with those that are no more.
+"""Handling of other clusters with the same name, and of dissolved clusters.
 
-A leader that might give way (`core/dissolution.py`) needs to know that the other cluster lives:
-what its servers announce could be a recording, since nothing from another cluster is fresh. So
-when it has heard it for a while it asks, and only an answer to its own question counts.
+Before a leader dissolves its cluster (`core/dissolution.py`), it must know that the other cluster
+is alive. Beacons do not prove that: messages from another cluster have no replay protection. So
+after seeing the other cluster for a while, the leader probes it and trusts only a reply to that
+probe.
 
-A server of a dissolved cluster begins anew as a blank one and remembers the cluster, to tell it
-to those that were away: they could never find it out among themselves, as the others are gone.
-They believe it when they hear no leader, and hold nothing of any client.
+A server of a dissolved cluster starts over uninitialized, but remembers the cluster so that it can
+notify stragglers, which could not find out on their own because their peers are gone. A straggler
+accepts the notification if it has no leader and no client data.
 """
 
 from __future__ import annotations
@@ -29,43 +30,42 @@ from distinv.wire.messages import Beacon, ClusterDissolved, Encounter, Encounter
 
 @frozen
 class Dissolved:
-    """A cluster that is no more."""
+    """A cluster that has been dissolved."""
 
     cluster_id: int
     successor: int
-    """The cluster that goes on instead; 0: not known."""
+    """Id of the cluster that replaces it, or 0 if unknown."""
 
 
 @frozen
 class Outdated:
-    """What a server held under an id that must not vote any more: its disk had been put back to an
-    earlier state (`core/votes.py`)."""
+    """A server id that must never vote again because its disk was rolled back (`core/votes.py`)."""
 
     node: NodeId
     successor: int = 0
-    """The cluster that it joins again, its own; 0: not known."""
+    """Id of the server's own cluster, which it rejoins, or 0 if unknown."""
 
 
 Past: TypeAlias = Dissolved | Outdated
-"""Why a server sets aside what it has, and begins anew."""
+"""Reason why a server archives its data and starts over."""
 
 
 @define
 class _Other:
-    """Another cluster of this name that was heard."""
+    """Another cluster with the same name that this server has seen."""
 
     first_heard: int
     last_heard: int
     nonce: int = 0
-    """Of the question asked last, 0 before."""
+    """Nonce of the latest probe, or 0 before the first."""
     asked_at: int = 0
 
 
 class Dissolving:
-    """Belongs to one engine."""
+    """Tracks same-named and dissolved clusters for one engine."""
 
     def __init__(self, context: Context, remembered: Sequence[Dissolved]) -> None:
-        """`remembered`: the dissolved clusters that this server has belonged to, oldest first."""
+        """`remembered` lists the dissolved clusters that this server belonged to, oldest first."""
         timing, limits = context.timing, context.limits
         self._node = context.node
         self._endpoint = context.endpoint
@@ -78,27 +78,27 @@ class Dissolving:
         self._tell = context.tell
         self._others: dict[int, _Other] = {}
         self.told: Dissolved | None = None
-        """What this server was told of its own cluster."""
+        """A report from another server that this server's cluster has been dissolved."""
         self._contradictions = Throttle(timing.alarm_us, 1)
 
-    # --- who is heard -------------------------------------------------------------------------
+    # --- other clusters -----------------------------------------------------------------------
 
     def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
-        """A server of this name announced itself; True when its cluster is known to be no more."""
+        """Handle a beacon with our cluster name. Return True if its cluster has been dissolved."""
         gone = self._gone.get(beacon.cluster_id)
         if gone is not None:
             self._show(gone, incoming, now)
             return True
         own = self._endpoint.cluster_id
         if not beacon.cluster_id:
-            for each in self.remembered:  # it may wait for one of them
+            for each in self.remembered:  # The sender may be waiting to join one of these.
                 self._show(each, incoming, now)
         elif own and beacon.cluster_id != own and beacon.leader:
             self._maybe_ask(incoming, beacon, now)
         return False
 
     def on_seek(self, incoming: Incoming, now: int) -> None:
-        """A client that still belongs to a cluster of this name that is no more is told."""
+        """Notify a client that is still looking for a dissolved cluster."""
         gone = self._gone.get(incoming.cluster_id)
         if gone is not None:
             self._show(gone, incoming, now)
@@ -108,7 +108,9 @@ class Dissolving:
         self._endpoint.send_to(incoming.address, encode(message), now, incoming.seal)
 
     def _maybe_ask(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
-        """The first time a cluster is heard says little; ask it when it is heard again."""
+        """Probe the other cluster once it has been seen repeatedly; a single beacon proves
+        little.
+        """
         if not may_give_way(self._node):
             return
         timing, other = self._timing, self._others.pop(beacon.cluster_id, None)
@@ -126,7 +128,7 @@ class Dissolving:
             self._endpoint.send_to(incoming.address, encode(question), now, incoming.seal)
 
     def on_encounter(self, incoming: Incoming, message: Encounter, now: int) -> None:
-        """Only a cluster that has a leader, and is not about to end itself, is worth joining."""
+        """Answer a probe, but only if this cluster has a leader and is not dissolving."""
         node, own = self._node, self._endpoint.cluster_id
         if message.cluster_name != self._settings.cluster_name or not own:
             return
@@ -143,10 +145,10 @@ class Dissolving:
             return None
         return OtherClusterMet(message.cluster_id, message.server_name, message.touched)
 
-    # --- the end of the own cluster -----------------------------------------------------------
+    # --- dissolution of this cluster ----------------------------------------------------------
 
     def on_told(self, incoming: Incoming, message: ClusterDissolved) -> ClusterGone | None:
-        """Somebody who is no member says that a cluster is dissolved."""
+        """Handle a report from a non-member that a cluster has been dissolved."""
         own, node = self._endpoint.cluster_id, self._node
         named = message.cluster_name == self._settings.cluster_name and message.cluster_id
         if not named or incoming.cluster_id == message.cluster_id:
@@ -158,13 +160,13 @@ class Dissolving:
         return None
 
     def verdict(self, machine: Machine, now: int) -> Dissolved | None:
-        """This server's cluster is no more, and nobody needs what it has."""
+        """Return this server's cluster if it has been dissolved and holds no client data."""
         own = self._endpoint.cluster_id
         successor = gives_way_to(self._node)
         if successor is not None:
             found = Dissolved(own, successor.cluster_id)
         elif self.told is not None:
-            found, self.told = self.told, None  # who says so says it again
+            found, self.told = self.told, None  # The sender will repeat its report.
         else:
             return None
         if machine.has_client_data:
@@ -176,8 +178,8 @@ class Dissolving:
         if not self._contradictions.allows(found.cluster_id, now):
             return
         self._tell(
-            f"cluster {found.cluster_id:016x} is said to be dissolved, which only happens to one "
-            "that holds nothing of any client; this server does. Nothing is done: look at what "
-            "the servers hold (distinv status), and keep their data directories",
+            f"cluster {found.cluster_id:016x} is reported as dissolved, but this server holds "
+            "client data, and only an unused cluster can dissolve. No action was taken; check "
+            "the servers with `distinv status`, and keep their data directories",
             "error",
         )

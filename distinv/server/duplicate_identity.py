@@ -1,18 +1,20 @@
-"""One identity, two processes: a data directory that was copied, or a disk that was cloned.
+"""Detection of two processes with the same server id, caused by a copied directory or cloned disk.
 
-Two processes with one id are two votes of one voter, and a copy votes with an old log: what was
-acknowledged may be lost. So a server that finds an identity on its disk asks before it takes part
-(`roll_call.py`), and goes on listening afterwards, for the one that it could not hear then.
+Two such processes cast two votes for one voter, and the copy votes with an old log, so acknowledged
+commands could be lost. A server that finds an id on disk therefore checks for a duplicate before it
+participates (`roll_call.py`). It keeps listening afterwards, in case the duplicate was unreachable
+during that check.
 
-`Claim` asks, with a random nonce, `Claimed` repeats it: only a living process can, a recording
-cannot. Whoever is answered decides, for itself:
+A `Claim` carries a random nonce and `Claimed` echoes it, which a live process can do but a replayed
+datagram cannot. Each process that receives a reply decides independently:
 
-- who has taken part for less time stops;
-- of two that cannot be told apart, such as two that still ask, the one with the higher boot.
+- The process that has participated for less time stops.
+- If the two times are indistinguishable (for example, both processes are still checking), the
+  process with the higher boot number stops.
 
-The other goes on and raises an alarm. How long is "longer" has the uncertainty of one round trip:
-two processes started so close to each other, which did not hear each other before, may both stop,
-which is safe, and cannot both go on.
+The other process keeps running and logs an error. The comparison is uncertain by one round trip.
+Two processes that started within that interval without seeing each other may both stop, which is
+safe, but they never both keep running.
 """
 
 from __future__ import annotations
@@ -34,17 +36,22 @@ NONCE_BITS = 63
 
 @define
 class _Place:
-    """Where the id was heard under another boot."""
+    """Rate limits for an address at which our id was seen with a different boot number."""
 
     ask_at: int
-    """When it may be asked again, though it is heard all the time."""
+    """Earliest time of the next probe, however often the duplicate is seen."""
     answered_until: int
-    """Two that ask each other because they are asked come to an end."""
+    """No counter-probe is sent before this time, so that two processes do not probe each other
+    forever.
+    """
     alarm_at: int
 
 
 class DuplicateIdentity:
-    """Belongs to one run of one server. No I/O: what it returns is to be sent to that address."""
+    """Duplicate detection for one run of a server.
+
+    This class does no I/O. The caller sends each returned message to the address that it passed in.
+    """
 
     def __init__(
         self,
@@ -57,14 +64,13 @@ class DuplicateIdentity:
         limits: Limits,
         tell: Callable[[str, str], None],
     ) -> None:
-        """`since`: when it began to take part, None while it only asks whether it may.
-
-        `tell(text, level)` takes a line for people.
+        """`since` is the time when the server began to participate, or None during the initial
+        identity check. `tell(text, level)` logs a message.
         """
         self.displaced: IdentityInUse | None = None
-        """Why this process has to stop: another one has its identity, and the better claim."""
+        """The error that stops this process, if another process has a prior claim to its id."""
         self.alarms = 0
-        """Raised so far: another process has its identity, and stops."""
+        """Number of errors logged about duplicates that had to stop."""
         self._node = node
         self._boot = boot
         self._since = since
@@ -73,16 +79,16 @@ class DuplicateIdentity:
         self._places_max = limits.notices_max
         self._tell = tell
         self._asked: OrderedDict[int, int] = OrderedDict()
-        """By nonce, for how long this process had been up then; the oldest comes first."""
+        """This process's uptime when each probe was sent, by nonce, oldest first."""
         self._places: OrderedDict[Address, _Place] = OrderedDict()
 
     @property
     def remembered(self) -> tuple[int, int]:
-        """How many questions, and how many places."""
+        """The numbers of remembered probes and addresses."""
         return len(self._asked), len(self._places)
 
     def question(self, now: int) -> Claim:
-        """Does anybody else run under this id?"""
+        """Return a new probe that asks whether another process uses this id."""
         nonce = self._random.getrandbits(NONCE_BITS)
         self._asked[nonce] = self._up_us(now)
         if len(self._asked) > self._places_max:
@@ -90,7 +96,7 @@ class DuplicateIdentity:
         return Claim(self._node, nonce, self._boot)
 
     def on_heard(self, address: Address, now: int) -> Claim | None:
-        """The own id was heard from another process, or from the past: ask, now and then."""
+        """Return a rate-limited probe after seeing our id from another process or in a replay."""
         place = self._place(address, now)
         if now < place.ask_at:
             return None
@@ -101,19 +107,20 @@ class DuplicateIdentity:
         return self.question(now)
 
     def on_claim(self, claim: Claim, address: Address, now: int) -> list[Claim | Claimed]:
-        """Somebody asks for an id. For the own one it is answered, and asked in return."""
+        """Return the responses to a probe for our id: a reply, and possibly a counter-probe."""
         if claim.node != self._node or claim.boot == self._boot:
             return []
         answers: list[Claim | Claimed] = [
             Claimed(self._node, claim.nonce, self._boot, self._up_us(now))
         ]
         place = self._place(address, now)
-        if now >= place.answered_until:  # with every answer: the first to arrive may end it
+        # Send a probe with every reply, because the first reply to arrive may stop the peer.
+        if now >= place.answered_until:
             answers.append(self._ask(place, now))
         return answers
 
     def on_claimed(self, claimed: Claimed, address: Address, now: int) -> None:
-        """Somebody has the own id: one of the two has to stop."""
+        """Handle a reply from a process with our id, and decide which of the two must stop."""
         asked_us = self._asked.get(claimed.nonce)
         if asked_us is None or claimed.node != self._node or claimed.boot == self._boot:
             return
@@ -122,7 +129,8 @@ class DuplicateIdentity:
         if self._is_elder(claimed, asked_us, self._up_us(now)):
             self.displaced = self.displaced or IdentityInUse(
                 f"another process at {address[0]}:{address[1]} has this server's identity "
-                f"({self._node:016x}) and was there first: this one stops. {_WAY_FORWARD}"
+                f"({self._node:016x}) and started first, so this process is stopping. "
+                f"{_WAY_FORWARD}"
             )
             return
         if now >= place.alarm_at:
@@ -130,12 +138,16 @@ class DuplicateIdentity:
             self.alarms += 1
             self._tell(
                 f"another process at {address[0]}:{address[1]} has this server's identity "
-                f"({self._node:016x}) and came later: it stops, this one goes on. {_WAY_FORWARD}",
+                f"({self._node:016x}); it started later and will stop, and this process keeps "
+                f"running. {_WAY_FORWARD}",
                 "error",
             )
 
     def _is_elder(self, other: Claimed, asked_us: int, now_us: int) -> bool:
-        """The other's time was read between `asked_us` and `now_us` of this process's own."""
+        """Return whether the other process started first.
+
+        Its uptime was read at some point between our own uptimes `asked_us` and `now_us`.
+        """
         if other.up_us > now_us:
             return True
         return asked_us <= other.up_us and other.boot < self._boot
@@ -153,6 +165,6 @@ class DuplicateIdentity:
 
 
 _WAY_FORWARD = (
-    "Was its data directory copied, or its machine cloned? Let one of the two run; start the other "
-    "with an empty data directory, and it joins as a new server"
+    "The data directory may have been copied, or the machine cloned. Keep one of the two "
+    "running, and start the other with an empty data directory so that it joins as a new server"
 )

@@ -1,4 +1,4 @@
-"""Carries out the node's effects: each becomes a message, or a call of another part."""
+"""Execute the node's effects by sending messages or calling other components."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Effects:
     log_requests: list[events.LogRequest] = field(factory=list)
 
     def handlers(self) -> dict[type, Callable[[Any, int], None]]:
-        """Return the handler of each type of effect. `Write` has none: it ends a turn."""
+        """Return the handler for each effect type except `Write`, which `end_turn` handles."""
         context, reads = self.context, self.front.reads
         return {
             events.Send: lambda effect, now: context.send(effect.to, effect.message, now),
@@ -63,10 +63,10 @@ class Effects:
 
     def _multicast(self, effect: events.MulticastMessage, now: int) -> None:
         peers, message = effect.peers, effect.message
-        assert isinstance(message, Append), "nothing else is multicast"
+        assert isinstance(message, Append), "only Append messages are multicast"
         if self.multicaster.strategy is not None:
             self.multicaster.send(peers, message, now)
-        else:  # over the links
+        else:  # Without a strategy, send over the links.
             body = encode(message)
             for peer in peers:
                 self.context.endpoint.send(peer, body, now)
@@ -76,7 +76,7 @@ class Effects:
         first = effect.previous.index + 1
         entries = node.log.bodies(first, effect.last, limit)
         if entries is None:
-            # Entries that have left memory are durable; later ones may not be yet.
+            # Entries evicted from memory are durable, but later entries may not be yet.
             last = min(effect.last, node.durability.durable_index)
             entries = self.context.read_log(first, last, limit)
         bodies = tuple(entries)

@@ -1,13 +1,13 @@
-"""One whole server without I/O: datagrams in; writes, datagrams and log lines out.
+"""A complete server without I/O. It consumes datagrams and produces writes, datagrams and logs.
 
-A driver (the runtime with sockets, or the simulator) feeds events, then ends the turn:
+A driver (the runtime or the simulator) feeds in events and then ends the turn:
 
-    engine.receive(data, address, now) ...      as many as wait
-    turn = engine.end_turn(now)                 then write, sync, send what it says
+    engine.receive(data, address, now) ...      for each queued datagram
+    turn = engine.end_turn(now)                 then write, sync and send its output
     engine.persisted(turn.write.ticket, now)    once that write is durable
 
-The engine builds the parts of a server and runs the turn. `router.py` hands incoming messages to
-the parts, `effects.py` carries out what the node decides, `applier.py` applies committed entries.
+The engine builds the server's components and runs each turn. `router.py` dispatches incoming
+messages, `effects.py` executes the node's decisions, and `applier.py` applies committed entries.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ from distinv.wire.keyring import Keyring
 
 
 class Turn(msgspec.Struct, frozen=True):
-    """What the driver has to do after a turn."""
+    """The work that the driver must do after a turn."""
 
     write: events.Write | None
     datagrams: list[tuple[Address, bytes]]
@@ -63,7 +63,7 @@ class Turn(msgspec.Struct, frozen=True):
     lines: list[events.Tell]
     jobs: list[BackgroundJob]
     snapshot: SnapshotHead | None
-    """All of it was received: look at it, put it in the store's place, call `installed`."""
+    """A fully received snapshot. The driver verifies it, installs it and calls `installed`."""
 
 
 class Engine:
@@ -91,26 +91,31 @@ class Engine:
         keyring: Keyring | None = None,
         backend: Backend | None = None,
     ) -> None:
-        """`make_snapshot`, called on the loop, returns what copies the store in a thread;
-        `pieces` is where another server's is put together. `remembered`: the clusters this server
-        has belonged to that are dissolved; `joins`: the one that it is going to belong to.
-        `group`: where one datagram reaches all servers, if the transport has such an address.
-        `keyring`: the cluster keys; without it they cannot be changed here. `backend`: by default
-        consensus, with `election` and `joins`."""
+        """Build the components of a server.
+
+        Args:
+            make_snapshot: Called on the loop; returns a function that copies the store in a thread.
+            pieces: Storage for the chunks of a snapshot received from another server.
+            remembered: Dissolved clusters that this server belonged to.
+            joins: Id of the cluster that this server is going to join, or 0.
+            group: Multicast address that reaches all servers, if the transport has one.
+            keyring: The cluster keys. Without a keyring, keys cannot be changed on this server.
+            backend: Defaults to the consensus backend, built from `election` and `joins`.
+        """
         backend = backend or consensus_backend(settings, election, joins)
         timing, limits = config.timing, config.limits
         self.self_id = self_id
         self.machine = machine
         self.endpoint = endpoint
         self.exchanging = False
-        """The driver is about to replace the store by a snapshot: no background job may start."""
+        """Whether the driver is installing a snapshot, during which no background job may start."""
         self._situation_current = False
-        """The node has had no event since `front.situation` was set."""
+        """Whether `front.situation` is current (the node has had no event since it was set)."""
         self._had_effects = False
-        """The node has had effects since the last turn ended."""
+        """Whether the node has produced effects since the last turn ended."""
         self._lines: list[events.Tell] = []
         self._complaints = Throttle(timing.notice_us, 1)
-        """One datagram can hold thousands of invalid messages."""
+        """Rate limit for log messages; one datagram can hold thousands of invalid messages."""
 
         group_bytes = 0 if group is None else endpoint.unordered_bytes - WRAPPING_BYTES
         self.multicaster = Multicaster(
@@ -194,16 +199,17 @@ class Engine:
         )
         self._handlers = self._effects.handlers()
         self.log_requests = self._effects.log_requests
-        """For the shared log: the driver takes them at the end of each turn."""
+        """Requests to the shared log, which the driver collects at the end of each turn."""
 
     # --- events -------------------------------------------------------------------------------
 
     def receive(self, data: bytes, address: Address, now: int) -> None:
-        """A datagram from the network, whatever it may be."""
+        """Process an untrusted datagram from the network."""
         self._situation_current = False
         arrived = self.endpoint.receive_untrusted(data, address, now)
         if self.endpoint.events:
-            self._router.process_link_events(now)  # a reset comes before the new link's messages
+            # Handle a link reset before the messages of the new link.
+            self._router.process_link_events(now)
         for incoming in arrived:
             try:
                 message = decode_untrusted(incoming.body)
@@ -224,40 +230,41 @@ class Engine:
         if self._complaints.allows(name, now):
             host, port = incoming.address
             self._context.tell(
-                f"who has the credential of {name} at {host}:{port} speaks as servers do: "
-                "that needs the cluster key. Was it stolen? `distinv revoke` ends it"
+                f"{host}:{port} sent a server-only message with the credential of {name}, but "
+                "such messages require the cluster key. If the credential was stolen, revoke it "
+                "with `distinv revoke`"
             )
 
     def persisted(self, ticket: int, now: int) -> None:
-        """The write of an earlier turn is durable, and all before it."""
+        """Report that the write of an earlier turn, and all writes before it, are durable."""
         self._step(events.Persisted(ticket), now)
 
     def on_log_event(self, event: events.LogEvent, now: int) -> None:
-        """Something has come of the `log_requests`."""
+        """Process a result of one of the `log_requests`."""
         self._had_effects = True
         self._step(event, now)
 
     def refused(self, peer: NodeId, now: int) -> None:
-        """A probe found that nobody listens at the peer's port."""
+        """Report that a probe found the peer's port closed."""
         self._step(events.PeerRefused(peer), now)
 
     def transfer(self, target: NodeId | None, now: int) -> None:
-        """Hand leadership over, if this server leads."""
+        """Transfer leadership, if this server is the leader."""
         self._step(events.TransferLeadership(target), now)
 
     def change_vote(self, server: NodeId, now: int, *, votes: bool) -> None:
-        """Give a server a vote or take it away, if this one leads; nobody waits for an answer."""
+        """Promote or demote a server, if this server is the leader. No reply is sent."""
         self._step(events.VoteChange(0, server, votes), now)
 
     def on_own_request(self, request: messages.AdminRequest, now: int) -> None:
-        """Carry out an admin request, if this server leads; nobody waits for an answer."""
+        """Execute a local admin request, if this server is the leader. The reply is discarded."""
         self._situation_current = False
         self.control.on_message(self.self_id, request, now)
 
     # --- the turn -----------------------------------------------------------------------------
 
     def deadline(self) -> int:
-        """When `on_deadline` is due; there is always something."""
+        """Return the time at which `on_deadline` is next due. There is always a deadline."""
         first = self._presence.announce_at
         if (due := self.node.deadline()) is not None and due < first:
             first = due
@@ -303,7 +310,7 @@ class Engine:
             self._step(tick, now)
         watchers = self._watchers.take(self.machine, now)
         if watchers and not self.node.stalled:
-            # Else it could not know of anything new: who gets no answer asks another server.
+            # A stalled server cannot see new changes. Without a reply, watchers try another server.
             self.front.reads.tell(watchers)
         request = self.leaving.on_deadline(now)
         if isinstance(request, events.VoteChange):
@@ -312,7 +319,7 @@ class Engine:
             self._context.send(*request, now)
 
     def end_turn(self, now: int) -> Turn:
-        """Form batches, hand over the turn's write, pack datagrams."""
+        """Batch the submitted commands, and return the turn's write, datagrams and other output."""
         front, endpoint, send = self.front, self.endpoint, self._context.send
         if front.submitted or front.wants_agreement:
             needed = front.wants_agreement
@@ -359,8 +366,7 @@ class Engine:
 
     @property
     def has_output(self) -> bool:
-        """`end_turn` would do more than look after the links: somebody waits for what it sends or
-        writes."""
+        """Whether `end_turn` has anything to send or write apart from link maintenance."""
         front, role = self.front, self.node.role
         return (
             self._had_effects
@@ -381,42 +387,47 @@ class Engine:
         self.applier.apply_next(now)
 
     def wants(self, head: SnapshotHead) -> bool:
-        """Whether the snapshot that was received is still of use."""
+        """Return whether a received snapshot is still needed."""
         return head.position.index > self.node.commit
 
     def installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
-        """The snapshot is this server's store now, and `machine` is open on it."""
+        """Report that the snapshot has replaced the store, and that `machine` is open on it."""
         self.machine = machine
         self.applier.on_installed(machine, head, now)
 
     def not_installed(self) -> None:
-        """The snapshot that was received is not used: it came too late."""
+        """Report that the received snapshot was discarded because it arrived too late."""
         self._maintenance.fetch.stop()
 
     def refused_snapshot(self, now: int) -> int:
-        """The snapshot that was received is invalid. Returns the pause before the next request."""
+        """Report that the received snapshot is invalid. Return the delay before the next
+        request.
+        """
         return self._maintenance.fetch.refuse(now)
 
     # --- state --------------------------------------------------------------------------------
 
     @property
     def consensus(self) -> Node:
-        """`node`, for callers that know that this server has no shared log."""
+        """`node` as a `Node`, for callers that know that this server has no shared log."""
         return cast("Node", self.node)
 
     @property
     def uses_group(self) -> bool:
-        """Whether the multicast sends to a group that has to be joined to hear it."""
+        """Whether the multicast strategy uses a group that receivers must join."""
         return self.multicaster.uses_group
 
     @property
     def cluster_id(self) -> int:
-        """0 before the cluster is born, or found."""
+        """The cluster id, or 0 until this server has bootstrapped or joined a cluster."""
         return self.endpoint.cluster_id
 
     def past(self, now: int) -> Past | None:
-        """What this server has is of no use any more: set it aside, and begin anew with a blank
-        engine. One that remembers it, if the cluster has given way to another."""
+        """Return the reason why this server's data is obsolete, or None if it is not.
+
+        The caller must then archive the data and start over with an uninitialized engine. If the
+        cluster was dissolved, the new engine must remember it.
+        """
         node = self.node
         if node.outdated:
             return Outdated(self.self_id, self.cluster_id)
@@ -426,19 +437,19 @@ class Engine:
 
     @property
     def remembered(self) -> tuple[Dissolved, ...]:
-        """The dissolved clusters that it tells stragglers of, oldest first."""
+        """The dissolved clusters that this server notifies stragglers about, oldest first."""
         return self.neighbours.dissolving.remembered
 
     def status(self, number: int = 0, digest: StoreDigest | None = None) -> messages.StatusReply:
-        """This server in the words of `distinv status`; with a digest, at that digest's seq."""
+        """Return the status shown by `distinv status`. With a digest, report that digest's seq."""
         return self.control.status(number, digest)
 
     def servers(self) -> tuple[messages.ServerInfo, ...]:
-        """Every server of the cluster as far as this one knows, itself included."""
+        """Return all known servers of the cluster, including this server."""
         return self._presence.server_list.servers()
 
     def queues(self) -> dict[str, int]:
-        """How much waits, by what it is."""
+        """Return the length of each queue, by name."""
         return {
             "commands": self.front.pending,
             "reads": self.front.reads.waiting,
@@ -449,10 +460,10 @@ class Engine:
             "unapplied_entries": self.applier.commit - self.machine.position.index,
         }
 
-    # --- for the parts ------------------------------------------------------------------------
+    # --- callbacks for the components ---------------------------------------------------------
 
     def _update_situation(self) -> None:
-        """Once for all the requests that a datagram brings."""
+        """Refresh `front.situation` if it is stale, so once for all requests in a datagram."""
         if self._situation_current:
             return
         self._situation_current = True
@@ -478,7 +489,7 @@ class Engine:
         self._situation_current = False
         effects = self.node.step(event, now)
         if effects:
-            # That more is committed is for the applier, and nothing to be sent.
+            # A lone `Committed` effect concerns only the applier and produces no output.
             self._had_effects = (
                 self._had_effects or len(effects) > 1 or type(effects[0]) is not events.Committed
             )

@@ -1,13 +1,13 @@
-"""A follower passes commands on, for clients that cannot reach the leader themselves.
+"""Forwarding of commands by a follower, for clients that cannot reach the leader.
 
-A client says so in the command (`pass_on`). The follower sends that copy to its leader, once, over
-its own link, and answers when the log has decided: it applies the log like every server. A copy may
-be lost on its way, as on any line; then the client sends another one. Of all copies one takes
-effect, by the session's numbers, whichever way they came.
+The client requests forwarding by setting `pass_on`. The follower sends that attempt to its leader
+once, over its own link, and replies when it applies the command from the log. An attempt can be
+lost in transit, in which case the client retries. The session's sequence numbers ensure that only
+one attempt takes effect, whichever route it took.
 
-"Not taken" is said of such a copy only when the leader has refused that very copy, or when the log
-says that the session has expired. A follower cannot say it by itself: the copy may still be on its
-way to a leader that takes it.
+The follower replies `NotTaken` only if the leader rejected that exact attempt, or if the log shows
+that the session has expired. It cannot decide this alone, because the attempt may still be in
+flight to a leader that will accept it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ Passed: TypeAlias = OpenSession | Request | EndSession
 Answer: TypeAlias = SessionOpened | Reply | NotTaken | SessionEnded
 
 Key: TypeAlias = tuple[int, int]
-"""Session and number; (0, nonce) of a session to be opened, (session, 0) of one to be closed."""
+"""(session, number) for a command, (0, nonce) to open a session, or (session, 0) to close one."""
 
 
 @frozen
@@ -46,27 +46,29 @@ class _Forwarded:
 
 
 class Forwarder:
-    """Who waits for what was passed on."""
+    """Tracks the clients that are waiting for forwarded commands."""
 
     def __init__(self, limits: Limits) -> None:
         self._count_max = limits.pending_commands
         self._bytes_max = limits.client_window_bytes
-        """As one client may have under way: the link to the leader is not for them alone."""
+        """Limit equal to one client's window, because the link to the leader has other traffic
+        too.
+        """
         self._bytes = 0
         self.waiting: dict[Key, _Forwarded] = {}
 
     def pass_on(self, client: NodeId, message: Passed) -> Passed | None:
-        """What to send to the leader; None when too much is under way."""
+        """Return the message to send to the leader, or None if too much is in flight."""
         key, copy, size = _asked(message)
         self._drop(key)
         if len(self.waiting) >= self._count_max or self._bytes + size > self._bytes_max:
             return None
         self.waiting[key] = _Forwarded(client, copy, size)
         self._bytes += size
-        return msgspec.structs.replace(message, pass_on=False)  # it goes no further than that
+        return msgspec.structs.replace(message, pass_on=False)  # Forward at most one hop.
 
     def decided(self, each: CommandResult) -> tuple[NodeId, Answer] | None:
-        """The answer to whoever waits for what the log has just decided."""
+        """Return the client that is waiting for an applied command and its reply, if any."""
         key = (0, each.nonce) if each.kind == "opened" else (each.session, each.number)
         if key not in self.waiting or each.kind not in _ANSWERED:
             return None
@@ -82,23 +84,23 @@ class Forwarder:
         return waiter.client, NotTaken(*key, waiter.copy, "session_expired", "", 0, None)
 
     def refused(self, message: NotTaken) -> NodeId | None:
-        """Who is to hear that the leader has not taken this copy."""
+        """Return the client to notify that the leader rejected this attempt, if any."""
         key = (message.session, message.number)
         waiter = self.waiting.get(key)
         if waiter is None:
             return None
-        if waiter.copy == message.copy:  # else a later one is under way
+        if waiter.copy == message.copy:  # Otherwise a later attempt is in flight.
             self._drop(key)
         return waiter.client
 
     def keep(self, clients: Container[NodeId]) -> None:
-        """The others have gone."""
+        """Drop the pending commands of all clients that are not in `clients`."""
         gone = [key for key, waiter in self.waiting.items() if waiter.client not in clients]
         for key in gone:
             self._drop(key)
 
     def clear(self) -> None:
-        """The leader is another: clients hear of it, and send everything again."""
+        """Drop all pending commands after a leader change, which makes clients resend them."""
         self.waiting.clear()
         self._bytes = 0
 

@@ -1,8 +1,8 @@
-"""Where clients meet the log: it takes their commands in and answers them.
+"""The client handler, which accepts commands from clients and replies with their results.
 
-The front is volatile. What must outlive a crash (sessions, results) is in the replicated state;
-the front only remembers who waits for what, and which numbers of a session the log already
-holds, so that a session's commands enter it once and in order.
+The handler's state is volatile. Everything that must survive a crash (sessions and results) is in
+the replicated state. The handler tracks only the waiting clients and the last number of each
+session in the log, so that a session's commands are appended once and in order.
 """
 
 from __future__ import annotations
@@ -40,19 +40,19 @@ from distinv.wire.messages import (
 
 
 class Checked(Protocol):
-    """A command that may be taken."""
+    """A command that has passed validation."""
 
     @property
     def protocol(self) -> int:
-        """The oldest in which a server can carry it out."""
+        """The oldest protocol version that can execute the command."""
         ...
 
 
 CheckCommand = Callable[[bytes], Checked]
-"""Decodes an untrusted command; raises InvalidRequest."""
+"""Function that decodes an untrusted command, or raises InvalidRequest."""
 
 
-_DISSOLVING = "this cluster is dissolving: another one of its name goes on"
+_DISSOLVING = "this cluster is dissolving in favor of another cluster with the same name"
 
 
 @define
@@ -60,12 +60,12 @@ class _Waiter:
     client: NodeId
     copy: int
     request: Request | None = None
-    """The copy that went into the log, and when it arrived."""
+    """The attempt that was appended to the log. `taken_us` is its arrival time."""
     taken_us: int = 0
 
 
 class Front:
-    """One server's dealings with its clients."""
+    """Handles the sessions, commands and queries of one server's clients."""
 
     def __init__(
         self,
@@ -82,29 +82,33 @@ class Front:
         self.permissions = permissions
         self._clients: dict[NodeId, int] = {}
         self._waiting: dict[tuple[int, int], _Waiter] = {}
-        """Who asked for (session, number): they are answered when it is applied."""
+        """Clients to reply to when a command is applied, by (session, number)."""
         self._opening: dict[int, _Waiter] = {}
         self._closing: dict[int, NodeId] = {}
         self.in_log: dict[int, int] = {}
-        """While serving: the last number of each session that this leader has submitted."""
+        """The last number that this leader has submitted for each session, while serving."""
         self._last_owner = 0, ""
-        """The last session that was checked, and for whom. A session never changes its owner."""
+        """Cache of the last (session, owner) pair checked. A session never changes its owner."""
         self._forwarder = Forwarder(limits)
         self.reads = ClientReads(
             machine, limits, jobs, permissions, lambda: self.situation, self._send
         )
         self.outbox: list[tuple[NodeId, Message]] = []
-        """What `take_messages` returns; likewise the next one."""
+        """Outgoing messages, drained by `take_messages`."""
         self.submitted: list[LogCommand] = []
         self.wants_agreement = False
-        """In this turn a command was delayed until the log has agreed on its protocol."""
+        """Whether a command in this turn had to wait for the cluster settings to allow its
+        protocol.
+        """
         self.situation = Situation(False, False, False, None, None)
         self.not_taken: dict[str, int] = {}
-        """How many copies of commands were turned away, by reason."""
+        """Number of rejected command attempts, by reason."""
         self.on_answered: Callable[[Request, int, bytes], None] | None = None
-        """For observers: gets each command that was taken here, when that was, and its result."""
+        """Observer callback that receives each accepted command, its arrival time and its
+        result.
+        """
 
-    # --- what the engine takes away -----------------------------------------------------------
+    # --- output for the engine ----------------------------------------------------------------
 
     def take_messages(self) -> list[tuple[NodeId, Message]]:
         out, self.outbox = self.outbox, []
@@ -120,17 +124,17 @@ class Front:
 
     @property
     def clients(self) -> Mapping[NodeId, int]:
-        """Who is connected, and when they last spoke."""
+        """The connected clients, each with the time of its last message."""
         return self._clients
 
     @property
     def holders(self) -> Mapping[NodeId, Claims]:
-        """Those of them that have a credential."""
+        """The connected clients that use a credential."""
         return self.permissions.holders
 
     @property
     def pending(self) -> int:
-        """Commands that are under way."""
+        """The number of commands in flight."""
         return (
             len(self._waiting)
             + len(self._opening)
@@ -141,7 +145,7 @@ class Front:
     # --- clients ------------------------------------------------------------------------------
 
     def heard(self, client: NodeId, now: int, claims: Claims | None = None) -> bool:
-        """A client spoke; True when it is new here."""
+        """Record a message from a client. Return True if the client is new."""
         new = client not in self._clients
         if new and len(self._clients) >= self._limits.peers_max:
             oldest = min(self._clients, key=self._clients.__getitem__)
@@ -159,7 +163,9 @@ class Front:
         self._forwarder.keep(self._clients)
 
     def push(self, servers: Servers, clients: Sequence[NodeId]) -> None:
-        """The server list changed, or these have none yet: they learn it at once."""
+        """Send the server list to `clients`, because it changed or they have not received it
+        yet.
+        """
         self.outbox += [(client, servers) for client in clients]
 
     # --- commands -----------------------------------------------------------------------------
@@ -177,7 +183,7 @@ class Front:
         self.outbox.append((client, message))
 
     def _refusal(self) -> str | None:
-        """Why nothing is taken just now."""
+        """Return the reason why commands are currently rejected, or None."""
         situation = self.situation
         if not situation.serving and situation.leader is not None:
             return "not_leader"
@@ -188,7 +194,7 @@ class Front:
         return "overloaded" if self.pending >= self._limits.pending_commands else None
 
     def _passes_on(self, client: NodeId, message: Passed) -> bool:
-        """For a client that cannot reach the leader, while this server follows one."""
+        """Forward a message to the leader if the client asks for it. Return True if forwarded."""
         leader = self.situation.leader
         if not message.pass_on or self._refusal() != "not_leader" or leader is None:
             return False
@@ -203,11 +209,11 @@ class Front:
         return passed is not None
 
     def on_refused(self, server: NodeId, message: NotTaken) -> None:
-        """The leader has not taken a copy that was passed on to it."""
+        """Relay the leader's rejection of a forwarded attempt to the client."""
         client = self._forwarder.refused(message) if server == self.situation.leader else None
         if client is None:
             return
-        # Where to go instead is no help to who reaches only others: it tries again here.
+        # A redirect is useless to a client that cannot reach the leader, so make it retry here.
         reason = "no_leader" if message.reason == "not_leader" else message.reason
         key = (message.session, message.number)
         self._not_taken(client, key, message.copy, reason, message.detail)
@@ -220,7 +226,8 @@ class Front:
             if claims is not None:
                 message = replace(message, name=claims.name)
             denied = self.permissions.why_not(message.name, claims)
-            if denied and self.situation.serving:  # who follows may not know yet what was undone
+            # A follower may not know yet that a revocation was undone.
+            if denied and self.situation.serving:
                 self._not_taken(client, key, message.copy, "permission_denied", denied)
                 return
         known = self._machine.session_of_nonce(message.nonce)
@@ -230,18 +237,21 @@ class Front:
         elif self._passes_on(client, message):
             pass
         elif refusal is not None and not (taken and self.situation.serving):
-            # An open of a leadership that is over keeps its waiter: it may be applied yet.
+            # An open request from an earlier leadership keeps its waiter, because it may still be
+            # applied.
             self._not_taken(client, key, message.copy, refusal)
         elif taken:
             self._opening[message.nonce] = _Waiter(client, message.copy)
         elif len(message.name) > self._limits.name_chars:
-            self._not_taken(client, key, message.copy, "invalid_request", "the name is too long")
+            self._not_taken(
+                client, key, message.copy, "invalid_request", "the client name is too long"
+            )
         else:
             self._opening[message.nonce] = _Waiter(client, message.copy)
             self.submitted.append(OpenCommand(message.nonce, message.name))
 
     def on_end(self, client: NodeId, message: EndSession) -> None:
-        """Closing is idempotent: a copy too many does no harm, so none is refused in words."""
+        """Close a session. Closing is idempotent, so only a permission error is ever reported."""
         if self.permissions.needed or message.claims:
             claims = self.permissions.claims_of(client, message.claims)
             denied = self.permissions.why_not_session(message.session, claims)
@@ -249,7 +259,7 @@ class Front:
                 self._not_taken(client, (message.session, 0), 0, "permission_denied", denied)
                 return
             if claims is not None and self.permissions.is_ahead(message.session):
-                return  # whose it is going to be is not known yet: it is asked again
+                return  # The session's owner is not known yet. The client will retry.
         if self._passes_on(client, message):
             return
         if message.session in self._closing:
@@ -259,7 +269,7 @@ class Front:
             self.submitted.append(CloseSession(message.session))
 
     def on_request(self, client: NodeId, message: Request, now: int = 0) -> None:
-        """Take a command at most once, and only right after the number before it."""
+        """Accept a command at most once, and only directly after the session's previous command."""
         session, number = message.session, message.number
         key = (session, number)
         permissions = self.permissions
@@ -272,12 +282,12 @@ class Front:
                 self._not_taken(client, key, message.copy, "permission_denied", denied)
                 return
             if permissions.is_ahead(session):
-                # Whose it is going to be is not known yet.
+                # The session's owner is not known yet.
                 self._not_taken(client, key, message.copy, self._refusal() or "overloaded")
                 return
             self._last_owner = session, claims.name
         if message.key and message.key in self._machine.dropped_keys:
-            denied = f"the cluster key {message.key.hex()} has been dropped: ask for the new one"
+            denied = f"the cluster key {message.key.hex()} has been dropped; use the new key"
             self._not_taken(client, key, message.copy, "permission_denied", denied)
             return
         applied = self._machine.last_number(session)
@@ -285,7 +295,8 @@ class Front:
             result = self._machine.result(session, number)
             if result is not None:
                 self.outbox.append((client, Reply(session, number, result)))
-            return  # dropped only after the client said that it needs it no more
+            # A result is discarded only after the client has confirmed that it no longer needs it.
+            return
         serving = self.situation.serving
         expires = claims is not None and claims.expires_s
         if serving and (expires or permissions.revoking or self._machine.revoked):
@@ -300,12 +311,13 @@ class Front:
                 self._not_taken(client, key, message.copy, refusal)
             return
         if applied is None and self._may_be_opened_later(session):
-            # It might meet a gap, and a late copy of its record might take effect after all.
+            # The command might hit a gap, and a delayed duplicate of its record might still take
+            # effect.
             self._not_taken(client, key, message.copy, "overloaded")
             return
-        # Serving means that everything before this leadership is applied, so what the log
-        # holds of a session is what is applied and what was submitted here. A session unknown
-        # here is settled at apply: only the log may say "expired".
+        # A serving leader has applied everything from earlier leaderships, so a session's commands
+        # in the log are those already applied plus those submitted here. An unknown session is
+        # resolved at apply time, because only the log may declare it expired.
         before = self.in_log.get(session, applied if applied is not None else number - 1)
         if number <= before and (applied is not None or key in self._waiting):
             waiter = self._waiting.setdefault(key, _Waiter(client, message.copy))
@@ -320,8 +332,8 @@ class Front:
             self.submitted.append(SessionCommand(session, number, message.lowest, message.command))
 
     def _may_be_opened_later(self, session: int) -> bool:
-        """Whether an entry that is not applied yet may open this unknown session."""
-        return False  # a serving leader has applied everything that a client can know of
+        """Return whether an entry that has not been applied yet could open this unknown session."""
+        return False  # A serving leader has applied everything that a client can know of.
 
     def _deny(self, client: NodeId, message: Request, claims: Claims, why: str) -> None:
         key = (message.session, message.number)
@@ -329,7 +341,7 @@ class Front:
 
     def _acceptable(self, client: NodeId, message: Request, claims: Claims | None) -> bool:
         if not message.command:
-            return True  # a void
+            return True  # An empty command is a cancellation.
         key = (message.session, message.number)
         try:
             command = self._check_command(message.command)
@@ -341,7 +353,8 @@ class Front:
             return False
         needed = command.protocol
         if needed > self._machine.agreement.protocol:
-            # Only the log can allow it: what this server knows may change before it appends.
+            # Only the log can enable a protocol, because this server's view may change before it
+            # appends.
             detail = None
             if needed > self.situation.protocol:
                 detail = self.situation.explain_protocol("the command", needed)
@@ -353,7 +366,7 @@ class Front:
         return True
 
     def on_not_appended(self, commands: Iterable[LogCommand], reason: str) -> None:
-        """These were submitted, but the log will not hold them by that."""
+        """Reject commands that were submitted but not appended to the log."""
         reason, _, detail = reason.partition(": ")
         for command in commands:
             if isinstance(command, SessionCommand):
@@ -369,11 +382,11 @@ class Front:
                 self._closing.pop(command.session, None)
 
     def on_leadership(self, serving: bool) -> None:
-        """The leader changed: what was submitted under the old one no longer counts as logged.
+        """Handle a leader change: commands submitted earlier no longer count as logged.
 
-        Those who wait are kept, since an entry that survives the change still answers them.
-        Once this server serves, everything that survived is applied: the others' copies are in
-        no log that can still win, and they are told.
+        Waiters are kept, because an entry that survives the change still produces their reply. Once
+        this server is serving, all surviving entries have been applied. The remaining attempts can
+        then never commit, so they are rejected.
         """
         self.in_log.clear()
         self.permissions.revoking.clear()
@@ -389,7 +402,7 @@ class Front:
             self._not_taken(waiter.client, (0, nonce), waiter.copy, "no_leader")
 
     def on_applied(self, applied: Iterable[CommandResult]) -> None:
-        """The log decided: answer whoever waits here."""
+        """Reply to the clients that are waiting for the applied commands."""
         waiting, in_log, forwarder = self._waiting, self.in_log, self._forwarder
         for each in applied:
             if forwarder.waiting and (answer := forwarder.decided(each)) is not None:
@@ -406,8 +419,8 @@ class Front:
                     self.outbox.append((client, SessionEnded(each.session)))
                 continue
             if each.kind in ("gap", "expired") or in_log.get(each.session) == each.number:
-                # Nothing of the session is under way any more. Or it was unknown here when its
-                # command came, and the log holds less of it than was thought.
+                # Either the session has no more commands in flight, or it was unknown when its
+                # command arrived and the log holds fewer of its commands than assumed.
                 in_log.pop(each.session, None)
             key = (each.session, each.number)
             waiter = waiting.pop(key, None)
@@ -422,7 +435,7 @@ class Front:
                 self._not_taken(waiter.client, key, waiter.copy, reason)
 
     def on_installed(self, machine: Machine) -> None:
-        """A snapshot took the place of what was applied: who waits for what it holds is told."""
+        """Switch to an installed snapshot, and reply to the clients whose results it contains."""
         self._machine = self.permissions.machine = machine
         for key, waiter in list(self._waiting.items()):
             result = machine.result(*key)
@@ -437,23 +450,22 @@ class Front:
         self.reads.on_installed(machine)
 
 
-# --- clients of earlier releases ----------------------------------------------------------------
-#
-# They get their answers in a form that they can read. It is made here, as an answer leaves: the
-# replicated state is the same whoever asks.
+# --- older clients ------------------------------------------------------------------------------
+# Older clients receive responses in a format that they can read. Responses are converted as they
+# are sent, so that the replicated state does not depend on the client's version.
 
 
 PERMISSIONS_SINCE = 2
-"""The protocol since which clients know the reason `permission_denied`."""
+"""First protocol version in which clients understand the reason `permission_denied`."""
 
 
 class EarlierClients:
     def __init__(self, protocol_of: Callable[[NodeId], int]) -> None:
-        """`protocol_of`: the newest that a client and this server speak."""
+        """`protocol_of` returns the newest protocol that both a client and this server support."""
         self._protocol_of = protocol_of
 
     def fit(self, client: NodeId, message: Any, machine: Machine) -> Any:
-        """The message, or what says the same to this client."""
+        """Return the message, converted to this client's protocol version if necessary."""
         kind = type(message)
         if kind is NotTaken and message.reason == "permission_denied":
             earlier = self._protocol_of(client) < PERMISSIONS_SINCE

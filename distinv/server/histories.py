@@ -1,8 +1,9 @@
 """Compare this server's history with that of a client or of another server.
 
-Every answer to a client carries a mark (`distinv.wire.mark`). Before the client uses another
-server, it asks whether that server's history holds its latest mark. Relays also put their marks
-into beacons, and so notice when the database or stream under their log has been copied.
+Every response to a client carries a mark (`distinv.wire.mark`). Before the client switches to
+another server, it asks whether that server's history contains its latest mark. Relays also put
+their marks into beacons, which lets them detect that the database or stream holding their log has
+been copied.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class _Fork(NamedTuple):
     server: ServerInfo
     heard_at: int
     commit: int
-    """This server's own, at that time."""
+    """This server's commit index at `heard_at`."""
 
 
 class Histories:
@@ -51,15 +52,15 @@ class Histories:
         self._silence_us = 3 * context.timing.beacon_us
         self._alarms = Throttle(context.timing.alarm_us, context.limits.servers_max)
         self.forked: dict[int, _Fork] = {}
-        """Servers with this cluster's id and another history."""
+        """Servers that have this cluster's id but a different history."""
         self._mark = 0, b""
 
     @property
     def _machine(self) -> Machine:
-        return self._front.permissions.machine  # a snapshot may replace it
+        return self._front.permissions.machine  # A snapshot may replace the machine.
 
     def mark(self) -> bytes:
-        """The encoded mark of everything applied so far; empty before the first entry."""
+        """Return the encoded mark of everything applied so far, or b"" before the first entry."""
         machine = self._machine
         index, _, entry_hash = machine.position
         if index != self._mark[0]:
@@ -68,7 +69,10 @@ class Histories:
         return self._mark[1]
 
     def marked(self, messages: list[tuple[NodeId, Any]]) -> list[tuple[NodeId, Any]]:
-        """Put the mark on each client's first answer of a turn. Links deliver in order."""
+        """Add the mark to each client's first response in a turn.
+
+        The first is enough, because links deliver in order.
+        """
         done: set[NodeId] = set()
         for at, (client, message) in enumerate(messages):
             if client not in done and type(message) in _MARKED:
@@ -77,7 +81,7 @@ class Histories:
         return messages
 
     def _holds(self, mark: Mark) -> bool | None:
-        """Whether this history holds the mark. None: not yet, but this server may lag."""
+        """Return whether this history contains the mark, or None if this server may be lagging."""
         node = self._node
         if mark.log_index < node.log.base.index:
             return self._machine.ledger_checksum(mark.seq, mark.number) == mark.checksum
@@ -87,10 +91,13 @@ class Histories:
         return False if mark.log_index <= node.commit else None
 
     def _holds_session(self, query: HistoryQuery) -> bool | None:
-        """The same for a session. Its rejected and cancelled commands are in no ledger row."""
+        """Return whether this history contains the session, or None if this server may be lagging.
+
+        The mark alone is not enough, because rejected and cancelled commands have no ledger row.
+        """
         machine = self._machine
         last = machine.last_number(query.session)
-        if last is None:  # it has expired, or is not opened yet
+        if last is None:  # The session has expired or has not been opened yet.
             return True if opened_at(query.session) <= machine.position.index else None
         if machine.session_nonce(query.session) != query.nonce:
             return False
@@ -99,7 +106,9 @@ class Histories:
     def _decide(
         self, holds: Callable[[], bool | None], client: NodeId | None, then: Callable[[bool], None]
     ) -> None:
-        """Call `then` with the verdict. If there is none without a leader, `client` hears that."""
+        """Call `then` with the verdict, after a barrier if needed. Notify `client` if that
+        fails.
+        """
         held = holds()
         if held is None:
             self._front.reads.after_barrier(client, 0, lambda: then(bool(holds())))
@@ -110,7 +119,7 @@ class Histories:
 
     def on_query(self, client: NodeId, query: HistoryQuery, now: int) -> None:
         def holds() -> bool | None:
-            # A client that was idle when the log was copied has a mark that both histories hold.
+            # A client that was idle when the log was copied has a mark that is in both histories.
             if mark is None or query.server in self.forked:
                 return False
             return self._holds(mark) and self._holds_session(query)
@@ -126,7 +135,7 @@ class Histories:
     def on_beacon(
         self, incoming: Incoming, beacon: Beacon, now: int, on_fork: Callable[[Incoming, int], None]
     ) -> None:
-        """Check a relay of this cluster; `on_fork` is called, now or later, if it has diverged."""
+        """Check a relay of this cluster, and call `on_fork`, now or later, if it has diverged."""
 
         def conclude(held: bool) -> None:
             fork = self.forked.get(incoming.peer)
@@ -134,7 +143,7 @@ class Histories:
                 self._note_fork(incoming, beacon, now)
                 on_fork(incoming, now)
             elif fork and mark and mark.log_index > max(fork.commit, self._node.log.base.index):
-                del self.forked[incoming.peer]  # it has since read new records of this log
+                del self.forked[incoming.peer]  # The peer has since read new records of this log.
 
         mark = decode_mark_untrusted(beacon.mark)
         if beacon.forked == self._node.self_id:
@@ -152,12 +161,13 @@ class Histories:
             host, port = incoming.address
             self._log(
                 f"another cluster is also named {self._cluster_name!r}: server {name} at "
-                f"{host}:{port} has this cluster's id but another history. One of the two uses a "
-                "copy of the shared log. Nothing is merged: stop the servers on the copy",
+                f"{host}:{port} has this cluster's id but a different history, so one of the two "
+                "uses a copy of the shared log. The histories will not be merged; stop the "
+                "servers that use the copy",
                 "error",
             )
 
     def forks(self) -> tuple[ServerInfo, ...]:
-        """The diverged servers that were heard recently."""
+        """Return the diverged servers that were seen recently."""
         since = self._node.now - self._silence_us
         return tuple([each.server for each in self.forked.values() if each.heard_at >= since])

@@ -1,4 +1,6 @@
-"""Who uses which cluster key: whoever changes it needs to know whom that would cut off."""
+"""Track the users of each cluster key, so that an operator can see whom a rotation would lock
+out.
+"""
 
 from __future__ import annotations
 
@@ -11,33 +13,36 @@ from distinv.wire.messages import KeyInUse, KeyUser
 
 _REMEMBERED_MAX = 1_000
 _NAMED_MAX = 200
-"""In one answer, of each key."""
+"""Maximum number of users listed per key in one status reply."""
 
 
 class KeyUsers:
-    """Also those that are switched off, for as long as this server runs."""
+    """The users of each key. Offline users are remembered for as long as this server runs."""
 
     def __init__(
         self, front: Front, endpoint: Endpoint, server_name: Callable[[NodeId], str | None]
     ) -> None:
-        """`server_name`: of another server that was heard."""
+        """`server_name` returns the name of a known peer server, or None."""
         self._front = front
         self._endpoint = endpoint
         self._server_name = server_name
         self._seen: dict[tuple[str, str, int, bytes], int] = {}
-        """When each name, machine or server last spoke under each key. The latest comes last."""
+        """Time when each credential name, host or server last used each key, most recent last."""
 
     def look(self, now: int) -> None:
-        """To be called more often than somebody silent is forgotten."""
+        """Record the current key users. Call this more often than idle peers expire."""
         front, keys, seen = self._front, self._endpoint.key_prints, self._seen
         if not keys:
             return
         for peer, address, key, heard_at in self._endpoint.speakers():
             who: tuple[str, str, int] | None = None
-            if peer in front.holders:  # a till may move, and is the same
+            # A credential holder keeps its identity when its address changes.
+            if peer in front.holders:
                 who = front.holders[peer].name, "", 0
             elif (name := self._server_name(peer)) is not None:
-                who = name, "", peer  # it may have passed a client's commands on
+                # A server that forwards commands also appears as a client, so check for servers
+                # first.
+                who = name, "", peer
             elif peer in front.clients:
                 who = "", "" if address is None else address[0], 0
             if who is not None and key in keys:
@@ -46,7 +51,7 @@ class KeyUsers:
             del seen[next(iter(seen))]
 
     def told(self, now: int, revoked: Container[str]) -> tuple[KeyInUse, ...]:
-        """In the words of the status; without `revoked` names, which need no key any more."""
+        """Return the key users for the status, omitting `revoked` names, which need no key."""
         self.look(now)
         found: dict[bytes, list[KeyUser]] = {key: [] for key in self._endpoint.key_prints}
         for (name, host, server, key), heard_at in reversed(self._seen.items()):

@@ -1,7 +1,8 @@
-"""A server gives up its vote for good: it asks the leader until nobody needs it any more.
+"""Permanent departure of a server, which repeats its request to the leader until it is released.
 
-It may stop only when the leader has sent `Dismissed`: then a majority of the remaining voters knows
-of the change. Until then one of them may need this server to find that out (`core/changes.py`).
+The server may stop only after the leader has sent `Dismissed`, which means that a majority of the
+remaining voters knows about the change. Until then, they may need this server in order to learn of
+it (`core/changes.py`).
 """
 
 from __future__ import annotations
@@ -14,39 +15,41 @@ from distinv.server.admin import ASK_AGAIN, UNKNOWN
 from distinv.wire.messages import AdminRequest
 
 TICKET = -1
-"""Of a leader's request to itself. Those of clients are counted from 1."""
+"""Request id of the leader's own leave request; client ids start at 1."""
 
 
 class Leaving:
-    """From the request to the leader's `Dismissed`."""
+    """State of a departure, from the first request until the leader sends `Dismissed`."""
 
     def __init__(self, node: Sequencer, timing: Timing) -> None:
         self._node = node
         self._timing = timing
         self.look_at: int | None = None
         self._asked: NodeId | None = None
-        """The leader that works on it, until `_patience`."""
+        """The leader that is handling the request. It is asked again at `_patience`."""
         self._patience = 0
         self.asked = False
-        """A leader was asked once: even if this server gives up, its vote may go."""
+        """Whether a request was ever sent. If so, the server may lose its vote even if it
+        cancels.
+        """
         self.done = False
-        """It belongs to the cluster no more, and may stop."""
+        """Whether this server has left the cluster and may stop."""
         self.refusal = ""
-        """Why the leader will not let it go."""
+        """The leader's reason for rejecting the request."""
 
     def begin(self, now: int) -> None:
         self.refusal = ""
         if self._node.birth is not None:
-            self.done = True  # there is no cluster to leave
+            self.done = True  # There is no cluster to leave.
         else:
             self.look_at, self._asked = now, None
 
     def give_up(self) -> None:
-        """Stay after all, as far as that has not been decided."""
+        """Stop requesting to leave. A request that was already sent may still take effect."""
         self.look_at = None
 
     def on_deadline(self, now: int) -> tuple[NodeId, AdminRequest] | events.VoteChange | None:
-        """Whom to ask, or what to tell the own core, if it is time."""
+        """Return the request for the leader, or the event for the local core, if one is due."""
         if self.look_at is None or now < self.look_at:
             return None
         self.look_at = now + self._timing.heartbeat_us
@@ -64,10 +67,12 @@ class Leaving:
             self.look_at, self.done = None, True
 
     def on_refused(self, reason: str, detail: str) -> None:
-        """Anything but "later" means that it stays."""
+        """Handle a rejection. Unless it is temporary, the server stays in the cluster."""
         if self.look_at is None:
             return
-        if reason in ASK_AGAIN or reason == UNKNOWN:  # it will know this server by its beacon
-            self._asked = None  # at the next look: in `order_us` somebody else may lead again
+        # A leader that does not know this server yet will learn of it from its beacon.
+        if reason in ASK_AGAIN or reason == UNKNOWN:
+            # Retry at the next check, because leadership may change again within `order_us`.
+            self._asked = None
         else:
             self.look_at, self.refusal = None, detail

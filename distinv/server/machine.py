@@ -1,6 +1,6 @@
-"""What a server needs of the state machine that the log drives.
+"""The interface that a server requires of its replicated state machine.
 
-`distinv.inventory` implements it; another replicated application could.
+`distinv.inventory` implements it, and another replicated application could too.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from distinv.wire.batch import Agreement, Revoked
 
 
 class CommandResult(Protocol):
-    """What one command of an entry came to."""
+    """The result of one command in an entry."""
 
     @property
     def session(self) -> int: ...
@@ -26,12 +26,15 @@ class CommandResult(Protocol):
     def result(self) -> bytes: ...
     @property
     def kind(self) -> str:
-        """opened, result, expired, gap, closed, or dropped: a duplicate whose result is gone."""
+        """One of opened, result, expired, gap, closed or dropped.
+
+        "dropped" marks a duplicate whose result has been discarded.
+        """
         ...
 
 
 class StoreDigest(Protocol):
-    """The fingerprint of what users see."""
+    """A fingerprint of the user-visible state."""
 
     @property
     def seq(self) -> int: ...
@@ -40,7 +43,7 @@ class StoreDigest(Protocol):
 
 
 class Machine(Protocol):
-    """A deterministic function of the committed log."""
+    """A state machine whose state is a deterministic function of the committed log."""
 
     @property
     def position(self) -> Position: ...
@@ -50,54 +53,57 @@ class Machine(Protocol):
     def session_count(self) -> int: ...
     @property
     def has_client_data(self) -> bool:
-        """Clients have left something in it: a command, or a session."""
+        """Whether the state contains any client command or session."""
         ...
 
     @property
     def agreement(self) -> Agreement:
-        """By which commands are carried out: the last one applied; at first that of protocol 1."""
+        """The cluster settings in effect: the last ones applied, initially those of protocol 1."""
         ...
 
     def apply(self, entry: Entry, *, answers: bool = True) -> Sequence[CommandResult]:
-        """Without `answers` nobody waits for the results: they may be empty."""
+        """Apply an entry. If `answers` is false, the results are not needed and may be omitted."""
         ...
 
     @property
     def revoked(self) -> Mapping[str, Revoked]:
-        """The names that may sign nothing any more."""
+        """The revoked credential names."""
         ...
 
     @property
     def dropped_keys(self) -> tuple[bytes, ...]:
-        """The fingerprints of dropped cluster keys. The same object until another is dropped."""
+        """The fingerprints of dropped cluster keys.
+
+        The same object is returned until another key is dropped.
+        """
         ...
 
     def session_name(self, session: int) -> str | None:
-        """Who has opened a session; None: it is not known."""
+        """Return the name under which a session was opened, or None if the session is unknown."""
         ...
 
     def has_session_of(self, name: str) -> bool:
-        """Somebody has opened one under this name lately."""
+        """Return whether a session was recently opened under this name."""
         ...
 
     def why_not(self, command: Any, claims: Claims) -> str:
-        """Why the holder of a credential may not give a decoded command; empty when they may."""
+        """Return the reason why `claims` do not permit a decoded command, or "" if they do."""
         ...
 
     def why_not_ask(self, query: bytes, claims: Claims) -> str:
-        """The same for a question."""
+        """Return the reason why `claims` do not permit a query, or "" if they do."""
         ...
 
     def ledger_end(self) -> tuple[int, int, int]:
-        """The last seq, the number of expiries after it, and the checksum of the last row."""
+        """Return the last seq, the number of expiries after it, and the last row's checksum."""
         ...
 
     def ledger_checksum(self, seq: int, number: int) -> int | None:
-        """Return the checksum of the last ledger row up to that place; None beyond the end."""
+        """Return the checksum of the last ledger row up to that position, or None past the end."""
         ...
 
     def has_lost(self, seq: int) -> bool:
-        """Whether a seq belongs to a history that a restore has replaced."""
+        """Return whether `seq` belongs to a history that a restore has replaced."""
         ...
 
     def session_nonce(self, session: int) -> int | None: ...
@@ -110,50 +116,53 @@ class Machine(Protocol):
         ...
 
     def answer_for_protocol_2(self, answer: bytes) -> bytes:
-        """Re-encode an answer of `query` for a client of protocol 1 or 2."""
+        """Re-encode a result of `query` for a client of protocol 1 or 2."""
         ...
 
     @property
     def due_us(self) -> int | None:
-        """When something expires, by the time of the log; it does with the next entry from then."""
+        """Log time of the next expiry, which takes effect with the first entry at or after it."""
         ...
 
     def has_nothing_new(self, data: bytes) -> bool:
-        """A question about what happens has no answer yet: it can wait until something does."""
+        """Return whether a watch query has no changes to report yet, and can therefore wait."""
         ...
 
     def takes_long(self, data: bytes) -> bool:
-        """Whether to have a question answered by `long_reader`, not by `query`."""
+        """Return whether a query is slow and must run through `long_reader` instead of `query`."""
         ...
 
     def long_reader(self, data: bytes) -> Callable[[], bytes]:
-        """What answers a question that takes long, in any thread, from this state or a later."""
+        """Return a function that runs a slow query in any thread, on this state or a later one."""
         ...
 
     def digest_reader(self) -> Callable[[], StoreDigest]:
-        """What computes the fingerprint, in any thread, of this state or a later one."""
+        """Return a function that computes the digest in any thread, of this state or a later
+        one.
+        """
         ...
 
     @property
     def flush_due(self) -> bool:
-        """So much was applied that a `flush` is no trifle any more."""
+        """Whether enough changes have accumulated that a `flush` would take noticeable time."""
         ...
 
     @property
     def checkpoint_due(self) -> bool:
-        """Enough was applied for a `checkpointer` to be worth its while."""
+        """Whether enough has been applied to make a checkpoint worthwhile."""
         ...
 
     def checkpointer(self) -> Callable[[], Position]:
-        """What brings the store to disk by itself, in any thread: up to where it is there.
+        """Return a function that makes the store durable, independently of the log.
 
-        After a StorageError of it nothing of the store may be trusted.
+        The function can run in any thread and returns the durable position. If it raises
+        StorageError, the store can no longer be trusted.
         """
         ...
 
     def flush(self) -> None: ...
     def abandon(self) -> None:
-        """Close without flushing: something else takes its place."""
+        """Close without flushing, because the store is being replaced."""
         ...
 
     def state_digest(self) -> str: ...

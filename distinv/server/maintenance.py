@@ -1,6 +1,4 @@
-"""Background work on the store: checkpoints, so that the log can be compacted, and sending and
-fetching snapshots.
-"""
+"""Background work on the store: checkpoints for log compaction, and snapshot transfers."""
 
 from __future__ import annotations
 
@@ -17,7 +15,7 @@ from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 
 class Maintenance:
-    """Of one server's store, for as long as it belongs to one cluster."""
+    """Maintains one server's store for as long as the server belongs to the same cluster."""
 
     def __init__(
         self,
@@ -25,7 +23,9 @@ class Maintenance:
         make_copy: Callable[[], Callable[[], SnapshotSource]],
         pieces: Pieces,
     ) -> None:
-        """`make_copy`, called on the loop, returns what copies the store in a thread."""
+        """`make_copy` is called on the loop and returns a function that copies the store in a
+        thread.
+        """
         timing, limits = context.timing, context.limits
         self._node = context.node
         self._timing = timing
@@ -35,13 +35,13 @@ class Maintenance:
         self.sender = SnapshotSender(make_copy, timing, limits)
         self.fetch = Fetch(pieces, timing, limits)
         self.look_at = context.node.now + timing.compact_us
-        """When to look whether the log can be compacted."""
+        """Time of the next check for whether the log can be compacted."""
         self.has_work = True
-        """There may be something for `take_jobs`."""
+        """Whether `take_jobs` may have a job to return."""
         self._checkpointing = False
 
     def take_jobs(self, machine: Machine, now: int) -> list[BackgroundJob]:
-        """What is to be done in threads now."""
+        """Return the background jobs to start now."""
         jobs = []
         copy = self.sender.take_work(machine.position.index, now)
         if copy is not None:
@@ -55,7 +55,9 @@ class Maintenance:
         return jobs
 
     def _checkpoint_due(self, machine: Machine, now: int) -> bool:
-        """The store has written much since the last one, or the log can be compacted."""
+        """Return whether the store has grown enough for a checkpoint, or the log can be
+        compacted.
+        """
         if now >= self.look_at:
             self.look_at = now + self._timing.compact_us
             if self._node.log.dispensable_now(self._limits):
@@ -69,7 +71,7 @@ class Maintenance:
         self._step(StoreDurable(index), now)
 
     def on_pull(self, taker: NodeId, pull: SnapshotPull, applied: int, now: int) -> None:
-        """Another server asks for a piece of this one's store."""
+        """Handle another server's request for a snapshot chunk."""
         if self._node.birth is not None:
             return
         base = self._node.log.base.index
@@ -79,15 +81,15 @@ class Maintenance:
             self._send(taker, part, now)
 
     def want(self, source: NodeId, now: int) -> None:
-        """This server's log begins behind what it has: get the store of `source`."""
+        """Fetch a snapshot from `source`, whose log no longer has the entries that we need."""
         if not self._node.may_fetch_snapshot:
-            return  # it is told again that it is behind
+            return  # The leader will report again that this server is behind.
         if self.fetch.source is None:
-            self._node.tell(f"asks {self._node.name_of(source)} for a snapshot")
+            self._node.tell(f"requesting a snapshot from {self._node.name_of(source)}")
         self.fetch.want(source, self._node.commit, now)
 
     def on_part(self, source: NodeId, part: SnapshotPart, now: int) -> None:
-        """A piece of it."""
+        """Handle a received snapshot chunk."""
         problem = self.fetch.on_part(source, part, now)
         if problem:
             self._node.tell(f"{self._node.name_of(source)} {problem}", "error")
@@ -100,4 +102,4 @@ class Maintenance:
 
 
 def _nothing() -> None:
-    """For a job whose failure stops the server."""
+    """Do nothing. This is the `fail` callback of a job whose failure stops the server."""

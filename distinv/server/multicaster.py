@@ -1,11 +1,13 @@
-"""Between a multicast plugin and the engine: a plugin may cost time, and nothing else.
+"""Adapter between the engine and a multicast plugin. A faulty plugin can only cause delays.
 
-When it raises, or returns what is no action, nobody knows what of its stream has arrived where.
-So it is not called any more, and this server's links begin anew, which tells both sides that all
-that was under way is gone: the core then finds out where each server stands. From then on
-messages go over the links, which are FIFO and without gaps, to each peer by itself. What the
-others multicast is understood if it is a plain message, as "fanout" sends it, and "group" to who
-does not hear its group; else the leader finds that this server lags, and brings it back each time.
+If the plugin raises or returns an invalid action, it is unknown which of its messages have arrived.
+The plugin is then disabled and this server's links are reset. The reset tells both sides that
+in-flight messages are lost, so the core determines each server's position again. From then on,
+messages go to each peer separately over the links, which are FIFO and gap-free.
+
+This server still understands plain multicast messages from others, as sent by "fanout", and by
+"group" to peers that cannot receive from the group. With any other strategy, the leader repeatedly
+finds this server lagging and catches it up.
 """
 
 from __future__ import annotations
@@ -34,15 +36,17 @@ from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.messages import Append, AppendAck, MulticastBody
 
 WRAPPING_BYTES = len(encode(MulticastBody(bytes(1 << 16)))) - (1 << 16)
-"""What a multicast's body grows by on its way."""
+"""Number of bytes that encoding adds to a multicast body."""
 
 _ACTIONS_MAX = 1_000_000
-"""More than the longest message has segments for all peers: an endless answer ends."""
+"""Limit that cuts off an endless iterator. It exceeds the segment count of the largest message to
+all peers.
+"""
 _LEVELS = ("debug", "info", "warning", "error")
 
 
 class Multicaster:
-    """Belongs to one engine."""
+    """Calls one engine's multicast strategy and executes its actions."""
 
     def __init__(
         self,
@@ -57,13 +61,16 @@ class Multicaster:
         tell: Callable[[events.Tell], None],
     ) -> None:
         self.strategy: Multicast | None = None if isinstance(strategy, OnlyLinks) else strategy
-        """None: messages go over the links. That is all that "fanout" would do, so it is not asked;
-        and it is what is left once another one has failed."""
+        """The strategy, or None to send over the links.
+
+        None replaces "fanout", which would do the same, and is the fallback after a strategy
+        fails.
+        """
         self.uses_group = group is not None and getattr(strategy, "uses_group", True)
-        """Whether it sends to a group that has to be joined to hear it."""
+        """Whether the strategy sends to a group that receivers must join."""
         self._keeping = strategy if isinstance(strategy, Acknowledged) else None
         self.wants_acks = self._keeping is not None
-        """The strategy wants to know what has arrived."""
+        """Whether the strategy needs to be notified of acknowledgements."""
         self._stability = Stability()
         self._endpoint = endpoint
         self._group = group
@@ -73,21 +80,23 @@ class Multicaster:
         self._begin_links_anew = begin_links_anew
         self._tell = tell
         self._called_at = -1
-        """When it was told last that its deadline has come."""
+        """Time of the last `on_deadline` call to the strategy."""
         self.failed_in_turn = False
-        """Its last messages may still be in a datagram that is being looked at."""
+        """Whether the strategy failed in this turn. The current datagram may still contain messages
+        meant for it.
+        """
 
-    # --- what the engine says ------------------------------------------------------------------
+    # --- calls from the engine -----------------------------------------------------------------
 
     def send(self, peers: Sequence[NodeId], message: Append, now: int) -> None:
         body, strategy = encode(message), self.strategy
-        assert strategy is not None, "messages go over the links"
+        assert strategy is not None, "without a strategy, messages are sent over the links"
         if self._keeping is not None:
             self._stability.on_sent(message)
         self._ask(lambda: strategy.on_send(peers, body, now), now)
 
     def receive(self, incoming: Incoming, body: bytes, now: int) -> None:
-        """What a peer's multicast sent, over the link (then it is fresh) or to the group."""
+        """Handle a peer's multicast message, received over the link (`fresh`) or from the group."""
         strategy = self.strategy
         if strategy is not None:
             self._ask(lambda: strategy.on_message(incoming.peer, body, now), now)
@@ -105,13 +114,13 @@ class Multicaster:
             self._ask(lambda: strategy.on_peer_lost(peer, now), now)
 
     def deadline(self) -> int | None:
-        """When `on_deadline` is due. A strategy that is always due keeps nobody busy."""
+        """Return when `on_deadline` is due. An always-due strategy cannot cause a busy loop."""
         try:
             due = None if self.strategy is None else self.strategy.deadline()
             if due is None or due > self._called_at:
                 return due
             return self._called_at + self._pause_us
-        except Exception:  # it is asked again in `on_deadline`
+        except Exception:  # `on_deadline` repeats the call and handles the error.
             return self._called_at
 
     def on_deadline(self, now: int) -> None:
@@ -126,18 +135,18 @@ class Multicaster:
 
         self._ask(call, now)
 
-    # --- what the strategy wants ---------------------------------------------------------------
+    # --- actions of the strategy ---------------------------------------------------------------
 
     def _ask(self, call: Callable[[], Iterable[MulticastAction]], now: int) -> None:
         try:
             actions = [self._checked(action) for action in islice(call(), _ACTIONS_MAX)]
-        except Exception as error:  # a plugin may do anything
+        except Exception as error:  # A plugin can raise anything.
             self._give_up(error, now)
         else:
             self._carry_out(actions, now)
 
     def _checked(self, action: MulticastAction) -> MulticastAction:
-        """Nothing that the plugin has put into it may fail when it is carried out."""
+        """Validate an action from the plugin, so that executing it cannot fail."""
         if isinstance(action, Unicast):
             sound = isinstance(action.to, int) and self._fits(action.body)
         elif isinstance(action, Deliver):
@@ -147,7 +156,9 @@ class Multicaster:
         else:
             sound = isinstance(action, Tell) and action.level in _LEVELS
         if not sound:
-            raise TypeError(f"it returned {action!r:.200}, which is not a multicast action")
+            raise TypeError(
+                f"the strategy returned {action!r:.200}, which is not a multicast action"
+            )
         return action
 
     def _fits(self, body: bytes) -> bool:
@@ -158,9 +169,10 @@ class Multicaster:
         wrapped, body = None, b""
         for action in actions:
             if self.strategy is None:
-                return  # it failed while something was delivered: the rest is of a dead stream
+                # The strategy failed during a delivery, so the remaining actions are obsolete.
+                return
             if isinstance(action, Unicast):
-                if action.body is not wrapped:  # most often one body goes to many
+                if action.body is not wrapped:  # The same body usually goes to many peers.
                     wrapped, body = action.body, encode(MulticastBody(action.body))
                 endpoint.send(action.to, body, now)
             elif isinstance(action, Group):
@@ -172,7 +184,7 @@ class Multicaster:
                 self._tell(events.Tell(action.level, action.text))
 
     def _take(self, source: NodeId, body: bytes, now: int) -> None:
-        """Only what the core multicasts: nothing else may come in this way."""
+        """Deliver a multicast body if it is an `Append`, the only message allowed on this path."""
         try:
             message = decode_untrusted(body)
         except BadDatagram:
@@ -187,34 +199,32 @@ class Multicaster:
         self.strategy = self._keeping = None
         self.failed_in_turn = True
         text = (
-            f"the multicast {name} failed, and is not used any more: {error!r}. Until this server "
-            "is started again, what it multicasts goes over its links"
+            f"the multicast strategy {name} failed and has been disabled: {error!r}. This server "
+            "will send over its links instead until it is restarted"
         )
         self._tell(events.Tell("error", text, error))
         self._begin_links_anew(now)
 
 
 # --- stability --------------------------------------------------------------------------------
+# Track which multicast messages have arrived, based on the acknowledgements of entries.
 #
-# How much of what was multicast has arrived, as the acknowledgements of entries tell it.
-#
-# A multicast that keeps what it sent, to repeat it, needs to know when to forget it. It sees
-# neither ballots nor the log; so it is told which of its messages a follower has, counted from the
-# first.
+# A strategy that keeps messages for retransmission must know when to discard them. It cannot see
+# ballots or the log, so it is given the number of its messages that a follower has received.
 
 
 _KEPT = 1_024
-"""Messages that are waited for; what was before them is known by those that follow."""
+"""Number of recent messages to track. Acknowledging one of them implies all earlier ones."""
 
 
 class Stability:
-    """Of one server, while it leads and after."""
+    """Maps one server's log acknowledgements to message counts, across leaderships."""
 
     def __init__(self) -> None:
         self._ballot: Ballot | None = None
         self._count = 0
         self._last_entries: deque[tuple[int, int]] = deque(maxlen=_KEPT)
-        """The last log index in each message, and how many there were with it; both ascend."""
+        """Each message's last log index and the message count at that point, both ascending."""
 
     def on_sent(self, message: Append) -> None:
         self._count += 1
@@ -225,7 +235,9 @@ class Stability:
             self._last_entries.append((message.entries[-1].index, self._count))
 
     def on_ack(self, ack: AppendAck) -> int:
-        """How many messages, from the first one on, its sender has; 0 when that is not known."""
+        """Return how many consecutive messages the sender of `ack` has received, or 0 if
+        unknown.
+        """
         found = 0
         if ack.ballot == self._ballot:
             for index, count in reversed(self._last_entries):

@@ -1,6 +1,6 @@
-"""Who else is on the network: beacons, searches, other clusters, and copies of this server.
+"""Messages about peers: beacons, discovery requests, other clusters and duplicate server ids.
 
-These messages need no link, so they may come from anybody who has the key.
+These messages need no link, so any process that has the key can send them.
 """
 
 from __future__ import annotations
@@ -40,7 +40,9 @@ class Neighbours:
         remembered: Sequence[Dissolved],
         now: int,
     ) -> None:
-        """`targets`: where beacons go. `remembered`: see `Dissolving`."""
+        """`targets` returns the addresses to send beacons to. For `remembered`, see
+        `Dissolving`.
+        """
         timing, limits = context.timing, context.limits
         self._node = context.node
         self._endpoint = context.endpoint
@@ -59,7 +61,7 @@ class Neighbours:
         )
 
     def on_message(self, incoming: Incoming, message: Any, now: int) -> None:
-        """One of the `NEIGHBOUR_MESSAGES`."""
+        """Handle one of the `NEIGHBOUR_MESSAGES`."""
         match message:
             case Beacon():
                 if self.presence.on_beacon(incoming, message, now):
@@ -77,7 +79,7 @@ class Neighbours:
                 self._on_dissolved(incoming, message, now)
 
     def on_event(self, event: object, now: int) -> None:
-        """Something that the endpoint has noticed."""
+        """Handle an event from the endpoint."""
         if isinstance(event, PeerSeen):
             self.presence.server_list.changed()
             if protocol := self._endpoint.protocol_of(event.peer):
@@ -90,13 +92,14 @@ class Neighbours:
             self.presence.on_notice(event, now)
 
     def _beacon_mark(self) -> bytes:
-        """Servers with a leader need no mark: they compare their logs entry by entry."""
+        """Return no mark, because servers with a leader compare their logs entry by entry."""
         return b""
 
     def _on_peer_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
-        """Handle the beacon of a server of this cluster, or of a blank one."""
+        """Handle a beacon from a server of this cluster or from an uninitialized server."""
         self.other_limits.on_beacon(incoming, message, now)
-        # The handshake comes first, because a delayed beacon may be an earlier process's.
+        # Prefer the version from the handshake, because a delayed beacon may be from an earlier
+        # process.
         proved = self._endpoint.protocol_of(incoming.peer)
         protocol, name = proved or message.newest_protocol, message.server_name
         self._step(events.ProtocolHeard(incoming.peer, protocol, name, bool(proved)), now)

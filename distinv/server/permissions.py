@@ -1,8 +1,8 @@
-"""Who among the clients may do what, before anything of it is in the log.
+"""Permission checks on client requests, made before anything enters the log.
 
-A client with the cluster key may do everything. What the holder of a credential may do stands in
-that, and came with its datagrams; nothing is kept here but who is connected. A revoked name signs
-nothing any more, whoever uses it.
+A client with the cluster key may do everything. A credential's permissions are in its claims, which
+arrive with the client's datagrams, so this module tracks only the connected clients. A revoked name
+is rejected for every client that uses it.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ from distinv.wire.messages import Request
 
 SECOND_US = 1_000_000
 CLAIMS_SINCE = 2
-"""The protocol since which servers look at `Request.claims`."""
+"""First protocol version in which servers check `Request.claims`."""
 
 _UNKNOWN_CLAIMS = Claims("?", 0, 0, ())
-"""A later release may write them in another way: they allow nothing here."""
+"""Stand-in for claims that cannot be decoded, such as a newer release's. It permits nothing."""
 
 _LAST_S = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp())
 
@@ -39,72 +39,79 @@ class Permissions:
         log_time_us: Callable[[], int],
         protocol_of: Callable[[NodeId], int] = lambda server: SPEAKS[1],
     ) -> None:
-        """`protocol_of`: the newest that another server and this one speak."""
+        """`protocol_of` returns the newest protocol that both a peer and this server support."""
         self.machine = machine
         self._log_time_us = log_time_us
         self._protocol_of = protocol_of
         self.holders: dict[NodeId, Claims] = {}
-        """The connected clients that have a credential: an id is theirs alone."""
+        """Claims of the connected clients that use a credential. No other client can use their
+        ids.
+        """
         self.revoking: dict[str, None] = {}
-        """Names whose revocation this leader has submitted: what comes later would be behind it."""
+        """Names whose revocation this leader has submitted. Later commands would follow it in the
+        log.
+        """
 
     @property
     def needed(self) -> bool:
-        """There is something to look for, also for who has the cluster key."""
+        """Whether checks are needed at all, even for clients that have the cluster key."""
         return bool(self.holders or self.revoking or self.machine.revoked)
 
     def keep(self, clients: Container[NodeId]) -> None:
-        """The others have gone."""
+        """Forget the claims of all clients that are not in `clients`."""
         self.holders = {peer: each for peer, each in self.holders.items() if peer in clients}
 
     def knows_claims(self, server: NodeId) -> bool:
-        """A leader of an earlier release would let everything pass that it is told to pass on."""
+        """Return whether `server` checks forwarded claims; an older leader would allow
+        everything.
+        """
         return self._protocol_of(server) >= CLAIMS_SINCE
 
     def claims_of(self, client: NodeId, passed_on: bytes) -> Claims | None:
-        """What a client may do. `passed_on`: what another server says of whom it speaks for."""
+        """Return a client's claims. `passed_on` holds the claims that another server forwarded."""
         found = self.holders.get(client)
         if found is not None or not passed_on:
             return found
         return decode_claims(passed_on) or _UNKNOWN_CLAIMS
 
     def why_not(self, name: str, claims: Claims | None) -> str:
-        """Why nothing is taken of this name, or of this credential; empty when it is."""
+        """Return an error message if the name is revoked or the credential has expired, else ""."""
         if name in self.machine.revoked or name in self.revoking:
-            return f"{name} was revoked: who has it now needs a credential of another name"
+            return (
+                f"{name} was revoked; its current holder needs a credential with a different name"
+            )
         end_us = 0 if claims is None else claims.expires_s * SECOND_US
         if end_us and (now_us := self._log_time_us()) >= end_us:
             return (
-                f"the credential of {name} has expired, on {_in_words(end_us)}, and by the "
-                f"servers' clocks it is {_in_words(now_us)}: make another one with `distinv "
-                "credential`"
+                f"the credential of {name} expired on {_in_words(end_us)} (server time is "
+                f"{_in_words(now_us)}); create a new one with `distinv credential`"
             )
         return ""
 
     def why_not_session(self, session: int, claims: Claims | None) -> str:
-        """Why this client may neither use nor end a session: it belongs to who opened it."""
+        """Return an error message if the session was opened under another name, else ""."""
         owner = self.machine.session_name(session)
         if claims is None or owner in (None, claims.name):
             return ""
-        return f"the session {session} is not one of {claims.name}"
+        return f"session {session} does not belong to {claims.name}"
 
     def is_ahead(self, session: int) -> bool:
-        """Whether the log opens it, if at all, in an entry that is not applied here yet."""
+        """Return whether the entry that would open this session has not been applied here yet."""
         known = self.machine.session_name(session) is not None
         return not known and opened_at(session) > self.machine.position.index
 
     def why_not_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
-        """Whether the sender of a command is revoked or has expired: the reason, or None.
+        """Return (reason, detail) if the sender of a command is revoked or expired, else None.
 
-        For a leader that serves: who follows may be behind. With `claims` the caller has checked
-        the session already.
+        Call this only on a serving leader, because a follower may be behind. If `claims` is given,
+        the caller must already have checked the session.
         """
         session, command = message.session, message.command
         if claims is None and self.is_ahead(session):
             return "overloaded", ""
         name = self.machine.session_name(session) if claims is None else claims.name
         if not command:
-            # That only fills a gap; and to revoke a name closes its sessions.
+            # A cancellation only fills a gap, and revoking a name closes its sessions.
             return ("session_expired", "") if name in self.machine.revoked else None
         denied = "" if name is None else self.why_not(name, claims)
         return ("permission_denied", denied) if denied else None

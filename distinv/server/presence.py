@@ -1,6 +1,7 @@
-"""What a server makes known of itself, and what it hears of others like it.
+"""The announcer, which advertises this server and processes the beacons of other servers.
 
-Beacons go to whoever listens, the server list to connected clients, the status to who asks.
+Beacons go to all listeners, the server list goes to connected clients, and the status is sent on
+request.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ from distinv.wire.shared_limits import told
 
 
 class Presence:
-    """Belongs to one engine, whose parts it looks at and never changes."""
+    """Announces one engine's state. It only reads the engine's components."""
 
     def __init__(
         self,
@@ -54,16 +55,16 @@ class Presence:
         self.server_list.forked = self.histories.forked
         self._key_users = KeyUsers(front, context.endpoint, self.server_list.name_of)
         self._alarms = Throttle(timing.alarm_us, limits.servers_max)
-        """By the other cluster's id."""
+        """Rate limit for duplicate cluster name errors, by the other cluster's id."""
         self._warnings = Throttle(timing.alarm_us, limits.notices_max)
-        """By what is noticed, and where."""
+        """Rate limit for endpoint notices, by kind and address."""
         self._strangers = Throttle(timing.beacon_us, limits.servers_max)
-        """Servers of other clusters that were told of this one."""
+        """Rate limit for the beacons sent to servers of other clusters."""
 
     # --- beacons ------------------------------------------------------------------------------
 
     def announce_by(self, time: int) -> None:
-        """There is news for whoever listens."""
+        """Schedule the next beacon for no later than `time`."""
         self.announce_at = min(self.announce_at, time)
 
     def on_deadline(self, now: int) -> None:
@@ -76,7 +77,8 @@ class Presence:
         interval = self._timing.beacon_us if settled else self._timing.beacon_unjoined_us
         self.announce_at = now + interval * 3 // 4 + self._random.randrange(interval // 2)
         body = encode(self._beacon(now))
-        # A beacon shows the servers that the log names which of our addresses they can reach.
+        # Also send to the servers named in the log, so that they learn which of our addresses they
+        # can reach.
         for target in (*self._targets(), *self._node.announced_addresses()):
             self._endpoint.send_to(target, body, now)
         self._key_users.look(now)
@@ -84,7 +86,11 @@ class Presence:
         self.server_list.refresh(now)
 
     def answer_seek(self, incoming: Incoming, cluster_name: str, now: int) -> None:
-        """Also a client of another cluster of this name: this one may have replaced it."""
+        """Answer a discovery request for our cluster name.
+
+        Clients of another cluster with this name are answered too, because ours may have replaced
+        it.
+        """
         if cluster_name != self._settings.cluster_name:
             return
         self._dissolving.on_seek(incoming, now)
@@ -115,10 +121,10 @@ class Presence:
             forked=forked,
         )
 
-    # --- others -------------------------------------------------------------------------------
+    # --- other servers ------------------------------------------------------------------------
 
     def on_beacon(self, incoming: Incoming, beacon: Beacon, now: int) -> bool:
-        """True when it is of this server's cluster, or of a server that has none."""
+        """Handle a beacon. Return True if its sender is in this cluster or is uninitialized."""
         endpoint = self._endpoint
         own_id = endpoint.cluster_id
         own_name = beacon.cluster_name == self._settings.cluster_name
@@ -135,43 +141,45 @@ class Presence:
             endpoint.connect(incoming.peer, incoming.address, now, incoming.seal)
         if self.server_list.on_beacon(incoming.peer, beacon, now):
             host, port = incoming.address
-            self._tell(f"heard of server {beacon.server_name} at {host}:{port}", "debug")
+            self._tell(f"discovered server {beacon.server_name} at {host}:{port}", "debug")
         lost = beacon.cluster_id == 0 or (beacon.leader == 0 and self._node.serving)
         if lost and own_id:
             endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
         return True
 
     def _answer_stranger(self, incoming: Incoming, now: int) -> None:
-        """A server with another history may be unable to find this one, or to see the fork."""
+        """Send a beacon to a server with a different history, which may not notice us otherwise."""
         if self._strangers.allows(incoming.peer, now):
             body = encode(self._beacon(now, forked=incoming.peer))
             self._endpoint.send_to(incoming.address, body, now, incoming.seal)
 
     def _alarm(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
-        """Two clusters of one name never merge: say so, once a minute, and let the other know."""
+        """Log a duplicate cluster name once a minute, and notify the other cluster."""
         self._answer_stranger(incoming, now)
         if not self._alarms.allows(beacon.cluster_id, now):
             return
         self._tell(
-            f"another cluster is also named {beacon.cluster_name!r}: {beacon.cluster_id:016x}, "
-            f"server {beacon.server_name} at {incoming.address[0]}:{incoming.address[1]}; this "
-            f"one is {self._endpoint.cluster_id:016x}. Nothing is merged: give one another name, "
-            "or stop it",
+            f"another cluster is also named {beacon.cluster_name!r}: server {beacon.server_name} "
+            f"at {incoming.address[0]}:{incoming.address[1]} belongs to cluster "
+            f"{beacon.cluster_id:016x}, and this server to {self._endpoint.cluster_id:016x}. The "
+            "clusters will not be merged; rename or stop one of them",
             "error",
         )
 
     def on_notice(self, notice: Notice, now: int) -> None:
-        """Somebody with another key or version announces itself for as long as it runs."""
+        """Log a peer with a different key or version. Its beacons repeat, so this is
+        rate-limited.
+        """
         host, port = notice.address
         if not self._warnings.allows((notice.kind, notice.address), now):
             return
-        # Another cluster on the same network is nobody's trouble, unless it has the same name.
+        # Another cluster on the same network is harmless unless it has the same name.
         level = "debug" if notice.kind == "foreign_cluster" else "warning"
         self._tell(f"{host}:{port}: {notice.detail or notice.kind}", level)
 
     @property
     def remembered(self) -> tuple[int, int]:
-        """How many servers, and how many other clusters, it remembers to have heard."""
+        """The numbers of remembered servers and remembered other clusters."""
         return self.server_list.remembered, len(self._alarms)
 
     # --- the status ---------------------------------------------------------------------------
@@ -179,7 +187,7 @@ class Presence:
     def status(
         self, machine: Machine, number: int, digest: StoreDigest | None
     ) -> messages.StatusReply:
-        """In the words of `distinv status`; with a digest, at that digest's seq."""
+        """Return the status shown by `distinv status`. With a digest, report that digest's seq."""
         node, settings = self._node, self._settings
         return messages.StatusReply(
             number,

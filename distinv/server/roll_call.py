@@ -1,9 +1,10 @@
-"""Before a server takes part: does anybody else run under the id that it found on its disk?
+"""The identity check at startup, which asks whether another process is using this server's id.
 
-It calls three times in a short window, under a name of the moment, so that nobody takes it for
-the server that it may not be: no link is made or broken, nothing is promised, acknowledged or
-voted. An elder's answer keeps it from starting (`duplicate_identity.py` decides). Without an answer
-it starts: a process that was cut off meanwhile is found later, by the engine's `DuplicateIdentity`.
+The server sends three probes within a short window. It uses a temporary id, so that peers do not
+mistake it for the real server: no link is created or reset, and nothing is promised, acknowledged
+or voted on. A reply from an older process prevents it from starting (`duplicate_identity.py`
+decides). Without a reply the server starts, and the engine's `DuplicateIdentity` later detects any
+duplicate that was unreachable.
 """
 
 from __future__ import annotations
@@ -21,11 +22,11 @@ from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import Claim, Claimed
 
 CALLS = 3
-"""A datagram may be lost."""
+"""Number of probes to send, since datagrams can be lost."""
 
 
 class RollCall:
-    """One window of asking. No I/O."""
+    """A single identity check, without I/O."""
 
     def __init__(
         self,
@@ -40,14 +41,14 @@ class RollCall:
         tell: Callable[[str, str], None],
         now: int,
     ) -> None:
-        """`node` and `boot` are those under which the server would run.
+        """Prepare the check for the `node` id and `boot` number that the server would use.
 
-        `make_endpoint` makes endpoints of one id and boot that are used for nothing else, ever.
-        `tell(text, level)` takes a line for people.
+        `make_endpoint` must return endpoints with a temporary id and boot number that are never
+        used for anything else. `tell(text, level)` logs a message.
         """
         self._endpoint = make_endpoint()
         self._ear = make_endpoint()
-        """Never flushed: it would answer greetings."""
+        """Receive-only endpoint. It is never flushed, because it would answer handshakes."""
         self._duplicates = DuplicateIdentity(
             node=node,
             boot=boot,
@@ -64,32 +65,32 @@ class RollCall:
 
     @property
     def refusal(self) -> IdentityInUse | None:
-        """Why the server must not start, as soon as that is known."""
+        """The error that prevents the server from starting, or None if there is none so far."""
         return self._duplicates.displaced
 
     def over(self, now: int) -> bool:
-        """The window is over, or somebody has answered whose answer counts."""
+        """Return whether the window has ended or a duplicate has been found."""
         return now >= self._ends_at or self.refusal is not None
 
     def deadline(self) -> int:
-        """When to call `on_deadline`, or to see that it is over."""
+        """Return the time of the next probe or the end of the window, whichever is first."""
         return min(self._call_at, self._ends_at)
 
     def on_deadline(self, now: int) -> None:
-        """Call, if it is time to."""
+        """Send a probe if one is due."""
         if now < self._call_at or self.over(now):
             return
         self._call_at = now + self._interval_us
         for target in self._targets():
-            for seal in self._endpoint.seals:  # the other one may have only one of the keys
+            for seal in self._endpoint.seals:  # The duplicate may have only one of the keys.
                 question = encode(self._duplicates.question(now))
                 self._endpoint.send_to(target, question, now, seal)
 
     def receive(self, data: bytes, address: Address, now: int) -> None:
-        """A datagram from the network, whatever it may be."""
+        """Process an untrusted datagram from the network."""
         for incoming in self._ear.receive_untrusted(data, address, now):
             if incoming.claims is not None:
-                continue  # who has a credential is no server
+                continue  # A credential holder cannot be a server.
             try:
                 message = decode_untrusted(incoming.body)
             except BadDatagram:
@@ -102,5 +103,5 @@ class RollCall:
         self._ear.take_events()
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:
-        """The datagrams to send now."""
+        """Return the datagrams to send now."""
         return self._endpoint.flush(now)

@@ -1,4 +1,6 @@
-"""Incoming messages and link events: which part of the server gets each, and from whom."""
+"""Dispatch incoming messages and link events to the server's components, and check their
+senders.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +27,7 @@ from distinv.wire.endpoint import Incoming, LinkReset
 
 @frozen
 class Router:
-    """The engine finds a message's handler in `ROUTES`."""
+    """The message handlers, which the engine looks up in `ROUTES`."""
 
     context: Context
     front: Front
@@ -99,7 +101,7 @@ class Router:
             self.multicaster.receive(incoming, message.body, now)
 
     def on_server_message(self, incoming: Incoming, message: Any, now: int) -> None:
-        """Pass another server's message to a part other than the node."""
+        """Pass another server's message to a component other than the node."""
         peer = incoming.peer
         if not incoming.fresh or peer in self.neighbours.other_limits.servers:
             return
@@ -126,7 +128,11 @@ class Router:
         self.neighbours.on_message(incoming, message, now)
 
     def _takes_part(self, incoming: Incoming, kind: type) -> bool:
-        """A blank server takes part only in the cluster that it accepted or wants to join."""
+        """Return whether to process a message, given this server's bootstrap state.
+
+        An uninitialized server participates only in the cluster that it has accepted or wants to
+        join.
+        """
         birth = self.context.node.birth
         if birth is None or kind in (messages.BirthOffer, messages.BirthAnswer):
             return True
@@ -167,7 +173,7 @@ _FROM_CLIENTS = (
 )
 
 WITH_CREDENTIAL = {*_FROM_CLIENTS, messages.Seek, messages.Goodbye} - {messages.KeyRequest}
-"""The messages that a credential allows. All others need the cluster key."""
+"""The messages that a credential holder may send. All others require the cluster key."""
 
 ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
     **dict.fromkeys(_FROM_CLIENTS, Router.on_client_message),
@@ -183,4 +189,4 @@ ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
     messages.Dismissed: Router.on_server_message,
     messages.NoopRequest: Router.on_server_message,
 }
-"""All other messages go to `Router.on_core_message`."""
+"""The handler for each message type. Unlisted types go to `Router.on_core_message`."""

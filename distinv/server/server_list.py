@@ -1,8 +1,9 @@
-"""Every server of the cluster as far as this one knows, and who has been shown that list.
+"""This server's list of the cluster's servers, and its distribution to peers and clients.
 
-The leader knows best: it sends the log, and hears from everybody how far they are. It gives its
-list to the other servers at every change, and every server gives it on to the clients that are
-connected to it, as it is from where it stands: without a leader it says so, and who is silent.
+The leader has the best view, because it sends the log and receives every server's progress. It
+sends its list to the other servers on every change. Each server passes the list on to its connected
+clients, adjusted to its own view: without a leader, the list says so and marks the silent servers
+as unreachable.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from distinv.wire.messages import Beacon, ServerInfo, Servers
 
 @frozen
 class _Heard:
-    """What a server last said of itself."""
+    """Data from a server's latest beacon."""
 
     name: str
     no_quorum_us: int
@@ -31,7 +32,7 @@ class _Heard:
 
 
 class ServerList:
-    """Belongs to one engine, whose parts it looks at and never changes."""
+    """Maintains one engine's server list. It only reads the engine's components."""
 
     def __init__(self, context: Context, front: Front, now: int) -> None:
         self.leaderless = LeaderlessTimer(context.node.self_id, now)
@@ -42,24 +43,24 @@ class ServerList:
         self._timing = context.timing
         self._limits = context.limits
         self.forked: Container[int] = ()
-        """Servers that a copied log still names, although they belong to another history."""
+        """Servers that are still named in a copied log but belong to a different history."""
         self._heard: dict[NodeId, _Heard] = {}
-        """The servers heard last."""
+        """The most recently seen servers."""
         self._told: Servers | None = None
-        """The last list that a leader gave this server."""
+        """The latest list received from a leader."""
         self.is_changed = False
-        """The list may be another than the one that was shown."""
+        """Whether the list may have changed since it was last sent."""
         self._shown: Servers | None = None
         self._newcomers: list[NodeId] = []
-        """Clients that were shown none yet."""
+        """Clients that have not received a list yet."""
         self._given: dict[NodeId, Servers] = {}
-        """While leading: which list each server was given, over a link that stands."""
+        """While leading, the list that each peer was sent over its current link."""
         self._refresh_at = now
 
-    # --- what is heard ------------------------------------------------------------------------
+    # --- incoming information -----------------------------------------------------------------
 
     def on_beacon(self, source: NodeId, beacon: Beacon, now: int) -> bool:
-        """True when that server was not remembered."""
+        """Record a beacon. Return True if its sender was not known before."""
         new = self._heard.pop(source, None) is None
         if len(self._heard) >= self._limits.servers_max:
             del self._heard[next(iter(self._heard))]
@@ -67,12 +68,12 @@ class ServerList:
         return new
 
     def name_of(self, server: NodeId) -> str | None:
-        """Of another server; None when it was not heard."""
+        """Return another server's name, or None if it has not been seen."""
         heard = self._heard.get(server)
         return None if heard is None else heard.name
 
     def on_servers(self, source: NodeId, message: Servers) -> None:
-        """A leader's list; whose ballot is below that of the leader followed, leads no more."""
+        """Store a leader's list, unless its ballot is lower than the current leader's."""
         if message.leader != source or message.ballot.node != source:
             return
         if message.ballot >= self._node.leader_ballot:
@@ -81,33 +82,33 @@ class ServerList:
             self.is_changed = True
 
     def on_link_lost(self, peer: NodeId) -> None:
-        """What was under way to it may not have arrived."""
+        """Schedule a resend, because the last list sent to `peer` may have been lost."""
         if self._given.pop(peer, None) is not None:
             self.is_changed = True
 
     @property
     def remembered(self) -> int:
-        """How many servers it remembers to have heard."""
+        """The number of servers whose beacons are remembered."""
         return len(self._heard)
 
     @property
     def told(self) -> int:
-        """How many servers are in the list it was told, and how many it has told."""
+        """The size of the leader's list plus the number of peers that were sent our list."""
         return (len(self._told.servers) if self._told is not None else 0) + len(self._given)
 
-    # --- who is shown it ----------------------------------------------------------------------
+    # --- distribution -------------------------------------------------------------------------
 
     def changed(self) -> None:
-        """The list may be another now."""
+        """Mark the list as possibly changed."""
         self.is_changed = True
 
     def welcome(self, client: NodeId) -> None:
-        """A client that has none yet."""
+        """Schedule sending the list to a new client."""
         self._newcomers.append(client)
         self.is_changed = True
 
     def refresh(self, now: int) -> None:
-        """From time to time: who fell silent without a leader to notice, how far all are."""
+        """Periodically pick up replication progress and, without a leader, silent servers."""
         if self._node.leader is None:
             self.is_changed = True
         if now >= self._refresh_at:
@@ -121,14 +122,16 @@ class ServerList:
                 self._given.clear()
 
     def push(self, now: int) -> None:
-        """At the end of every turn: show it to whoever has another one."""
+        """Send the list to clients and peers whose copy is outdated. Called at the end of a
+        turn.
+        """
         self.is_changed = False
         newcomers, self._newcomers = self._newcomers, []
         node = self._node
         if node.birth is not None:
-            return  # there is none; when there is, all are shown it
+            return  # There is no list yet. Once there is, all clients receive it.
         infos = self.servers()
-        # One that leads and does not serve yet is none to clients: they are told when it does.
+        # Clients are not directed to a leader until it is serving.
         role = node.role
         leads = isinstance(role, Leader)
         leader = 0 if leads and not node.serving else node.leader or 0
@@ -153,13 +156,13 @@ class ServerList:
     # --- the list -----------------------------------------------------------------------------
 
     def role(self) -> str:
-        """Of this server, as `ServerStatus` names it: a follower without a vote is a learner."""
+        """Return this server's role for `ServerStatus`. A follower without a vote is a learner."""
         node = self._node
         learns = node.birth is None and node.standing is ServerState.FOLLOWER
         return "learner" if learns and node.self_id not in self._voters() else node.standing.value
 
     def servers(self) -> tuple[ServerInfo, ...]:
-        """Every server of the cluster as far as this one knows, by id."""
+        """Return all known servers of the cluster, sorted by id."""
         node = self._node
         found = self._as_leader(node.role) if isinstance(node.role, Leader) else self._as_told()
         announced = node.announced(self._endpoint.address_of)
@@ -168,7 +171,7 @@ class ServerList:
         return tuple([found[server] for server in sorted(found)])
 
     def _voters(self) -> dict[int, str]:
-        """The names of those in the last voter set."""
+        """Return the names of the current voters, by id."""
         current = self._node.membership.current()
         return {voter.node: voter.name for voter in current.voters} if current else {}
 
@@ -191,7 +194,7 @@ class ServerList:
         return next((info for info in told if info.node == server), None)
 
     def _as_leader(self, role: Leader) -> dict[int, ServerInfo]:
-        """What the acknowledgements say."""
+        """Build the list from the followers' acknowledgements."""
         node, voters = self._node, self._voters()
         found = {}
         for peer in dict.fromkeys([NodeId(voter) for voter in voters] + [*role.peers]):
@@ -212,13 +215,16 @@ class ServerList:
         return found
 
     def _name_of(self, peer: NodeId, name: str) -> str:
-        """A voter of old did not say its name when it began to receive the log."""
+        """Return a peer's name, using its beacon if the leader knows only its id.
+
+        A server that was already a voter does not send its name when it starts receiving the log.
+        """
         heard = self._heard.get(peer)
         unnamed = name == f"{peer:016x}"
         return heard.name if unnamed and heard is not None and heard.name else name
 
     def _as_told(self) -> dict[int, ServerInfo]:
-        """What the last leader said, and who can be heard now if there is none."""
+        """Build the list from the last leader's list and, without a leader, from recent contact."""
         node, voters = self._node, self._voters()
         told = self._told.servers if self._told is not None else ()
         found = {info.node: info for info in told}
@@ -249,14 +255,16 @@ class ServerList:
         return "unreachable" if gone else "follower" if votes else "learner"
 
     def _hears(self, server: int) -> bool:
-        """Without a leader: whether it spoke lately, as a voter or to whoever listens."""
+        """Return whether `server` recently sent a voter message or a beacon. Used without a
+        leader.
+        """
         node, beacon = self._node, self._heard.get(NodeId(server))
         since = self._node.now - self._timing.suspect_ceiling_us
         spoke_at = node.voters_heard.get(NodeId(server), since)
         return spoke_at > since or (beacon is not None and beacon.at > since)
 
     def _no_quorum_us(self, server: NodeId) -> int | None:
-        """By its last beacon, which is not long ago when it has no leader."""
+        """Return how long `server` has had no quorum, or None if its last beacon is too old."""
         said = self._heard.get(server)
         if said is None or self._node.now - said.at > 2 * self._timing.beacon_us:
             return None
@@ -268,21 +276,20 @@ def _without_index(servers: tuple[ServerInfo, ...]) -> tuple[ServerInfo, ...]:
 
 
 def _essence(servers: Servers) -> Servers:
-    """What is shown at once when it changes; the rest moves on all the time."""
+    """Strip the fields that change constantly. Any other change is sent immediately."""
     infos = [replace(info, index=0, lag=None, no_quorum_us=None) for info in servers.servers]
     return replace(servers, servers=tuple(infos))
 
 
-# --- leaderless -------------------------------------------------------------------------------
-#
-# Since when a server has known of no leader that a quorum stands behind.
+# --- leaderless time --------------------------------------------------------------------------
 
 
 class LeaderlessTimer:
-    """It begins when a leader is lost, or gives up, and ends with one that is followed, or serves.
+    """Measures how long this server has been without a leader that has a quorum.
 
-    A leader serves when a majority has its first entry: being elected alone ends nothing, so a
-    server that is elected again and again in vain has had no quorum since the first time.
+    The timer starts when a leader is lost or steps down. It stops when this server follows a leader
+    or starts serving, which requires a majority to have its first entry. Winning an election is not
+    enough, so repeated fruitless elections count as one period without a quorum.
     """
 
     def __init__(self, self_id: NodeId, now: int) -> None:
@@ -290,12 +297,12 @@ class LeaderlessTimer:
         self._since: int | None = now
 
     def on_leader(self, leader: NodeId | None, *, serving: bool, now: int) -> None:
-        """Somebody else leads, or nobody does."""
+        """Update the timer after a leader change."""
         if leader is None:
             self._since = now if self._since is None else self._since
         elif leader != self._self_id or serving:
             self._since = None
 
     def lasts_us(self, now: int) -> int:
-        """0 while there is a leader; else at least 1."""
+        """Return the time without a leader: 0 if there is a leader, otherwise at least 1."""
         return 0 if self._since is None else max(1, now - self._since)

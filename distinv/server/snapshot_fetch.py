@@ -1,7 +1,7 @@
-"""Getting another server's store: this side asks for piece after piece.
+"""Fetch a snapshot of another server's store, one chunk at a time.
 
-The giver remembers nothing of whom it gives to, so whoever asks decides how fast it goes, and goes
-on where it was after a pause, a lost link, or (what was received is kept) a restart of its own.
+The sender keeps no per-receiver state, so the receiver sets the pace. Received chunks are stored,
+which lets the receiver resume after a pause, a lost link or its own restart.
 """
 
 from __future__ import annotations
@@ -14,23 +14,23 @@ from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 
 class Pieces(Protocol):
-    """Where the pieces are kept until the snapshot is whole."""
+    """Storage for the chunks of a snapshot until it is complete."""
 
     def resume(self) -> tuple[SnapshotHead, int] | None:
-        """What was begun, and how many bytes of it are there; None when nothing was."""
+        """Return the head and the received size of a partial snapshot, or None if there is none."""
         ...
 
     def begin(self, head: SnapshotHead) -> None:
-        """Forget what was begun; `head` is what comes. Raises StorageError."""
+        """Discard any partial snapshot and start receiving `head`. Raises StorageError."""
         ...
 
     def write(self, offset: int, data: bytes) -> None:
-        """The next piece. Raises StorageError."""
+        """Store the next chunk. Raises StorageError."""
         ...
 
 
 class Fetch:
-    """One snapshot at a time, from one server at a time."""
+    """Fetches one snapshot at a time, from one server at a time."""
 
     def __init__(self, pieces: Pieces, timing: Timing, limits: Limits) -> None:
         self._pieces = pieces
@@ -40,17 +40,17 @@ class Fetch:
         self._head: SnapshotHead | None = None
         self._offset = 0
         self._wanted_from = 0
-        """A snapshot below this index is of no use."""
+        """A snapshot is useful only if it extends beyond this index."""
         self._ask_at = 0
         self._asked = False
         self._give_up_at = 0
         self._rest_us = timing.snapshot_rest_us
         self._rest_until = 0
         self.complete: SnapshotHead | None = None
-        """All of it is there, to be looked at and installed."""
+        """Head of a fully received snapshot that is waiting to be verified and installed."""
 
     def want(self, source: NodeId, above: int, now: int) -> None:
-        """A snapshot of `source` is needed, one that reaches beyond entry `above`."""
+        """Start fetching a snapshot from `source` that extends beyond entry `above`."""
         if self.complete is not None:
             return
         self._wanted_from = above
@@ -65,8 +65,11 @@ class Fetch:
         self._give_up_at = self._ask_at + self._timing.link_idle_us
 
     def refuse(self, now: int) -> int:
-        """What was received is no good here. The next one may be no better, of a later format for
-        instance: it has time. Returns how long the rest is."""
+        """Reject the received snapshot, and return the delay before the next attempt.
+
+        The delay grows exponentially, because the next snapshot may be unusable too, for example if
+        it has a newer format.
+        """
         self.stop()
         rest_us, self._rest_us = self._rest_us, self._rest_us * 2
         self._rest_us = min(self._rest_us, self._timing.snapshot_rest_ceiling_us)
@@ -74,12 +77,12 @@ class Fetch:
         return rest_us
 
     def installed(self) -> None:
-        """It is this server's store now."""
+        """Finish the fetch and reset the backoff after the snapshot has been installed."""
         self.stop()
         self._rest_us = self._timing.snapshot_rest_us
 
     def stop(self) -> None:
-        """It is not needed any more. What was received may still be resumed."""
+        """Stop fetching. The chunks received so far are kept, so the fetch can be resumed."""
         self.source = self._head = self.complete = None
         self._offset = 0
 
@@ -87,10 +90,11 @@ class Fetch:
         return self._ask_at if self.source is not None and self.complete is None else None
 
     def on_deadline(self, commit: int, now: int) -> tuple[NodeId, SnapshotPull] | None:
-        """The question to send, if it is time. `commit`: up to there the own log has come."""
+        """Return the next chunk request if one is due. `commit` is the local commit index."""
         if self.source is None or self.complete is not None or now < self._ask_at:
             return None
-        if now >= self._give_up_at or commit > self._wanted_from:  # then entries come after all
+        # If the commit index has advanced, entries are arriving again and no snapshot is needed.
+        if now >= self._give_up_at or commit > self._wanted_from:
             self.stop()
             return None
         self._asked = True
@@ -99,13 +103,14 @@ class Fetch:
         return self.source, SnapshotPull(digest, self._offset, self._wanted_from)
 
     def on_part(self, source: NodeId, part: SnapshotPart, now: int) -> str:
-        """A piece, or the word that the snapshot is still being made.
+        """Handle a chunk, or a notice that the snapshot is still being created.
 
-        Returns what is wrong with the snapshot, if that ends it. Raises StorageError.
+        Return an error message if the snapshot is rejected, else "". Raises StorageError.
         """
         if source != self.source or not self._asked or self.complete is not None:
             return ""
-        self._asked = False  # one answer each: a flood of them neither writes nor puts off
+        # Accept one response per request, so that a flood causes neither writes nor delays.
+        self._asked = False
         head = part.head
         if head is None:
             self._ask_at = now + self._timing.retry_us
@@ -117,7 +122,9 @@ class Fetch:
         if not 0 < head.size_bytes <= self._limits.snapshot_bytes_max:
             self.refuse(now)
             most = self._limits.snapshot_bytes_max
-            return f"has a snapshot of {head.size_bytes} bytes, at most {most} fit"
+            return (
+                f"offered a snapshot of {head.size_bytes} bytes, which exceeds the limit of {most}"
+            )
         self._take(head, part, now)
         return ""
 

@@ -1,9 +1,11 @@
-"""Sending this server's store to others, piece by piece, without remembering who they are.
+"""Serve snapshots of this server's store in chunks, without tracking each receiver's progress.
 
-A snapshot is made when somebody asks and there is none, beside the loop; it is kept while anybody
-asks for it, and the log behind it with it: else whoever has installed it would be behind again.
-A question is small and its answer is not, and a copy of the store is work: so whoever asks gets a
-piece in its time, and what was copied is not soon copied again, whatever they say they have.
+A snapshot is created in a worker thread on the first request and kept for as long as requests
+continue. The log entries after it are kept too; otherwise the receiver would be behind again as
+soon as it had installed the snapshot.
+
+A small request causes a large response, and copying the store is expensive. Both chunks and new
+snapshots are therefore rate-limited, whatever position the receivers report.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 
 class SnapshotSource(Protocol):
-    """A finished copy of a store, to be read in pieces."""
+    """A finished copy of a store that can be read in chunks."""
 
     @property
     def head(self) -> SnapshotHead: ...
@@ -26,12 +28,14 @@ class SnapshotSource(Protocol):
 
 
 class SnapshotSender:
-    """At most one snapshot at a time."""
+    """Serves at most one snapshot at a time."""
 
     def __init__(
         self, make: Callable[[], Callable[[], SnapshotSource]], timing: Timing, limits: Limits
     ):
-        """`make`, called on the loop, returns what makes a snapshot in a thread."""
+        """`make` is called on the loop and returns a function that creates a snapshot in a
+        thread.
+        """
         self._make = make
         self._timing = timing
         self._limits = limits
@@ -40,18 +44,19 @@ class SnapshotSender:
         self._making = False
         self._made_from = 0
         self.wanted = False
-        """Somebody has asked for a copy that is not being made yet."""
+        """Whether a snapshot has been requested and its creation has not started yet."""
         self._rested_at = 0
-        """Before that no other copy is begun."""
+        """Earliest time at which another snapshot may be started."""
         self._given: dict[NodeId, int] = {}
-        """Who got an answer just now, and when."""
+        """Recently served receivers, each with the time of its last response."""
 
     def on_pull(
         self, taker: NodeId, pull: SnapshotPull, *, base: int, applied: int, now: int
     ) -> SnapshotPart | None:
-        """What is answered, if anything is: who asks too often, or as one too many, asks again.
+        """Return the response to a chunk request, or None if it is rate-limited and must be
+        retried.
 
-        `base` is where this server's log begins, `applied` how far its store has come.
+        `base` is the index at which this server's log begins, and `applied` is the store's index.
         """
         if not self._may_take(taker, now):
             return None
@@ -70,7 +75,8 @@ class SnapshotSender:
         return SnapshotPart(head, offset, snapshot.read(offset, size))
 
     def _may_take(self, taker: NodeId, now: int) -> bool:
-        pace_us = self._timing.snapshot_pace_us // 2  # their clocks may be faster than this one
+        # The receivers' clocks may run faster than ours.
+        pace_us = self._timing.snapshot_pace_us // 2
         self._given = {each: at for each, at in self._given.items() if now - at < pace_us}
         if taker in self._given or len(self._given) >= self._limits.snapshot_takers:
             return False
@@ -79,7 +85,7 @@ class SnapshotSender:
 
     @property
     def takers(self) -> int:
-        """How many got an answer just now."""
+        """The number of recently served receivers."""
         return len(self._given)
 
     def _serves(self, snapshot: SnapshotSource, pull: SnapshotPull, base: int) -> bool:
@@ -92,15 +98,18 @@ class SnapshotSender:
         self._snapshot = None
 
     def floor(self) -> int | None:
-        """The log must not be forgotten behind this index: somebody is about to need it."""
+        """Return the index beyond which the log must not be compacted, because a receiver needs
+        it.
+        """
         if self._making:
             return self._made_from
         return None if self._snapshot is None else self._snapshot.head.position.index
 
     def take_work(self, applied: int, now: int) -> Callable[[], SnapshotSource] | None:
-        """What is to be run in a thread now, if anything; then call `made`, or `failed`.
+        """Return a function that creates a snapshot in a thread, or None if none is due.
 
-        The copy will hold what is `applied` now, or more.
+        The caller must then call `made` or `failed`. The snapshot will include at least entry
+        `applied`.
         """
         if not self.wanted or self._making or self._snapshot is not None:
             return None
@@ -124,7 +133,7 @@ class SnapshotSender:
         return self._asked_at + self._timing.link_idle_us
 
     def on_deadline(self, now: int) -> None:
-        """Nobody asks any more."""
+        """Discard the snapshot once it is no longer being requested."""
         due = self.deadline()
         if due is not None and now >= due:
             self._drop()

@@ -1,8 +1,8 @@
-"""Time that passes in the log though nobody writes.
+"""Advance log time while no client is writing.
 
-What expires does so when an entry is applied, by that entry's time. A leader appends an empty one
-when something is due: a reservation in an idle shop ends on time, at the same place on every
-server.
+Expiry happens when an entry is applied, based on that entry's timestamp. The leader appends an
+empty entry when something is due, so a reservation in an idle cluster expires on time and at the
+same log position on every server.
 """
 
 from __future__ import annotations
@@ -18,16 +18,18 @@ class Ticks:
         self._retry_us = timing.retry_us
         self._asked_us = 0
         self._rests_until = 0
-        """The last one came to nothing, if the same is due still: the leader's clock is in doubt,
-        or it must not write."""
+        """Earliest time to retry a tick that had no effect.
+
+        That happens if the leader's clock is suspect or the leader is not allowed to write.
+        """
 
     def deadline(self, due_us: int | None) -> int | None:
-        """When to append one, if something is due at `due_us` of the log's time."""
+        """Return when to append a tick, given that something expires at log time `due_us`."""
         node = self._node
         if due_us is None or not node.serving:
             return None
         if node.log.last_time_us >= due_us and node.applied < node.log.last_index:
-            return None  # an entry of that time is there, and waits to be applied
+            return None  # An entry with a late enough timestamp is already waiting to be applied.
         at = min(due_us - node.clocks.own_offset_us, node.log_time.when(due_us))
         return max(self._rests_until, at) if due_us == self._asked_us else at
 

@@ -1,8 +1,9 @@
-"""Clients that wait for something to happen.
+"""Long polling for clients that watch for changes.
 
-A watcher asks what follows its place, and the answer is put off until there is some, or until its
-patience ends. All of them are answered together, and the more there are the less often: so what
-they cost a busy server is bounded, and one that falls behind gets larger answers, not more.
+A watcher asks for the changes after its position, and the response is held until there are some or
+the poll times out. All watchers are answered together, and less often as their number grows. This
+bounds their cost on a busy server: a watcher that falls behind gets larger responses, not more of
+them.
 """
 
 from __future__ import annotations
@@ -16,8 +17,10 @@ from distinv.server.machine import Machine
 from distinv.wire.messages import Query
 
 AT_FULL_PACE = 10
-"""So many watchers are answered at `Timing.watch_pace_us`; ten times as many wait ten times as
-long."""
+"""Number of watchers that are answered every `Timing.watch_pace_us`.
+
+With more watchers, the interval grows in proportion.
+"""
 
 
 @frozen
@@ -25,9 +28,9 @@ class _Watcher:
     client: NodeId
     query: Query
     claims: Claims | None
-    """Kept here: the front may have forgotten the client by the time of the answer."""
+    """Stored here because the client handler may have forgotten the client before the reply."""
     until: int
-    """Then it is told that nothing has happened."""
+    """Time at which the watcher gets an empty response."""
 
 
 class Watchers:
@@ -36,14 +39,16 @@ class Watchers:
         self._most = limits.pending_reads
         self.waiting: dict[tuple[NodeId, int], _Watcher] = {}
         self._until = 0
-        """Before then nobody's patience ends."""
+        """The earliest timeout of any watcher."""
         self._has_news = False
-        """Something may have happened since they were looked at."""
+        """Whether the state may have changed since the watchers were last checked."""
         self._rests_until = 0
-        """Nobody is told anything new before."""
+        """Earliest time at which changes are sent again."""
 
     def add(self, client: NodeId, query: Query, now: int, claims: Claims | None = None) -> bool:
-        """False: there are too many, this one is to be answered as it is."""
+        """Hold a query. Return False if too many are waiting and it must be answered
+        immediately.
+        """
         if len(self.waiting) >= self._most:
             return False
         until = now + min(query.patience_us, self._timing.watch_patience_us)
@@ -53,7 +58,7 @@ class Watchers:
         return True
 
     def on_applied(self) -> None:
-        """Something was applied."""
+        """Record that an entry was applied."""
         self._has_news = True
 
     def deadline(self) -> int | None:
@@ -62,7 +67,7 @@ class Watchers:
         return min(self._rests_until, self._until) if self._has_news else self._until
 
     def take(self, machine: Machine, now: int) -> list[tuple[NodeId, Query, Claims | None]]:
-        """Whom to answer now."""
+        """Remove and return the watchers that should be answered now."""
         at = self.deadline()
         if at is None or at > now:
             return []

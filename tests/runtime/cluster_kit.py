@@ -1,4 +1,4 @@
-"""Clusters for the tests of this folder: several servers in one process and one event loop."""
+"""Test helpers that run several servers in one process and one event loop."""
 
 from __future__ import annotations
 
@@ -17,20 +17,24 @@ from distinv.testing.ports import ReservedPorts
 from distinv.transport.memory import MemoryNetwork
 
 DEADLINE_S = 30
-"""For a machine that does other things as well; nothing here takes a second by itself."""
+"""Generous timeout for a loaded machine; on an idle one, nothing here takes a second."""
 
 both_loops = pytest.mark.parametrize("virtual_time", ["asyncio", "trio"], indirect=True)
-"""For a test in virtual time that reaches tasks or cancel scopes which no other test does."""
+"""Run a virtual-time test on asyncio and trio. Use it for tasks or cancel scopes that no other test
+reaches.
+"""
 real_time = pytest.mark.parametrize("anyio_backend", ["asyncio"])
-"""In a file with virtual time: for a test with sockets, or a thread that waits or reads clocks."""
+"""Opt out of a file's virtual time, for tests with sockets or with threads that block or read
+clocks.
+"""
 
 
 free_port = ReservedPorts().take
-"""Reserves the port for as long as this process lives, so no parallel test gets it."""
+"""Reserve a port for the life of this process, so that no parallel test gets it."""
 
 
 def config_of_its_own() -> Config:
-    """Nobody else announces on this beacon port."""
+    """Return a configuration with a private beacon port."""
     config = quick()
     return evolve(config, network=evolve(config.network, beacon_port=free_port()))
 
@@ -73,17 +77,17 @@ class MemoryCluster:
 
 @asynccontextmanager
 async def running(*servers: Cluster) -> AsyncIterator[list[Cluster]]:
-    """All servers entered, and ready at the same moment."""
+    """Start the servers, and wait until all of them are ready at the same time."""
     async with AsyncExitStack() as stack:
         entered = [await stack.enter_async_context(server) for server in servers]
         with anyio.fail_after(DEADLINE_S):
             while waiting := [server for server in entered if not server._is_ready()]:
-                await waiting[0].ready()  # the leader may change meanwhile
+                await waiting[0].ready()  # The leader may change in the meantime.
             yield entered
 
 
 async def eventually(condition: Callable[[], bool]) -> None:
-    """Look until it holds. Time passes by itself here: nothing is assumed about how much."""
+    """Poll until `condition` is true, without assuming how long that takes."""
     with anyio.fail_after(DEADLINE_S):
         while not condition():
             await anyio.sleep(0.005)

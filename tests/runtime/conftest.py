@@ -1,4 +1,4 @@
-"""For the tests of whole clusters."""
+"""Fixtures for tests of complete clusters."""
 
 from __future__ import annotations
 
@@ -18,21 +18,21 @@ from distinv.testing.clock import loop_time
 
 @pytest.fixture(params=["fanout", "group"])
 def multicast(request: pytest.FixtureRequest) -> str:
-    """What a cluster does must not depend on how its entries travel."""
+    """Each multicast strategy, since a cluster must behave the same with both."""
     return str(request.param)
 
 
 @pytest.fixture(autouse=True)
 def _small_segments(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A new journal fills a whole segment with zeros, and many tests copy it."""
+    """Use small journal segments, because each is zero-filled and many tests copy them."""
     monkeypatch.setattr("distinv.storage.journal.Journal", partial(Journal, segment_bytes=1 << 18))
 
 
 @pytest.fixture
 def virtual_time(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Any:
-    """For a fixture `anyio_backend` to return: asyncio with a clock that jumps.
+    """An `anyio_backend` value for asyncio with a virtual clock.
 
-    `cluster_kit.both_loops` adds trio, where the work of threads is done on the loop instead.
+    `cluster_kit.both_loops` adds trio, where thread work runs on the loop instead.
     """
     if getattr(request, "param", "asyncio") == "asyncio":
         return "asyncio", {"loop_factory": loop_factory(monkeypatch)}
@@ -43,7 +43,8 @@ def virtual_time(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 
     monkeypatch.setattr("anyio.to_thread.run_sync", run_sync)
     monkeypatch.setattr("distinv.runtime.driver.StorageThread", StorageInline)
-    clock = MockClock(rate=0.01, autojump_threshold=0)  # It also moves for restless tasks.
+    # The nonzero rate advances time even if a task never blocks.
+    clock = MockClock(rate=0.01, autojump_threshold=0)
     return "trio", {"clock": clock}
 
 

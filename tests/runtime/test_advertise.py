@@ -1,4 +1,4 @@
-"""Servers of a shared log behind published ports."""
+"""Shared-log servers that clients reach through published ports."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def anyio_backend() -> str:
 
 @pytest.fixture
 def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> MemoryCluster:
-    """As on a container network: servers hear each other directly, clients only by the host."""
+    """A container-like network: servers connect directly, and clients only through the host."""
     carry, outside = MemoryNetwork._carry, {inner: outer for outer, inner in PUBLISHED.items()}
 
     def translate(self: MemoryNetwork, source: Address, target: Address, data: bytes) -> None:
@@ -65,7 +65,7 @@ async def test_advertised_port_defaults_to_the_bound_one(shop: MemoryCluster) ->
         assert listed(first) == [("192.0.2.1", 4800)]
 
 
-async def test_server_with_a_published_port_does_not_move_to_a_free_one(
+async def test_advertised_server_does_not_fall_back_to_a_free_port(
     shop: MemoryCluster,
 ) -> None:
     async with shop.server(0):
@@ -76,7 +76,7 @@ async def test_server_with_a_published_port_does_not_move_to_a_free_one(
 @pytest.mark.parametrize(
     ("settings", "error"),
     [
-        ({"advertise": "192.0.2.1", "log": None}, "needs a shared log"),
+        ({"advertise": "192.0.2.1", "log": None}, "requires a shared log"),
         ({"advertise": "192.0.2.1", "insecure": False}, "loopback only"),
         ({"advertise": "192.0.2.1:port"}, "is not an address"),
         ({"advertise": "0.0.0.0:4747"}, "cannot advertise"),
@@ -84,7 +84,7 @@ async def test_server_with_a_published_port_does_not_move_to_a_free_one(
         ({"advertise": ":4747"}, "cannot advertise"),
     ],
 )
-async def test_useless_address_is_refused(
+async def test_invalid_advertise_address_is_rejected(
     shop: MemoryCluster, settings: dict[str, object], error: str
 ) -> None:
     with pytest.raises(ConfigError, match=error):

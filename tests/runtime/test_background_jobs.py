@@ -1,4 +1,4 @@
-"""Long work beside the loop: one of a kind at a time, shared by those who ask."""
+"""Background jobs run one per kind at a time, and concurrent requests share a run."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ def noting(answers: list[tuple[str, Any, int]], who: str) -> Callable[[Any, int]
     return lambda result, now: answers.append((who, result, now))
 
 
-def test_who_asks_meanwhile_shares_the_next_job() -> None:
+def test_requests_during_a_job_share_the_next_run() -> None:
     jobs = BackgroundJobs(limit=10)
     answers: list[tuple[str, Any, int]] = []
     started: list[bytes] = []
@@ -37,7 +37,7 @@ def test_who_asks_meanwhile_shares_the_next_job() -> None:
     assert answers[2:] == [("late", 3, 200), ("third", "done", 300)]
 
 
-def test_a_failed_job_answers_nobody_and_can_be_asked_again() -> None:
+def test_failed_job_calls_no_callback_and_can_be_retried() -> None:
     jobs = BackgroundJobs(limit=1)
     answers: list[tuple[str, Any, int]] = []
     jobs.ask(b"digest", noting(answers, "first"))
@@ -49,7 +49,7 @@ def test_a_failed_job_answers_nobody_and_can_be_asked_again() -> None:
     assert answers == [("again", 7, 1)]
 
 
-def test_more_askers_than_allowed_are_refused() -> None:
+def test_job_requests_over_the_limit_are_rejected() -> None:
     jobs = BackgroundJobs(limit=1)
     assert jobs.ask(b"digest", lambda result, now: None)
     assert not jobs.ask(b"digest", lambda result, now: None)

@@ -1,4 +1,4 @@
-"""A backup holds everything that its server has applied, and nothing uncommitted."""
+"""A backup contains everything that its server has applied, and nothing uncommitted."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def anyio_backend(virtual_time: object) -> object:
 
 @pytest.fixture(autouse=True)
 def no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A backup in the servers' own thread makes them hang: waiting for a flush is futile."""
+    """Do not wait for a flush, because the backup blocks the servers' own thread."""
     monkeypatch.setattr(backlog, "_FLUSH_WAIT_S", 0)
 
 
@@ -43,7 +43,7 @@ def no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
 async def selling(
     folder: Path, count: int, **settings: Any
 ) -> AsyncIterator[tuple[list[Cluster], Any]]:
-    """Servers that have applied `SEQ` commands and flushed none, and their client."""
+    """Yield servers that have applied `SEQ` commands without flushing, and their client."""
     shop = MemoryCluster(folder, expect=count, config=NEVER_FLUSHES, **settings)
     async with running(*map(shop.server, range(count))) as servers, shop.client() as till:
         await till.put_item("a")
@@ -53,7 +53,7 @@ async def selling(
 
 
 def killed(folder: Path, server: Cluster) -> Path:
-    """The directory that the server would leave if it were killed now."""
+    """Return a copy of the directory as the server would leave it if it were killed now."""
     return Path(shutil.copytree(folder / server.server_name, folder / "killed" / "node-0"))
 
 
@@ -69,13 +69,13 @@ async def test_backup_of_a_hanging_or_killed_server_is_complete(kind: str, tmp_p
     assert restore(saved[-1].path, tmp_path / "restored").digest == digest
 
 
-async def test_uncommitted_command_is_left_out(
+async def test_backup_omits_uncommitted_command(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     async with selling(tmp_path, 3) as (servers, till):
         leader = leader_of(servers)
         for follower in followers_of(servers):
-            follower._engine.persisted = lambda *_: None  # it acknowledges nothing more
+            follower._engine.persisted = lambda *_: None  # The follower stops acknowledging.
         with pytest.raises(OutcomeUnknown):
             await till.ship({"a": 1}, timeout=0.1)
         node = leader._engine.node
@@ -86,12 +86,12 @@ async def test_uncommitted_command_is_left_out(
     assert main(["backup", str(tmp_path / "other"), "--data", str(directory), "--json"]) == 0
     out, err = capsys.readouterr()
     assert json.loads(out)["seq"] == SEQ
-    assert "are left out" in json.loads(out)["warning"]
-    assert "are left out" in err
+    assert "are omitted" in json.loads(out)["warning"]
+    assert "are omitted" in err
 
 
 @pytest.mark.parametrize("kind", ["sole voter", "shared log"])
-async def test_without_the_mark_a_journal_that_needs_no_quorum_is_used(
+async def test_backup_without_mark_uses_journal_if_no_quorum_is_needed(
     kind: str, tmp_path: Path
 ) -> None:
     """Earlier releases write no mark, and a power failure may lose it."""
@@ -103,7 +103,7 @@ async def test_without_the_mark_a_journal_that_needs_no_quorum_is_used(
     assert (saved.seq, saved.warning) == (SEQ, "")
 
 
-async def test_without_the_mark_one_voter_of_three_warns(tmp_path: Path) -> None:
+async def test_backup_without_mark_warns_with_three_voters(tmp_path: Path) -> None:
     async with selling(tmp_path, 3) as (servers, till):
         servers[0]._engine.machine.flush()
         await till.ship({"a": 1})
@@ -112,7 +112,7 @@ async def test_without_the_mark_one_voter_of_three_warns(tmp_path: Path) -> None
     (directory / "applied").write_bytes(bytes(28))
     saved = back_up(directory, tmp_path / "backup")
     assert saved.seq == SEQ
-    assert "(1) are left out" in saved.warning
+    assert "(1) are omitted" in saved.warning
 
 
 async def test_lost_journal_is_reported(tmp_path: Path) -> None:
@@ -131,7 +131,7 @@ async def test_lost_journal_is_reported(tmp_path: Path) -> None:
     assert "cannot be read from the journal" in saved.warning
 
 
-async def test_verify_covers_what_the_store_has_not_flushed(tmp_path: Path) -> None:
+async def test_verify_covers_unflushed_entries(tmp_path: Path) -> None:
     async with selling(tmp_path, 3) as (servers, _):
         directory = killed(tmp_path, servers[0])
         for found in (verify(tmp_path / "node-0"), verify(directory)):
@@ -160,7 +160,7 @@ async def test_restart_without_a_leader_keeps_the_mark(tmp_path: Path) -> None:
         assert back_up(directory, tmp_path / "backup").seq == SEQ
 
 
-async def test_mark_of_another_history_is_replaced(tmp_path: Path) -> None:
+async def test_applied_mark_of_another_history_is_replaced(tmp_path: Path) -> None:
     async with selling(tmp_path, 1):
         pass
     blank = tmp_path / "blank" / "node-0"

@@ -1,4 +1,4 @@
-"""The blocking client: from any thread, in any process, with no event loop in sight."""
+"""The blocking client works from any thread or process, without a visible event loop."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Connect = Callable[[], InventoryClient]
 
 @pytest.fixture
 def connect(tmp_path: Path, anyio_backend: str) -> Iterator[Connect]:
-    """A server in a thread of its own, and what makes clients of it."""
+    """Run a server in its own thread, and yield a factory for its clients."""
     config = config_of_its_own()
     server = Cluster(
         "shop", data_dir=tmp_path / "node", expect=1, bind="127.0.0.1:0", config=config
@@ -44,7 +44,7 @@ def shop(connect: Connect) -> Iterator[InventoryClient]:
         yield client
 
 
-def test_threads_share_a_client_and_sell_nothing_twice(shop: InventoryClient) -> None:
+def test_threads_share_a_client_without_overselling(shop: InventoryClient) -> None:
     def sell(till: int) -> int:
         sold = 0
         while True:
@@ -60,7 +60,9 @@ def test_threads_share_a_client_and_sell_nothing_twice(shop: InventoryClient) ->
     assert [server.role for server in shop.cluster().servers] == ["leader"]
 
 
-def test_the_whole_interface_works(shop: InventoryClient, tmp_path: Path) -> None:
+def test_blocking_client_supports_holds_files_and_watches(
+    shop: InventoryClient, tmp_path: Path
+) -> None:
     with pytest.raises(UnknownItem):
         shop.level("nothing")
     with pytest.raises(ZeroDivisionError), shop.hold({"A": 5}):
@@ -77,16 +79,16 @@ def test_the_whole_interface_works(shop: InventoryClient, tmp_path: Path) -> Non
     assert (first.kind, first.seq) == ("ship", receipt.seq)
 
 
-def test_a_watch_in_one_thread_sees_what_another_does(shop: InventoryClient) -> None:
+def test_watch_sees_changes_made_in_another_thread(shop: InventoryClient) -> None:
     changes = shop.watch(kinds="ship")
-    next(changes)  # from here on nothing is missed
+    next(changes)  # No change is missed after this point.
     with ThreadPoolExecutor(1) as other:
         sold = other.submit(shop.ship, {"A": 3})
         seen = next(change for change in changes if isinstance(change, Change))
     assert seen.seq == sold.result().seq
 
 
-def test_closing_ends_what_other_threads_wait_for(connect: Connect) -> None:
+def test_close_interrupts_calls_in_other_threads(connect: Connect) -> None:
     client = connect()
     changes = client.watch()
     next(changes)
@@ -105,12 +107,12 @@ def test_closing_ends_what_other_threads_wait_for(connect: Connect) -> None:
     client.close()
 
 
-def test_settings_are_looked_at_when_it_is_made() -> None:
+def test_blocking_client_validates_settings_on_construction() -> None:
     with pytest.raises(ConfigError):
         InventoryClient("shop", key=b"too short")
     InventoryClient(
         "shop", servers="127.0.0.1:4747, 127.0.0.1:4748"
-    )  # as `distinv.InventoryClient`
+    )  # The same syntax as for `distinv.InventoryClient`.
 
 
 _WORKERS = """
@@ -132,9 +134,9 @@ print(ends, client.level("A").on_hand)
 """
 
 
-@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # The program has a client of its own.
-def test_a_client_of_before_a_fork_works_in_every_process(shop: InventoryClient) -> None:
-    """As in a web server that loads the application first and forks its workers then."""
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # The subprocess creates its own client.
+def test_client_created_before_fork_works_in_every_process(shop: InventoryClient) -> None:
+    """This mimics a web server that loads the application and then forks its workers."""
     (server,) = shop.servers
     assert server.address is not None
     address = "{}:{}".format(*server.address)
@@ -168,9 +170,9 @@ shop = Shop()
 """
 
 
-@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # The program has a client of its own.
-def test_a_program_ends_though_a_client_is_closed_by_the_interpreter(shop: InventoryClient) -> None:
-    """What is global goes when the thread of the event loop has been stopped already."""
+@pytest.mark.parametrize("anyio_backend", ["asyncio"])  # The subprocess creates its own client.
+def test_closing_client_at_interpreter_shutdown_does_not_hang(shop: InventoryClient) -> None:
+    """Globals are finalized after the event loop's thread has already stopped."""
     (server,) = shop.servers
     assert server.address is not None
     run = subprocess.run(

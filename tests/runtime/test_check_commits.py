@@ -1,4 +1,4 @@
-"""`check_commits` through whole servers and clients, on both kinds of log."""
+"""`check_commits` end to end, with the built-in log and with a shared log."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def anyio_backend() -> Any:
 
 
 @pytest.mark.parametrize("shared", [False, True])
-async def test_a_credential_that_may_only_read_can_check(shared: bool) -> None:
+async def test_read_only_credential_can_check_commits(shared: bool) -> None:
     service = MemoryLogService()
     settings = {"log": service.open} if shared else {}
     async with (
@@ -49,7 +49,7 @@ async def test_a_credential_that_may_only_read_can_check(shared: bool) -> None:
             await boss.check_commits(timeout=1)
 
 
-async def test_an_earlier_release_fails_only_when_an_entry_is_stuck(
+async def test_check_commits_on_older_server_fails_only_if_an_entry_is_stuck(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(control.Control, "_on_admin_request", control.Control._decide_admin_request)

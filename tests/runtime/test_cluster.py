@@ -1,4 +1,4 @@
-"""Three servers and their clients in one event loop, over datagrams in memory."""
+"""Three servers and their clients in one event loop, on an in-memory network."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def anyio_backend(virtual_time: object) -> object:
 
 
 async def converged(client: InventoryClient, count: int) -> list[StatusReply]:
-    """Ask until `count` servers are at the same log index."""
+    """Poll the status until `count` servers are at the same log index."""
     with anyio.fail_after(DEADLINE_S):
         while True:
             replies = await client.status()
@@ -85,7 +85,7 @@ async def test_three_servers_form_a_cluster_and_serve(tmp_path: Path, multicast:
 
 
 @both_loops
-async def test_leaving_hands_leadership_over_and_service_goes_on(
+async def test_stop_transfers_leadership_and_service_continues(
     tmp_path: Path, multicast: str
 ) -> None:
     shop = MemoryCluster(tmp_path, multicast=multicast)
@@ -102,9 +102,7 @@ async def test_leaving_hands_leadership_over_and_service_goes_on(
 
 
 @both_loops
-async def test_a_server_returns_with_its_identity_and_catches_up(
-    tmp_path: Path, multicast: str
-) -> None:
+async def test_restarted_server_keeps_its_id_and_catches_up(tmp_path: Path, multicast: str) -> None:
     """The leader caches no entries, so it reads the missing ones from its journal."""
     config = evolve(quick(), limits=evolve(quick().limits, log_cache_bytes=1))
     shop = MemoryCluster(tmp_path, multicast=multicast, config=config)
@@ -121,7 +119,7 @@ async def test_a_server_returns_with_its_identity_and_catches_up(
             assert {reply.digest for reply in replies} == {(await inventory.digest()).value}
 
 
-async def test_the_store_goes_on_where_it_was(tmp_path: Path) -> None:
+async def test_store_survives_a_restart(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as inventory:
         await inventory.put_item("a")
@@ -131,17 +129,17 @@ async def test_the_store_goes_on_where_it_was(tmp_path: Path) -> None:
         assert (await inventory.level("a")).on_hand == 5
 
 
-async def test_leadership_is_transferred_to_whom_it_is_asked_for(
-    tmp_path: Path, multicast: str
-) -> None:
-    # In memory: a hand-over is called off when its syncs take too long.
+async def test_transfer_makes_the_named_server_leader(tmp_path: Path, multicast: str) -> None:
+    # Use memory storage, because slow syncs would abort the transfer.
     shop = MemoryCluster(tmp_path, multicast=multicast, storage="memory")
     async with running(*(shop.server(number) for number in range(3))) as servers:
         leader = leader_of(servers)
         target = next(followers_of(servers))
         with pytest.raises(NoLeader):
             await target.transfer()
-        with pytest.raises(ConfigError, match="not another voter of this cluster; choose one of: "):
+        with pytest.raises(
+            ConfigError, match="not another voter of this cluster; the other voters are: "
+        ):
             await leader.transfer("node-9")
         assert await leader.transfer(target.server_name)
         await target.ready()
@@ -150,10 +148,10 @@ async def test_leadership_is_transferred_to_whom_it_is_asked_for(
 
 
 @both_loops
-async def test_a_cluster_is_entered_once(tmp_path: Path) -> None:
+async def test_cluster_can_be_entered_only_once(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     server = shop.server(0)
-    with pytest.raises(ConfigError, match="enter the Cluster first"):
+    with pytest.raises(ConfigError, match="has not been entered"):
         await server.ready()
     async with running(server):
         assert server.address[0] == "127.0.0.1"
@@ -180,7 +178,7 @@ async def test_serve_returns_when_the_server_is_stopped(tmp_path: Path) -> None:
 
 
 class FailingStorage:
-    """A disk that fails when it is told to."""
+    """A storage that fails on demand."""
 
     def __init__(self, context: StorageContext) -> None:
         self._inner = MemoryStorage()
@@ -198,7 +196,7 @@ class FailingStorage:
 
 
 @both_loops
-async def test_a_failing_disk_stops_the_server_and_nobody_else(
+async def test_failing_disk_stops_only_its_own_server(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     disks: list[FailingStorage] = []
@@ -229,7 +227,7 @@ def test_disk_space_of_a_removed_directory_is_unknown(tmp_path: Path) -> None:
 
 
 class StallingStorage(FailingStorage):
-    """A disk that hangs while it is told to, on the storage thread."""
+    """A storage that blocks the storage thread on demand."""
 
     def __init__(self, context: StorageContext) -> None:
         super().__init__(context)
@@ -242,7 +240,7 @@ class StallingStorage(FailingStorage):
 
 
 @real_time
-async def test_a_leader_whose_disk_hangs_lets_others_lead(tmp_path: Path) -> None:
+async def test_leader_with_hanging_disk_steps_down(tmp_path: Path) -> None:
     disks: dict[str, StallingStorage] = {}
 
     def open_disk(context: StorageContext) -> Storage:
@@ -266,7 +264,7 @@ async def test_a_leader_whose_disk_hangs_lets_others_lead(tmp_path: Path) -> Non
 
 
 @both_loops
-async def test_a_failure_that_nobody_was_told_of_is_raised_on_leaving(tmp_path: Path) -> None:
+async def test_unreported_failure_is_raised_on_context_exit(tmp_path: Path) -> None:
     disks: list[FailingStorage] = []
 
     def open_disk(context: StorageContext) -> Storage:
@@ -279,7 +277,8 @@ async def test_a_failure_that_nobody_was_told_of_is_raised_on_leaving(tmp_path: 
         async with running(shop.server(0)) as (server,):
             disks[0].failing = True
             async with shop.client() as inventory:
-                with pytest.raises(NoServer):  # ten times the silence by which it is judged
+                # The timeout is ten times the client's silence threshold.
+                with pytest.raises(NoServer):
                     await inventory.put_item("a", timeout=3)
             assert not server.is_leader
 
@@ -288,7 +287,7 @@ async def test_a_failure_that_nobody_was_told_of_is_raised_on_leaving(tmp_path: 
 
 
 @both_loops
-async def test_a_broken_rule_stops_the_server_with_one_clear_line(tmp_path: Path) -> None:
+async def test_broken_invariant_stops_the_server_with_a_clear_error(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (server,):
 
@@ -296,11 +295,11 @@ async def test_a_broken_rule_stops_the_server_with_one_clear_line(tmp_path: Path
             raise InvariantBroken("two leaders")
 
         server._engine.on_deadline = break_a_rule  # type: ignore[method-assign]
-        with pytest.raises(StorageError, match=r"its own rules were broken \(two leaders\)"):
+        with pytest.raises(StorageError, match=r"an internal invariant was violated \(two leaders\)"):
             await server.serve()
 
 
-# --- what is heard ----------------------------------------------------------------------------
+# --- observers --------------------------------------------------------------------------------
 
 
 class Listener:
@@ -340,7 +339,7 @@ class Watching:
 
 
 @real_time
-async def test_observers_hear_what_happens_and_cannot_harm(
+async def test_observers_receive_events_and_their_errors_are_contained(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     plugin = Watching()
@@ -361,13 +360,13 @@ async def test_observers_hear_what_happens_and_cannot_harm(
 
 
 class FloodingTransport(MemoryTransport):
-    """Everything it receives comes a thousand times at once."""
+    """A transport that delivers every datagram a thousand times."""
 
     async def receive(self) -> list[Datagram]:
         return [datagram for datagram in await super().receive() for _ in range(1_000)]
 
 
-async def test_a_flood_is_dropped_and_counted(tmp_path: Path) -> None:
+async def test_datagram_flood_is_dropped_and_counted(tmp_path: Path) -> None:
     config = quick()
     config = evolve(config, limits=evolve(config.limits, inbox_datagrams=100))
     shop = MemoryCluster(tmp_path, expect=1, config=config)
@@ -387,7 +386,7 @@ async def test_a_flood_is_dropped_and_counted(tmp_path: Path) -> None:
 
 
 @both_loops
-async def test_cancelling_hands_leadership_over_too(
+async def test_cancellation_also_transfers_leadership(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     shop = MemoryCluster(tmp_path)
@@ -407,4 +406,4 @@ async def test_cancelling_hands_leadership_over_too(
             assert third.leader is None
             assert {first.leader, second.leader} & {first.node_id, second.node_id}
     messages = [record.getMessage() for record in caplog.records]
-    assert "node-2: has handed leadership over and stops" in messages
+    assert "node-2: transferred leadership; stopping" in messages

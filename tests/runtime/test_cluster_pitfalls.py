@@ -1,4 +1,4 @@
-"""The known traps that need a directory and a whole cluster to be seen."""
+"""Known pitfalls that can only be tested with data directories and a complete cluster."""
 
 from __future__ import annotations
 
@@ -19,9 +19,9 @@ def anyio_backend(virtual_time: object) -> object:
     return virtual_time
 
 
-async def test_a_server_returns_with_an_empty_disk_under_its_old_id(tmp_path: Path) -> None:
-    """A blank directory means a new id, which gets the log and has no vote."""
-    never = 3_600_000_000  # else it soon gets the vote of its old id
+async def test_server_with_wiped_disk_returns_under_a_new_id(tmp_path: Path) -> None:
+    """The new id receives the log as a learner, without a vote."""
+    never = 3_600_000_000  # Otherwise the autopilot would soon give it the old id's vote.
     shop = MemoryCluster(tmp_path, config=with_timing(quick(), autopilot_us=never))
     async with shop.server(0), shop.server(1), shop.client() as inventory:
         async with running(shop.server(2)) as (third,):

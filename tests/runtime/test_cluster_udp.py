@@ -36,7 +36,7 @@ on_asyncio = pytest.mark.parametrize("anyio_backend", ["asyncio"])
 
 
 class LoopbackCluster:
-    """Servers that find each other by beacons nobody else listens to."""
+    """Servers that discover each other on a private beacon port."""
 
     def __init__(self, directory: Path, expect: int = 3, **settings: Any) -> None:
         self._directory = directory
@@ -61,7 +61,7 @@ class LoopbackCluster:
 
 
 async def sell_until_refused(inventory: InventoryClient, callers: int) -> list[int]:
-    """All callers want the same ten units; returns the seqs of those who got one."""
+    """Let `callers` tasks buy until the stock is gone, and return the seqs of the purchases."""
     sold: list[int] = []
 
     async def call() -> None:
@@ -78,7 +78,7 @@ async def sell_until_refused(inventory: InventoryClient, callers: int) -> list[i
 
 
 @pytest.mark.parametrize(("anyio_backend", "multicast"), [("asyncio", "group"), ("trio", "fanout")])
-async def test_sealed_servers_survive_their_leader(tmp_path: Path, multicast: str) -> None:
+async def test_encrypted_cluster_survives_loss_of_leader(tmp_path: Path, multicast: str) -> None:
     shop = LoopbackCluster(tmp_path, key=new_key())
     async with running(
         *(shop.server(number, multicast=multicast) for number in range(3))
@@ -94,7 +94,7 @@ async def test_sealed_servers_survive_their_leader(tmp_path: Path, multicast: st
 
 
 @pytest.mark.parametrize(("anyio_backend", "multicast"), [("asyncio", "fanout"), ("trio", "group")])
-async def test_static_servers_over_a_bad_network(tmp_path: Path, multicast: str) -> None:
+async def test_static_servers_work_over_a_lossy_network(tmp_path: Path, multicast: str) -> None:
     config = config_of_its_own()
     network = evolve(config.network, faults=FaultSettings(loss=0.1, duplicate=0.05, seed=3))
     addresses = [f"127.0.0.1:{free_port()}" for _ in range(3)]
@@ -120,7 +120,7 @@ async def test_static_servers_over_a_bad_network(tmp_path: Path, multicast: str)
 
 
 @on_asyncio
-async def test_a_wrong_key_is_named_on_both_sides(
+async def test_wrong_key_is_reported_by_client_and_server(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     shop = LoopbackCluster(tmp_path, expect=1, key=new_key())
@@ -135,7 +135,7 @@ async def test_a_wrong_key_is_named_on_both_sides(
 
 
 @on_asyncio
-async def test_no_server_is_found(tmp_path: Path) -> None:
+async def test_client_raises_no_server_if_none_is_running(tmp_path: Path) -> None:
     shop = LoopbackCluster(tmp_path)
     async with shop.client(timeout=0.5) as inventory:
         with pytest.raises(NoServer, match="No server of the cluster 'shop' answers"):
@@ -145,7 +145,7 @@ async def test_no_server_is_found(tmp_path: Path) -> None:
 
 
 @on_asyncio
-async def test_without_a_quorum_nothing_is_taken(tmp_path: Path) -> None:
+async def test_commands_fail_without_a_quorum(tmp_path: Path) -> None:
     shop = LoopbackCluster(tmp_path)
     async with running(*(shop.server(number) for number in range(3))) as servers:
         async with shop.client() as inventory:

@@ -1,4 +1,4 @@
-"""`distinv.runtime.storage_thread`: nothing that the storage thread says is missed."""
+"""`CommitSignal` never loses a notification from the storage thread."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ async def rings(committed: CommitSignal) -> bool:
     return False
 
 
-async def test_a_quick_write_is_waited_for_and_rings_nobody(committed: CommitSignal) -> None:
+async def test_fast_commit_is_awaited_without_a_wakeup(committed: CommitSignal) -> None:
     committed.expect()
     committed.put(1)
     assert committed.wait()
@@ -37,7 +37,7 @@ async def test_a_quick_write_is_waited_for_and_rings_nobody(committed: CommitSig
     assert not await rings(committed)
 
 
-async def test_a_slow_write_rings_and_those_after_it_are_not_waited_for(
+async def test_slow_commit_switches_to_socket_wakeups(
     committed: CommitSignal,
 ) -> None:
     committed.expect()
@@ -47,19 +47,19 @@ async def test_a_slow_write_rings_and_those_after_it_are_not_waited_for(
     committed.outcomes.clear()
     committed.expect()
     committed.put(2)
-    assert await rings(committed), "nobody waits, so it has to ring"
-    assert committed.wait(), "what is there counts all the same"
+    assert await rings(committed), "the loop is not blocking, so it must be woken"
+    assert committed.wait(), "a finished commit is still reported"
 
 
-async def test_without_a_write_the_next_one_rings(committed: CommitSignal) -> None:
+async def test_commit_after_forget_wakes_the_loop(committed: CommitSignal) -> None:
     committed.expect()
     committed.forget()
     committed.put(1)
     assert await rings(committed)
 
 
-async def test_between_waiting_and_ringing_nothing_is_lost(committed: CommitSignal) -> None:
-    """From another thread, at whatever moment: it is seen by who waits, or it rings."""
+async def test_no_commit_is_lost_between_wait_and_wakeup(committed: CommitSignal) -> None:
+    """Whenever the other thread finishes, either `wait` sees the commit or the loop is woken."""
     for ticket in range(200):
         committed.expect()
         thread = threading.Thread(target=committed.put, args=(ticket,))

@@ -1,4 +1,4 @@
-"""A server whose directory is the copy of a running one's: real directories, real loops."""
+"""Starting a server on a copy of a running server's data directory."""
 
 from __future__ import annotations
 
@@ -32,12 +32,12 @@ def anyio_backend(virtual_time: object) -> object:
 
 
 def patient(config: Config) -> Config:
-    """Asks for as long as it takes: an answer ends it, however slow the machine is."""
+    """Make the identity check wait long enough for a reply, even on a slow machine."""
     return with_timing(config, roll_call_us=int(DEADLINE_S * 1_000_000))
 
 
 def contents(directory: Path) -> dict[str, bytes]:
-    """Of the log and its promises; the store's own files are SQLite's affair."""
+    """Return the journal files' contents. The store is excluded, because SQLite may modify it."""
     journal = directory / "journal"
     return {file.name: file.read_bytes() for file in sorted(journal.iterdir())}
 
@@ -51,10 +51,10 @@ async def refusal_of(copy: Cluster) -> str:
 
 
 @both_loops
-async def test_the_copy_of_a_running_server_does_not_start(
+async def test_copy_of_a_running_server_does_not_start(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """It says where the original runs; the original says where the copy was, and goes on."""
+    """Each process reports the other's address, and the original keeps running."""
     shop = MemoryCluster(tmp_path)
     async with (
         running(shop.server(0), shop.server(1), shop.server(2)) as servers,
@@ -70,8 +70,8 @@ async def test_the_copy_of_a_running_server_does_not_start(
         assert f"another process at {host}:{port} has this server's identity" in text
         assert f"({servers[1].node_id:016x})" in text
         assert "empty data directory" in text
-        await eventually(lambda: any("came later" in each.message for each in caplog.records))
-        (alarm,) = (each.message for each in caplog.records if "came later" in each.message)
+        await eventually(lambda: any("started later" in each.message for each in caplog.records))
+        (alarm,) = (each.message for each in caplog.records if "started later" in each.message)
         assert alarm.startswith("node-1: another process at ")
         assert contents(tmp_path / "node-9") == before
         await inventory.ship({"a": 1})
@@ -79,7 +79,7 @@ async def test_the_copy_of_a_running_server_does_not_start(
         assert all(each.leader is not None for each in servers)
 
 
-async def test_a_blank_directory_in_its_place_joins(tmp_path: Path) -> None:
+async def test_rejected_copy_joins_after_its_directory_is_emptied(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (first,):
         shutil.copytree(tmp_path / "node-0", tmp_path / "node-1")
@@ -91,8 +91,8 @@ async def test_a_blank_directory_in_its_place_joins(tmp_path: Path) -> None:
             assert second.node_id != first.node_id
 
 
-async def test_once_the_original_is_gone_the_copy_may_run(tmp_path: Path) -> None:
-    """A directory may move to another machine; only not live in two places."""
+async def test_copy_starts_once_the_original_has_stopped(tmp_path: Path) -> None:
+    """A data directory can be moved to another machine, but cannot be used in two places."""
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (first,), shop.client() as inventory:
         await inventory.put_item("a")
@@ -103,8 +103,8 @@ async def test_once_the_original_is_gone_the_copy_may_run(tmp_path: Path) -> Non
 
 
 @real_time
-async def test_on_real_sockets(tmp_path: Path) -> None:
-    """The beacon port is shared: the call is heard there, and answered to where it came from."""
+async def test_identity_check_works_on_real_sockets(tmp_path: Path) -> None:
+    """The probe arrives on the shared beacon port, and the reply goes to its source address."""
     config = patient(config_of_its_own())
 
     def server(name: str) -> Cluster:
@@ -118,8 +118,8 @@ async def test_on_real_sockets(tmp_path: Path) -> None:
 
 
 @both_loops
-async def test_of_two_that_could_not_hear_each_other_the_newer_stops(tmp_path: Path) -> None:
-    """Cut off while it asked, it takes part; as soon as they hear each other it stops."""
+async def test_newer_duplicate_stops_when_partition_heals(tmp_path: Path) -> None:
+    """The copy was partitioned during its identity check, so it started normally."""
     network = CutNetwork()
     shop = MemoryCluster(
         tmp_path,
@@ -133,9 +133,9 @@ async def test_of_two_that_could_not_hear_each_other_the_newer_stops(tmp_path: P
         copy = shop.server(1, bind="127.0.0.1:5000")
         network.cut(("127.0.0.1", 5000))
         async with copy:
-            await copy.ready()  # a cluster of one: now there are two of it
+            await copy.ready()  # The single-server cluster now exists twice.
             network.heal()
-            with anyio.fail_after(DEADLINE_S), pytest.raises(IdentityInUse, match="there first"):
+            with anyio.fail_after(DEADLINE_S), pytest.raises(IdentityInUse, match="started first"):
                 await copy.serve()
             assert original.is_leader
             with pytest.raises(IdentityInUse):
@@ -143,7 +143,7 @@ async def test_of_two_that_could_not_hear_each_other_the_newer_stops(tmp_path: P
 
 
 class Deaf:
-    """A discovery that fails whenever it is asked to listen."""
+    """A discovery plugin whose `listen` always fails."""
 
     def targets(self) -> list[tuple[str, int]]:
         return []
@@ -156,10 +156,10 @@ class Deaf:
 
 
 @both_loops
-async def test_a_server_that_hears_nobody_starts_all_the_same(
+async def test_server_starts_even_if_discovery_cannot_listen(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """It has asked, and nobody can have answered; that it is deaf is said once it runs."""
+    """The identity check gets no reply, and the discovery error is logged after startup."""
 
     async def deaf(context: object) -> Deaf:
         return Deaf()

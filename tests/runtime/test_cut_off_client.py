@@ -1,4 +1,4 @@
-"""A till that reaches every server but the leader sells all the same, and nothing twice."""
+"""A client that can reach every server except the leader still executes each command once."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def anyio_backend() -> object:
 
 
 class Firewall(CutNetwork):
-    """Servers hear each other; what clients send to `closed`, or hear from there, is dropped."""
+    """A network that drops all traffic between clients and the address `closed`."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -45,7 +45,7 @@ async def _sell(inventory: InventoryClient, count: int) -> None:
         await inventory.ship({"MUG": 1}, reference="till")
 
 
-async def test_it_sells_through_the_others() -> None:
+async def test_cut_off_client_writes_through_followers() -> None:
     network = Firewall()
     async with MemoryCluster(network=network) as cluster, cluster.client("till") as inventory:
         network.servers = {server.address for server in cluster.servers}
@@ -56,12 +56,12 @@ async def test_it_sells_through_the_others() -> None:
         async with anyio.create_task_group() as group:
             for _ in range(5):
                 group.start_soon(_sell, inventory, 4)
-        assert await cluster.leader() is leader, "it leads all the time"
+        assert await cluster.leader() is leader, "the leader must not change"
         assert (await inventory.level("MUG")).on_hand == 80
         assert len(await inventory.ledger(reference="till")) == 20
         assert network.dropped > 0
 
-        async with cluster.client("new till") as late:  # one that has never heard the leader
+        async with cluster.client("new till") as late:  # This client has never seen the leader.
             assert (await late.ship({"MUG": 1})).levels[0].on_hand == 79
 
         network.closed = None
@@ -71,8 +71,8 @@ async def test_it_sells_through_the_others() -> None:
                 await anyio.sleep(0.01)
 
 
-async def test_the_leader_learns_the_key_of_a_forwarded_command(monkeypatch) -> None:
-    """So it can deny a dropped key that the follower still accepts."""
+async def test_leader_learns_the_key_of_a_forwarded_command(monkeypatch) -> None:
+    """The leader needs it to deny a dropped key that the follower still accepts."""
     network, key, seen = Firewall(), new_key(), []
     on_request = Front.on_request
 
@@ -89,7 +89,7 @@ async def test_the_leader_learns_the_key_of_a_forwarded_command(monkeypatch) -> 
     assert set(seen) == {key_print(key)}
 
 
-async def test_it_follows_the_next_leader() -> None:
+async def test_forwarding_follows_a_leader_change() -> None:
     network = Firewall()
     async with MemoryCluster(network=network) as cluster, cluster.client("till") as inventory:
         network.servers = {server.address for server in cluster.servers}
@@ -108,14 +108,14 @@ async def test_it_follows_the_next_leader() -> None:
 
 
 class _NewerCall(Call[None]):
-    """Of a later release: no server here can read it."""
+    """A call from a newer release, which no server here can decode."""
 
     def encode(self) -> bytes:
         return b"\xff of a later release"
 
 
-async def test_it_hears_what_the_leader_refuses() -> None:
-    """It once waited for its whole time, and then did not know whether it had sold."""
+async def test_cut_off_client_receives_the_leaders_rejection() -> None:
+    """Otherwise the client would time out without knowing the outcome."""
     network = Firewall()
     async with MemoryCluster(network=network) as cluster, cluster.client("till") as inventory:
         network.servers = {server.address for server in cluster.servers}

@@ -1,4 +1,4 @@
-"""Two clusters of one name meet: one without client commands gives way to the other."""
+"""When two clusters with the same name meet, one that has no client commands dissolves."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def brisk() -> Config:
 
 
 class Town:
-    """Two groups of servers that do not hear each other until they are let."""
+    """Two groups of servers that are partitioned from each other until `let_meet` is called."""
 
     def __init__(self, directory: Path, **settings: Any) -> None:
         self.network = CutNetwork()
@@ -64,7 +64,7 @@ class Town:
         )
 
     def client(self, **settings: Any) -> InventoryClient:
-        """It lives in the part of the town that is not cut off at the moment."""
+        """Return a client on the side of the network that is not currently cut off."""
         same = ("config", "transport", "discovery", "servers")
         given = {key: self._settings[key] for key in same} | settings
         return InventoryClient("shop", name="till", **given)
@@ -76,14 +76,14 @@ class Town:
         self.network.heal()
 
     def separate(self, *addresses: Address) -> None:
-        """These from all the others."""
+        """Partition these addresses from all others."""
         self.network.heal()
         self.network.cut(*addresses)
 
 
 @asynccontextmanager
 async def two_clusters(town: Town) -> AsyncIterator[tuple[list[Cluster], list[Cluster]]]:
-    """Both born, and each with a leader."""
+    """Start both clusters, and wait until each has a leader."""
     async with AsyncExitStack() as stack:
         groups = []
         for addresses in (NORTH, SOUTH):
@@ -103,7 +103,7 @@ def cluster_of(server: Cluster) -> int:
 
 
 def are_one(servers: list[Cluster], cluster_id: int) -> bool:
-    """All belong to that cluster, have the same log, and as many vote as can."""
+    """Return whether all servers are in that cluster, with equal logs and a full voter set."""
     statuses = [server.status() for server in servers]
     leaders = [status for status in statuses if status.role == "leader"]
     return (
@@ -115,14 +115,14 @@ def are_one(servers: list[Cluster], cluster_id: int) -> bool:
 
 
 def alarmed(caplog: pytest.LogCaptureFixture) -> set[str]:
-    """The servers that have said that there is another cluster."""
+    """Return the names of the servers that have logged a duplicate cluster name."""
     return {
         line.split(":")[0] for line in caplog.messages if "another cluster is also named" in line
     }
 
 
 @pytest.mark.parametrize("storage", ["journal", "memory"])
-async def test_the_untouched_one_gives_way(tmp_path: Path, storage: str) -> None:
+async def test_unused_cluster_dissolves_into_the_used_one(tmp_path: Path, storage: str) -> None:
     town = Town(tmp_path, storage=storage)
     async with two_clusters(town) as (north, south), town.client() as inventory:
         await inventory.put_item("MUG")
@@ -139,7 +139,7 @@ async def test_the_untouched_one_gives_way(tmp_path: Path, storage: str) -> None
     assert (kept / "store.sqlite3").exists() is (storage == "journal")
 
 
-async def test_of_two_untouched_ones_the_lower_id_stays(tmp_path: Path) -> None:
+async def test_lower_cluster_id_survives_when_both_are_unused(tmp_path: Path) -> None:
     town = Town(tmp_path)
     async with two_clusters(town) as (north, south):
         stays = min(cluster_of(north[0]), cluster_of(south[0]))
@@ -147,7 +147,7 @@ async def test_of_two_untouched_ones_the_lower_id_stays(tmp_path: Path) -> None:
         await eventually(lambda: are_one([*north, *south], stays))
 
 
-async def test_two_with_client_data_stay_and_say_so(
+async def test_two_used_clusters_stay_separate_and_log_an_error(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     town = Town(tmp_path)
@@ -169,14 +169,13 @@ async def test_two_with_client_data_stay_and_say_so(
 
 @asynccontextmanager
 async def at_work(town: Town, *addresses: Address) -> AsyncIterator[list[Cluster]]:
-    """Servers that start with what they have on disk."""
+    """Start servers from their existing data directories."""
     async with AsyncExitStack() as stack:
         yield [await stack.enter_async_context(town.server(each)) for each in addresses]
 
 
-async def test_a_straggler_is_told_when_it_comes_back(tmp_path: Path) -> None:
-    """It was away when its cluster dissolved, and all others have been restarted since: they
-    remember."""
+async def test_returning_straggler_learns_of_the_dissolution(tmp_path: Path) -> None:
+    """The other servers remember the dissolved cluster even though they have all restarted."""
     town = Town(tmp_path)
     async with two_clusters(town) as (north, south), town.client() as inventory:
         await inventory.put_item("MUG")
@@ -195,7 +194,7 @@ async def test_a_straggler_is_told_when_it_comes_back(tmp_path: Path) -> None:
         await eventually(lambda: are_one(servers, stays))
 
 
-async def test_one_server_alone_gives_way(tmp_path: Path) -> None:
+async def test_single_server_cluster_dissolves(tmp_path: Path) -> None:
     town = Town(tmp_path, expect=1)
     async with at_work(town, NORTH[0], SOUTH[0]) as servers, town.client() as inventory:
         await eventually(lambda: all(server.is_leader for server in servers))
@@ -206,10 +205,10 @@ async def test_one_server_alone_gives_way(tmp_path: Path) -> None:
 
 
 @both_loops
-async def test_whoever_waits_is_served_by_the_cluster_that_stays(
+async def test_ready_and_serve_keep_working_across_a_dissolution(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """For `Cluster.ready` and `Cluster.serve` one server goes on, and its observers are told."""
+    """The `Cluster` object stays the same, and the dissolution is logged."""
     town = Town(tmp_path)
     async with two_clusters(town) as (north, south), anyio.create_task_group() as group:
         async with town.client() as inventory:
@@ -231,13 +230,13 @@ async def test_whoever_waits_is_served_by_the_cluster_that_stays(
                 await server.ready()
         assert ended == []
         for server in south:
-            line = f"{server.server_name}: cluster {{}} is dissolved: this server sets aside"
+            line = f"{server.server_name}: cluster {{}} is dissolved; archiving its data"
             assert any(each.startswith(line.split("{}")[0]) for each in caplog.messages)
         group.cancel_scope.cancel()
 
 
-async def test_a_till_that_only_looked_goes_along(tmp_path: Path) -> None:
-    """Reading touches nothing. Its servers are another cluster's now, and it finds that."""
+async def test_read_only_client_follows_to_the_surviving_cluster(tmp_path: Path) -> None:
+    """Reads leave no client data, so the cluster dissolves, and the client detects that."""
     town = Town(tmp_path)
     async with two_clusters(town) as (north, south):
         async with town.client() as inventory:
@@ -254,8 +253,8 @@ async def test_a_till_that_only_looked_goes_along(tmp_path: Path) -> None:
                 await looking.ship({"MUG": 1})
 
 
-async def test_a_till_that_is_about_to_write_writes_to_one_of_the_two(tmp_path: Path) -> None:
-    """While its cluster dissolves: it is refused there, and waits for the other one."""
+async def test_write_during_dissolution_goes_to_the_surviving_cluster(tmp_path: Path) -> None:
+    """The dissolving cluster rejects the command, and the client waits for the other cluster."""
     town = Town(tmp_path)
     async with two_clusters(town) as (north, south):
         async with town.client() as inventory:
@@ -273,7 +272,7 @@ async def test_a_till_that_is_about_to_write_writes_to_one_of_the_two(tmp_path: 
             assert await looking.available("MUG") == 5
 
 
-async def test_a_memory_cluster_of_the_testing_kit_dissolves() -> None:
+async def test_testing_memory_cluster_can_dissolve() -> None:
     network = CutNetwork()
     network.cut(*[(f"127.0.0.{number}", PORT) for number in (4, 5, 6)])
     town = MemoryCluster(6, network=network, expect=3, config=brisk())

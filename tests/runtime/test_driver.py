@@ -1,4 +1,4 @@
-"""The driver by itself, with an engine that only takes notes."""
+"""The driver in isolation, with a stub engine that records its calls."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class StubMachine:
 
 
 class StubEngine:
-    """Answers every datagram with itself; applies what it is told is committed."""
+    """An engine that echoes every datagram and applies `to_apply` entries."""
 
     def __init__(self) -> None:
         self.node = StubNode()
@@ -186,7 +186,7 @@ class StubStorage:
 
 
 class Bench:
-    """A driver running in a task group; `until` waits for what the engine noted."""
+    """A driver running in a task group. `until` waits for a call recorded by the engine."""
 
     def __init__(self, config: Config | None = None, *, in_memory: bool = False) -> None:
         self.engine = StubEngine()
@@ -214,7 +214,7 @@ class Bench:
         return SimpleNamespace(engine=self.engine, storage=self.storage, snapshots=None)
 
     async def dissolve(self) -> StubEngine:
-        """The engine is done with its cluster; returns it once it is about to be replaced."""
+        """Dissolve the engine's cluster, and return the engine once its replacement has begun."""
         old = self.engine
         await self.until("turn")
         old.gone = GONE
@@ -250,7 +250,7 @@ class Bench:
                 await anyio.sleep(0)
 
 
-async def test_a_batch_of_datagrams_is_one_turn() -> None:
+async def test_datagram_batch_is_processed_in_one_turn() -> None:
     async with Bench() as bench:
         await bench.until("received", b"beacon")
         bench.engine.notes.clear()
@@ -261,7 +261,7 @@ async def test_a_batch_of_datagrams_is_one_turn() -> None:
         assert bench.transport.sent[-3:] == [(PEER, b"a"), (PEER, b"b"), (PEER, b"c")]
 
 
-async def test_a_flood_takes_several_turns() -> None:
+async def test_datagram_flood_is_spread_over_several_turns() -> None:
     config = quick()
     config = evolve(config, limits=evolve(config.limits, turn_datagrams=2, inbox_datagrams=5))
     async with Bench(config) as bench:
@@ -282,7 +282,7 @@ async def test_a_flood_takes_several_turns() -> None:
         assert bench.driver.overflowed == 2
 
 
-async def test_a_write_comes_back_as_persisted() -> None:
+async def test_completed_write_is_reported_as_persisted() -> None:
     async with Bench() as bench:
         record = PromiseRecord((1, 7))  # type: ignore[arg-type]
         bench.engine.next_turn = {"write": Write(4, (record,))}
@@ -292,7 +292,7 @@ async def test_a_write_comes_back_as_persisted() -> None:
 
 
 @pytest.mark.parametrize("has_output", [True, False])
-async def test_what_somebody_waits_for_goes_before_what_is_applied(has_output: bool) -> None:
+async def test_pending_output_is_sent_before_entries_are_applied(has_output: bool) -> None:
     async with Bench() as bench:
         await bench.until("received", b"beacon")
         await bench.until("turn")
@@ -305,8 +305,8 @@ async def test_what_somebody_waits_for_goes_before_what_is_applied(has_output: b
         assert [note for (note,) in bench.engine.notes[:2]] == first
 
 
-async def test_a_slow_disk_holds_nothing_up() -> None:
-    """It is waited for for a moment; then its answer comes when it comes."""
+async def test_slow_disk_does_not_block_the_loop() -> None:
+    """The loop waits briefly for the commit, then continues and handles the result later."""
     async with Bench() as bench:
         gate, commit = threading.Event(), bench.storage.commit
 
@@ -326,9 +326,8 @@ async def test_a_slow_disk_holds_nothing_up() -> None:
         await bench.until("persisted", 5)
 
 
-async def test_a_disk_that_is_done_during_a_turn_without_a_write_is_heard() -> None:
-    """The story: the loop had said that it was about to wait, so nobody rang; then it had nothing
-    to wait for, and learned of the earlier write with the next datagram."""
+async def test_commit_finishing_in_a_turn_without_a_write_is_noticed() -> None:
+    """The completion of an earlier write must not go unnoticed until the next datagram arrives."""
     async with Bench() as bench:
         await bench.until("received", b"beacon")
         end_turn = bench.engine.end_turn
@@ -343,7 +342,7 @@ async def test_a_disk_that_is_done_during_a_turn_without_a_write_is_heard() -> N
         await bench.until("persisted", 7)
 
 
-async def test_a_probe_that_is_refused_comes_back_and_one_runs_at_a_time() -> None:
+async def test_refused_probe_is_reported_and_probes_are_deduplicated() -> None:
     async with Bench() as bench:
         bench.transport.refusing.append(PEER)
         bench.engine.next_turn = {"probes": [(7, PEER), (7, PEER), (8, ("127.0.0.1", 1))]}
@@ -353,7 +352,7 @@ async def test_a_probe_that_is_refused_comes_back_and_one_runs_at_a_time() -> No
         assert bench.transport.probes == 2
 
 
-async def test_time_passes_though_nothing_happens() -> None:
+async def test_deadline_fires_without_further_input() -> None:
     async with Bench() as bench:
         await bench.until("turn")
         bench.engine.due = monotonic_us() + 1_000
@@ -361,7 +360,7 @@ async def test_time_passes_though_nothing_happens() -> None:
         await bench.until("due")
 
 
-async def test_answers_leave_before_anything_is_applied() -> None:
+async def test_replies_are_sent_before_entries_are_applied() -> None:
     async with Bench() as bench:
         await bench.until("received", b"beacon")
         bench.engine.notes.clear()
@@ -377,23 +376,23 @@ async def test_answers_leave_before_anything_is_applied() -> None:
         ]
 
 
-@pytest.mark.parametrize("reason", ["somebody waits", "it stops"])
-async def test_a_follower_defers_its_apply_until_there_is_a_reason(reason: str) -> None:
+@pytest.mark.parametrize("reason", ["client waits", "server stops"])
+async def test_follower_defers_apply_until_a_client_waits_or_it_stops(reason: str) -> None:
     async with Bench() as bench:
         engine = bench.engine
         engine.is_idle_follower, engine.to_apply = True, 1
         bench.transport.arrive(b"entry")
         await bench.until("received", b"entry")
-        assert bench.transport.sent[-1] == (PEER, b"entry"), "it answers anyway"
+        assert bench.transport.sent[-1] == (PEER, b"entry"), "a deferring follower must still reply"
         assert engine.to_apply == 1
-        if reason == "somebody waits":
+        if reason == "client waits":
             engine.is_idle_follower = False
             bench.transport.arrive(b"query")
             await bench.until("applied")
     assert engine.to_apply == 0
 
 
-async def test_the_store_is_flushed_in_groups_and_when_it_is_quiet() -> None:
+async def test_store_is_flushed_in_batches_and_when_idle() -> None:
     config = quick()
     config = evolve(
         config,
@@ -411,7 +410,7 @@ async def test_the_store_is_flushed_in_groups_and_when_it_is_quiet() -> None:
         assert before > 1
 
 
-async def test_a_steady_stream_of_entries_does_not_postpone_the_flush(
+async def test_steady_stream_of_entries_does_not_postpone_the_flush(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     now = [1]
@@ -425,7 +424,7 @@ async def test_a_steady_stream_of_entries_does_not_postpone_the_flush(
         assert bench.engine.machine.flushes == 1
 
 
-async def test_a_job_runs_beside_the_loop() -> None:
+async def test_driver_runs_background_job_and_delivers_its_result() -> None:
     async with Bench() as bench:
         results: list[Any] = []
 
@@ -440,9 +439,8 @@ async def test_a_job_runs_beside_the_loop() -> None:
         assert results == [42]
 
 
-async def test_no_store_is_exchanged_under_a_job_that_has_yet_to_begin() -> None:
-    """Of a job's task that had not taken its first step nobody knew: a checkpoint met a closed
-    store, and the server stopped."""
+async def test_snapshot_install_waits_for_a_job_that_has_not_started() -> None:
+    """Otherwise the scheduled checkpoint would find a closed store and stop the server."""
     done: list[str] = []
 
     class Snapshots:
@@ -465,7 +463,7 @@ async def test_no_store_is_exchanged_under_a_job_that_has_yet_to_begin() -> None
     assert done == ["checkpoint", "closed"]
 
 
-async def test_a_dissolved_engine_is_replaced_by_a_blank_one() -> None:
+async def test_dissolved_engine_is_replaced_by_an_uninitialized_one() -> None:
     async with Bench() as bench:
         old = await bench.dissolve()
         assert bench.driver.renewing
@@ -486,7 +484,7 @@ async def test_a_dissolved_engine_is_replaced_by_a_blank_one() -> None:
     assert any(text.startswith(f"cluster {77:016x} is dissolved") for text in told)
 
 
-async def test_no_store_is_replaced_under_a_job() -> None:
+async def test_engine_replacement_waits_for_running_jobs() -> None:
     async with Bench() as bench:
         may_end, seen = Event(), list[Any]()
         bench.engine.next_turn = {
@@ -508,7 +506,7 @@ async def test_no_store_is_replaced_under_a_job() -> None:
         assert seen == [True]
 
 
-async def test_a_stop_waits_until_what_was_begun_is_done() -> None:
+async def test_stop_waits_for_engine_replacement() -> None:
     async with Bench() as bench:
         old = await bench.dissolve()
         bench.driver.stop()
@@ -520,7 +518,7 @@ async def test_a_stop_waits_until_what_was_begun_is_done() -> None:
     assert bench.driver.engine is not old  # type: ignore[comparison-overlap]
 
 
-async def test_what_cannot_be_set_aside_stops_the_server() -> None:
+async def test_failure_to_archive_stops_the_server() -> None:
     async with Bench() as bench:
 
         async def refuse(dissolved: Dissolved) -> None:
@@ -533,7 +531,7 @@ async def test_what_cannot_be_set_aside_stops_the_server() -> None:
             await bench.driver.wait_until(lambda: False)
 
 
-async def test_what_is_said_last_is_still_told() -> None:
+async def test_log_messages_of_the_final_turn_are_delivered() -> None:
     async with Bench() as bench:
         await bench.until("turn")
         bench.engine.next_turn = {"lines": [Tell("info", "good-bye")]}
@@ -542,9 +540,8 @@ async def test_what_is_said_last_is_still_told() -> None:
     assert any("can no longer receive announcements" in text for text in warnings)
 
 
-async def test_the_first_failure_says_why_and_no_turn_follows_it() -> None:
-    """A command of a later release failed one task; another took its turn before it was
-    cancelled, and "the store is closed" was all that the server said."""
+async def test_first_failure_is_reported_and_no_turn_follows() -> None:
+    """A turn by a second task would hide the real cause with "the store is closed"."""
     async with Bench() as bench:
         await bench.until("turn")
         failures = [StorageError("the disk is full"), StorageError("the store is closed")]
@@ -553,14 +550,14 @@ async def test_the_first_failure_says_why_and_no_turn_follows_it() -> None:
             raise failures.pop(0)
 
         bench.engine.end_turn = fail  # type: ignore[method-assign]
-        bench.transport.arrive(b"a")  # wakes the reader
-        bench.driver.wake()  # and the timekeeper, before either of them runs
+        bench.transport.arrive(b"a")  # This wakes the reader.
+        bench.driver.wake()  # This wakes the timer task, before either task has run.
         with anyio.fail_after(DEADLINE_S), pytest.raises(StorageError, match="the disk is full"):
             await bench.driver.wait_until(lambda: False)
     assert len(failures) == 1
 
 
-async def test_an_unforeseen_failure_ends_the_loop_and_is_kept() -> None:
+async def test_unexpected_exception_ends_the_loop_and_is_stored() -> None:
     async with Bench() as bench:
         await bench.until("turn")
 

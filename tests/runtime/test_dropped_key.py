@@ -44,7 +44,8 @@ async def test_relay_with_only_the_dropped_key_stops(tmp_path):
         async with running(shop.server(1)) as (stopped,):
             await stopped.stop()
         await rotate(shop)
-        for number in (1, 1, 2):  # it catches up; it starts again; a new one reads the log
+        # Test a relay that catches up, the same relay restarted, and a new relay.
+        for number in (1, 1, 2):
             with pytest.raises(ConfigError, match="has been dropped"), anyio.fail_after(60):
                 async with shop.server(number) as relay:
                     await relay.serve()
@@ -53,7 +54,7 @@ async def test_relay_with_only_the_dropped_key_stops(tmp_path):
 
 
 @pytest.mark.parametrize("shared_log", [True, False])
-async def test_server_with_both_keys_gives_up_the_dropped_one(shared_log, tmp_path):
+async def test_server_with_both_keys_discards_the_dropped_one(shared_log, tmp_path):
     # The leader forgets a silent learner after `link_idle_us`.
     config = evolve(quick(), timing=evolve(quick().timing, link_idle_us=500_000, beacon_us=100_000))
     log = MemoryLogService().open if shared_log else None
@@ -83,7 +84,7 @@ async def test_dropped_key_cannot_be_added_again(tmp_path):
             await chief.add_key(OLD)
 
 
-async def test_only_the_cluster_key_drops_a_key_and_never_the_one_in_use(tmp_path):
+async def test_drop_key_rejects_credentials_and_the_key_in_use(tmp_path):
     shop = MemoryCluster(tmp_path, expect=1, key=OLD, bind="127.0.0.1")
     operator = make_credential(OLD, make_claims("operator", "operate"))
     async with running(shop.server(0)):
@@ -93,8 +94,8 @@ async def test_only_the_cluster_key_drops_a_key_and_never_the_one_in_use(tmp_pat
                     await client._admin_request("drop_key", None, None, name=key_print(OLD))
 
 
-async def test_relay_takes_no_new_key_before_it_has_read_the_log(tmp_path):
-    """The server would keep that key after the drop, and sell to the holder of the dropped one."""
+async def test_relay_rejects_new_key_until_it_has_read_the_log(tmp_path):
+    """Otherwise a holder of the dropped key could add a key that survives the drop."""
     service = MemoryLogService()
     shop = MemoryCluster(tmp_path, key=OLD, bind="127.0.0.1", log=service.open)
     async with running(shop.server(0)):
@@ -103,6 +104,6 @@ async def test_relay_takes_no_new_key_before_it_has_read_the_log(tmp_path):
         await rotate(shop)
     service.stop()
     async with shop.server(1) as relay, shop.client("former", key=OLD) as former:
-        with pytest.raises(InvalidRequest, match="has not read the log"):
+        with pytest.raises(InvalidRequest, match="has not read the whole log"):
             await former.add_key(bytes([7] * 32))
         assert keys_of(relay) == [key_print(OLD)]

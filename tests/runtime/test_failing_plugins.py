@@ -1,4 +1,4 @@
-"""A plugin that fails costs time: its server goes on, and the log says where the mistake is."""
+"""A failing plugin only causes delays. The server keeps running and logs a traceback."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ def anyio_backend(virtual_time: object) -> object:
 
 
 class Failing:
-    """Does what another plugin does, until a test makes one of its methods fail."""
+    """Wraps a plugin, and makes its methods fail on demand."""
 
     def __init__(self, inner: Any) -> None:
         self._inner = inner
         self.fails: dict[str, int] = {}
-        """By method: how many more calls go well."""
+        """Number of calls that still succeed, by method name."""
 
     def __getattr__(self, method: str) -> Any:
         answer = getattr(self._inner, method)
@@ -47,14 +47,14 @@ class Failing:
 
 
 class Keeping(Failing):
-    """The same for one that wants to know what has arrived."""
+    """A `Failing` wrapper for a strategy that receives acknowledgements."""
 
     def on_acknowledged(self, peer: NodeId, count: int, now: int) -> Any:
         return self.__getattr__("on_acknowledged")(peer, count, now)
 
 
 class Strategies:
-    """A factory of multicasts that a test can reach."""
+    """A multicast factory that keeps the strategies it creates."""
 
     def __init__(self, factory: Callable[[MulticastContext], Multicast]) -> None:
         self._factory = factory
@@ -81,10 +81,10 @@ def check_same(servers: Sequence[Cluster]) -> bool:
 
 
 @pytest.mark.parametrize("method", ["on_send", "on_message"])
-async def test_a_multicast_that_fails_loses_nothing(
+async def test_failing_multicast_loses_no_commands(
     method: str, strategies: Strategies, tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """The leader sends, its followers are sent to."""
+    """`on_send` fails on the leader, and `on_message` on a follower."""
     shop = MemoryCluster(tmp_path, multicast=strategies)
     async with running(*map(shop.server, range(3))) as servers, shop.client() as inventory:
         leader = leader_of(servers)
@@ -96,12 +96,12 @@ async def test_a_multicast_that_fails_loses_nothing(
         assert (await inventory.level("a")).on_hand == 40
         await eventually(lambda: check_same(servers))
         assert leader.is_leader
-    (record,) = errors_of(caplog, "is not used any more")
-    assert record.exc_info is not None, "without a traceback nobody finds the mistake"
+    (record,) = errors_of(caplog, "has been disabled")
+    assert record.exc_info is not None, "the log message must have a traceback"
 
 
 class Lost:
-    """A discovery that fails whatever is asked of it, but for once."""
+    """A discovery plugin that fails on every second `targets` call and on close."""
 
     def __init__(self, inner: Discovery) -> None:
         self._inner = inner
@@ -121,7 +121,7 @@ class Lost:
         raise OSError("closed by peer")
 
 
-async def test_a_discovery_that_fails_ends_no_server(
+async def test_failing_discovery_stops_no_server(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     made: list[Lost] = []

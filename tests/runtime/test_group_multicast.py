@@ -1,4 +1,4 @@
-"""The multicast `group` in whole servers: it is really used where it can be, and said where not."""
+"""Servers use the `group` multicast where it works, and log a warning where it does not."""
 
 from __future__ import annotations
 
@@ -40,14 +40,14 @@ def anyio_backend(virtual_time: object) -> object:
 
 
 def grouped(server: Cluster) -> int:
-    """How many followers this one serves by the group."""
+    """Return the number of followers that this server reaches through the group."""
     multicast = server._require_driver().engine.multicaster.strategy
     assert isinstance(multicast, GroupMulticast)
     return len(multicast.sender._grouped)
 
 
 async def work_until(inventory: InventoryClient, condition: Callable[[], bool]) -> None:
-    """Who hears the group is looked at when there is something to send."""
+    """Write until `condition` is true, because group membership is checked only when sending."""
     with anyio.fail_after(DEADLINE_S):
         while not condition():
             await inventory.receive({"a": 1})
@@ -55,8 +55,8 @@ async def work_until(inventory: InventoryClient, condition: Callable[[], bool]) 
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
-async def test_a_leader_finds_out_who_hears_the_group(tmp_path: Path) -> None:
-    """Over real sockets, sealed; when one has left, and one is alone, that one has its link."""
+async def test_leader_detects_which_followers_receive_the_group(tmp_path: Path) -> None:
+    """This uses real sockets and encryption. A single remaining follower is served by its link."""
     config = config_of_its_own()
     settings = {"config": config, "key": new_key(), "expect": 3, "multicast": "group"}
     servers = [
@@ -74,7 +74,7 @@ async def test_a_leader_finds_out_who_hears_the_group(tmp_path: Path) -> None:
         await work_until(inventory, lambda: not grouped(leader))
 
 
-async def test_a_network_without_multicast_is_told_of_once(
+async def test_network_without_multicast_is_reported(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     class Deaf(MemoryNetwork):
@@ -95,7 +95,7 @@ async def test_a_network_without_multicast_is_told_of_once(
             assert grouped(leader_of(servers)) == 0
 
 
-async def test_a_network_with_a_small_mtu_is_not_used_for_the_group(
+async def test_group_is_not_used_on_a_network_with_a_small_mtu(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Links fall back to small datagrams, to and from the client as well."""
@@ -126,7 +126,7 @@ async def test_a_network_with_a_small_mtu_is_not_used_for_the_group(
             assert grouped(leader_of(servers)) == 0
 
 
-async def test_who_cannot_join_is_served_over_its_links(
+async def test_server_that_cannot_join_the_group_uses_its_links(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     shop = MemoryCluster(tmp_path, multicast="group", expect=4)
@@ -143,7 +143,7 @@ async def test_who_cannot_join_is_served_over_its_links(
     with caplog.at_level(logging.WARNING, "distinv"):
         servers = [shop.server(0, transport=make), *(shop.server(each) for each in (1, 2, 3))]
         async with running(*servers), shop.client() as inventory:
-            assert "cannot join: this server is served over its links" in caplog.text
+            assert "cannot join; this server will receive over its links instead" in caplog.text
             await inventory.put_item("a")
             hearing = 3 if leader_of(servers) is servers[0] else 2
             await work_until(inventory, lambda: grouped(leader_of(servers)) == hearing)
@@ -151,9 +151,9 @@ async def test_who_cannot_join_is_served_over_its_links(
             await eventually(lambda: servers[0].status().applied >= applied)
 
 
-async def test_a_transport_without_groups_does(tmp_path: Path) -> None:
+async def test_group_strategy_works_on_a_transport_without_groups(tmp_path: Path) -> None:
     class Bare:
-        """All that a transport must have."""
+        """A transport with only the required methods."""
 
         def __init__(self, inner: MemoryTransport) -> None:
             self.address, self.payload_bytes = inner.address, inner.payload_bytes
@@ -171,7 +171,7 @@ async def test_a_transport_without_groups_does(tmp_path: Path) -> None:
         assert (await inventory.receive({"a": 1})).seq == 2
 
 
-def test_each_cluster_has_a_group_of_its_own() -> None:
+def test_each_cluster_has_its_own_multicast_group() -> None:
     network, key = Network(), new_key()
     group = group_of("shop", key, network)
     assert group == group_of("shop", key, network)
@@ -183,8 +183,8 @@ def test_each_cluster_has_a_group_of_its_own() -> None:
     assert group_of("shop", key, chosen) == ("239.192.0.7", 5000)
 
 
-def test_it_works_between_hosts() -> None:
-    """Through a switch, by servers that are bound to every address and have no route for groups."""
+def test_group_multicast_works_between_hosts() -> None:
+    """The servers share a switch, bind to all addresses and have no multicast route."""
     try:
         network = Namespaces(3)
     except NotPermitted as reason:

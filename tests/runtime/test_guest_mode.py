@@ -1,4 +1,4 @@
-"""Trio as a guest in the event loop of asyncio, as a program with a window may have it."""
+"""Trio in guest mode on an asyncio loop, as a GUI program might use it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from distinv.errors import WrongEventLoop
 
 
 async def _be_host(guest: Callable[[], Awaitable[None]]) -> None:
-    """Run `guest` by trio, in the running asyncio loop."""
+    """Run `guest` under trio, hosted by the running asyncio loop."""
     loop = asyncio.get_running_loop()
     done = loop.create_future()
     trio.lowlevel.start_guest_run(
@@ -27,8 +27,8 @@ async def _be_host(guest: Callable[[], Awaitable[None]]) -> None:
     (await done).unwrap()
 
 
-def test_servers_and_clients_run_in_a_guest(tmp_path: Path) -> None:
-    """They once took the loop of their host for their own, and ended in a TypeError."""
+def test_servers_and_clients_run_in_trio_guest_mode(tmp_path: Path) -> None:
+    """They must not mistake the host's event loop for their own."""
     config = config_of_its_own()
     found = []
 
@@ -42,8 +42,8 @@ def test_servers_and_clients_run_in_a_guest(tmp_path: Path) -> None:
     assert found == [3]
 
 
-def test_the_hosts_client_is_not_the_guests() -> None:
-    """They share a thread, and the guest runs inside the host's loop."""
+def test_guest_cannot_use_the_hosts_client() -> None:
+    """The mistake is detected even though the guest shares the host's thread and loop."""
     refused = []
 
     async def host() -> None:
@@ -60,7 +60,7 @@ def test_the_hosts_client_is_not_the_guests() -> None:
     assert refused
 
 
-def test_the_guests_client_is_not_the_hosts() -> None:
+def test_host_cannot_use_the_guests_client() -> None:
     async def host() -> None:
         opened: asyncio.Future[InventoryClient] = asyncio.get_running_loop().create_future()
         enough = trio.Event()

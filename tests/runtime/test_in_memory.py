@@ -1,4 +1,4 @@
-"""A server whose storage waits for nothing has no threads, and the rest is the same."""
+"""`StorageInline` behaves like the storage thread, but commits synchronously."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def opened() -> MemoryStorage:
     return storage
 
 
-def test_what_is_submitted_is_durable_at_once() -> None:
+def test_inline_commit_is_durable_immediately() -> None:
     storage, answers = opened(), Answers()
     inline = StorageInline(storage, answers)
     inline.submit(3, [PROMISE, ENTRY])
@@ -45,7 +45,7 @@ class Broken(MemoryStorage):
 
 
 @pytest.mark.parametrize("error", [StorageError("the disk is full"), RuntimeError("a bug")])
-def test_a_failure_is_the_last_answer(error: Exception) -> None:
+def test_inline_storage_ignores_writes_after_a_failure(error: Exception) -> None:
     class Failing(Broken):
         pass
 
@@ -59,7 +59,7 @@ def test_a_failure_is_the_last_answer(error: Exception) -> None:
     assert str(error) in str(answer)
 
 
-def test_closed_it_answers_no_more() -> None:
+def test_inline_storage_ignores_writes_after_close() -> None:
     answers = Answers()
     inline = StorageInline(opened(), answers)
     inline.close()

@@ -1,4 +1,4 @@
-"""The cluster keys on a server's disk: with which ones it goes on after a restart."""
+"""The keyring file determines which cluster keys a server uses after a restart."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ OLD, NEW, WRONG = bytes(32), bytes(range(32)), b"w" * 32
 
 
 def started(directory: Path, key: bytes) -> tuple[Keyring, list[str]]:
-    """What a server has that was started with this key, and what it says."""
+    """Return the keyring and the log messages of a server started with `key`."""
     said: list[str] = []
     return open_keyring(directory, key, said.append), said
 
 
 def changed(directory: Path, *steps: str) -> None:
-    """From the old key to the new one, as far as these steps go."""
+    """Perform these steps of a rotation from the old key to the new key."""
     ring, _ = started(directory, OLD)
     for step in steps:
         if step == "add":
@@ -33,7 +33,7 @@ def changed(directory: Path, *steps: str) -> None:
             assert ring.drop(KeySeal(OLD).key_print) == ""
 
 
-def test_nothing_is_written_until_the_key_is_changed(tmp_path: Path) -> None:
+def test_keyring_file_is_not_written_until_the_key_changes(tmp_path: Path) -> None:
     ring, said = started(tmp_path, OLD)
     assert (ring.keys, said) == ([OLD], [])
     assert [*tmp_path.iterdir()] == []
@@ -47,7 +47,7 @@ def test_nothing_is_written_until_the_key_is_changed(tmp_path: Path) -> None:
         (("add", "use", "drop"), [NEW]),
     ],
 )
-def test_whatever_key_it_is_started_with_it_goes_on(
+def test_saved_keyring_is_used_with_either_startup_key(
     tmp_path: Path, steps: tuple[str, ...], keys: list[bytes]
 ) -> None:
     changed(tmp_path, *steps)
@@ -55,27 +55,29 @@ def test_whatever_key_it_is_started_with_it_goes_on(
     for given in (OLD, NEW):
         assert started(tmp_path, given)[0].keys == keys
     said = started(tmp_path, OLD)[1]
-    assert [text for text in said if "was dropped" in text] == (said if "drop" in steps else [])
+    assert [text for text in said if "with the dropped cluster key" in text] == (
+        said if "drop" in steps else []
+    )
 
 
-def test_it_says_when_the_new_file_does_not_end_the_old_key(tmp_path: Path) -> None:
+def test_unfinished_key_rotation_is_logged_at_startup(tmp_path: Path) -> None:
     changed(tmp_path, "add")
     (said,) = started(tmp_path, NEW)[1]
-    assert "a change of the cluster key is not finished" in said
+    assert "a cluster key rotation is unfinished" in said
     assert KeySeal(OLD).key_print.hex() in said
 
 
-def test_one_start_with_a_wrong_key_file_changes_nothing(tmp_path: Path) -> None:
-    """The right key counted as dropped from then on, and the server was cut off."""
+def test_start_with_a_wrong_key_leaves_the_keyring_unchanged(tmp_path: Path) -> None:
+    """Otherwise the right key would count as dropped, which would lock the server out."""
     changed(tmp_path, "add", "use", "drop")
     ring, said = started(tmp_path, WRONG)
     assert ring.keys == [WRONG]
-    assert "another one than before" in said[0]
+    assert "is not in the saved keyring" in said[0]
     assert started(tmp_path, NEW)[0].keys == [NEW]
 
 
-def test_a_damaged_file_says_what_to_do(tmp_path: Path) -> None:
+def test_damaged_keyring_file_error_says_what_to_do(tmp_path: Path) -> None:
     for text in ("", "nonsense\n", OLD.hex(), f"dropped {OLD.hex()}\n", f"{OLD.hex()[:8]}\n"):
         (tmp_path / KEYRING_FILE).write_text(text)
-        with pytest.raises(StorageError, match="is damaged: delete it"):
+        with pytest.raises(StorageError, match="is damaged; delete it"):
             started(tmp_path, OLD)

@@ -46,7 +46,7 @@ LIVE, COPY = ("127.0.0.1", 4747), ("127.0.0.2", 4747)
 
 
 class Site:
-    """Relays with empty directories, each on the log service that it is given."""
+    """Relays with empty directories, each on a given log service."""
 
     def __init__(self, group, config):
         self.group, self.config, self.network = group, config, CutNetwork()
@@ -92,7 +92,7 @@ def copy_of(service=None):
 
 @asynccontextmanager
 async def shop(**limits):
-    """One relay, with 100 mugs and 100 packs of tea."""
+    """Start one relay that has 100 mugs and 100 packs of tea in stock."""
     config = evolve(quick(), limits=evolve(quick().limits, **limits))
     with loop_time():
         async with anyio.create_task_group() as group:
@@ -107,7 +107,7 @@ async def shop(**limits):
 
 
 async def go_back(site, backup, *, sales=12):
-    """Restore the service and lose the server's disk. New clients reuse the lost positions."""
+    """Restore the log service and wipe the server. New clients then reuse the lost positions."""
     await site.stop(LIVE)
     await site.start(LIVE, backup)
     for _ in range(sales):
@@ -121,7 +121,7 @@ class TestSharedLog:
         return jumping_clock("asyncio")
 
     @pytest.mark.parametrize("sales", [0, 12])
-    async def test_client_that_saw_lost_sales_is_refused(self, sales):
+    async def test_client_that_saw_lost_sales_is_rejected(self, sales):
         async with shop() as (site, service), AsyncExitStack() as stack:
             backup = copy_of(service)
             tills = [await stack.enter_async_context(site.client()) for _ in range(3)]
@@ -139,7 +139,7 @@ class TestSharedLog:
                 assert await fresh.available("MUG") == 100
 
     @pytest.mark.parametrize("restored", [True, False])
-    async def test_mark_is_judged_by_the_ledger_after_compaction(self, restored):
+    async def test_mark_is_checked_against_the_ledger_after_compaction(self, restored):
         async with shop(log_keep_entries=3) as (site, service), site.client() as till:
             backup = copy_of(service)
             await till.ship({"MUG": 1})
@@ -153,8 +153,8 @@ class TestSharedLog:
             else:
                 assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
 
-    async def test_reissued_session_of_protocol_2_is_refused(self, monkeypatch):
-        """Servers of that protocol give no marks, and a session's id is its position in the log."""
+    async def test_reissued_session_of_protocol_2_is_rejected(self, monkeypatch):
+        """Protocol 2 servers send no marks, and a session's id is its position in the log."""
         monkeypatch.setattr(Histories, "marked", lambda self, messages: messages)
         monkeypatch.setattr(Histories, "mark", lambda self: b"")
         monkeypatch.setattr(machine, "UNIQUE_SESSIONS_SINCE", 99)
@@ -163,7 +163,8 @@ class TestSharedLog:
             tills = [await stack.enter_async_context(site.client(name="till")) for _ in range(9)]
             for till in tills:
                 await till.ship({"MUG": 1})
-                await till.level("MUG")  # three records each, so that some positions coincide
+                # Each client writes three records, so that some positions coincide.
+                await till.level("MUG")
             await go_back(site, backup)
             confirmed = 0
             for till in tills:
@@ -180,7 +181,7 @@ class TestSharedLog:
             await go_back(site, copy_of(service))
             assert (await till.ship({"MUG": 1})).levels[0].on_hand == 98
 
-    async def test_lost_session_key_resolves_to_no_other_sale(self):
+    async def test_lost_session_key_does_not_resolve_to_another_sale(self):
         async with shop() as (site, service):
             backup = copy_of(service)
             keys = []
@@ -194,7 +195,7 @@ class TestSharedLog:
                     with pytest.raises(OutcomeUnknown):
                         await fresh.resolve(key)
 
-    async def test_live_stock_and_running_watch_fail(self):
+    async def test_live_stock_and_running_watch_fail_after_restore(self):
         async with shop() as (site, service), site.client() as client, LiveStock(client) as stock:
             backup = copy_of(service)
             changes = client.watch(after=3)
@@ -246,7 +247,7 @@ class TestSharedLog:
 
     @pytest.mark.parametrize("servers_meet", [False, True])
     async def test_client_of_the_copy_does_not_move_to_the_original(self, servers_meet):
-        """The copied log names the original's servers."""
+        """The copied log still lists the original's servers."""
         async with shop() as (site, service), AsyncExitStack() as stack:
             if not servers_meet:
                 site.network.connects = lambda *ends: set(ends) != {LIVE, COPY}
@@ -260,11 +261,11 @@ class TestSharedLog:
             async with site.client(LIVE) as till:
                 assert await till.available("MUG") == 100
 
-    async def test_outage_beside_another_cluster_of_the_name_is_no_restore(self):
+    async def test_outage_near_same_named_cluster_is_not_a_history_mismatch(self):
         async with shop() as (site, _), site.client() as client:
             await client.ship({"MUG": 1})
             await site.start(COPY, copy_of())
-            await anyio.sleep(70)  # the client looks for servers now and then
+            await anyio.sleep(70)  # The client periodically looks for servers.
             await client.level("MUG")
             await site.stop(LIVE)
             with pytest.raises(NoServer, match="Another cluster of this name") as caught:
@@ -358,7 +359,8 @@ class TestOwnLog:
                 assert stock.available("MUG") == 92
                 with pytest.raises(InvalidRequest):
                     await client.level("MUG", min_seq=last.seq + 1)
-                for _ in range(100):  # until it has left its old server and heard the new one
+                # Retry until the reader has left its old server and found the new one.
+                for _ in range(100):
                     with pytest.raises(Unavailable) as caught:
                         await reader.available("MUG", timeout=0.6)
                     if caught.type is HistoryMismatch:
@@ -368,7 +370,7 @@ class TestOwnLog:
 
 
 @pytest.mark.parametrize("second_backup", [(50, 7, 2), (40, 5, 1), (60, 9, 3)])
-def test_second_restore_skips_what_the_first_has_issued(second_backup):
+def test_second_restore_skips_numbers_issued_by_the_first(second_backup):
     now_us = 1_800_000_000_000_000
     (first,) = with_skip((), 50, 7, 2, now_us)
     (second,) = with_skip((), *second_backup, now_us + 10_000_000)
@@ -390,7 +392,7 @@ def test_skips_do_not_count_as_commands():
     assert [is_lost(skips, seq) for seq in (50, 51, skips[0].seq + 1, newest)] == [0, 1, 0, 0]
 
 
-def test_watch_token_of_a_store_file_that_was_put_back_fails(tmp_path):
+def test_watch_token_fails_after_store_file_is_rolled_back(tmp_path):
     path = tmp_path / "shop.db"
     with InventoryStore(path) as store:
         store.put_item("MUG")
@@ -414,7 +416,7 @@ def test_token_inside_a_lost_row_fails_although_no_row_follows(tmp_path):
         store.set_thresholds("MUG", reorder_point=3)
     earlier = path.read_bytes()
     with InventoryStore(path) as store:
-        store.ship({"MUG": 3})  # one row: the sale, and the signal
+        store.ship({"MUG": 3})  # One ledger row holds both the sale and the low-stock signal.
         token = next(store.watch(after=3)).token
     path.write_bytes(earlier)
     with InventoryStore(path) as store:

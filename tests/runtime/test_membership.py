@@ -1,4 +1,4 @@
-"""Clusters that grow and shrink while they serve, and servers that come back after a long time."""
+"""Clusters that grow and shrink while serving, and servers that return after a long absence."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ async def digests(servers: list[Cluster], inventory: InventoryClient) -> set[str
     await inventory.put_item("last")
     seq = (await inventory.digest()).seq
     await eventually(lambda: all(server.status().seq >= seq for server in servers))
-    # What is no command moves the log on as well, and the digest is equal at equal places only.
+    # Entries without commands also advance the log, and digests match only at equal positions.
     await eventually(lambda: len({server._engine.machine.position for server in servers}) == 1)
     return {server.status().state_digest for server in servers}
 
@@ -59,7 +59,7 @@ def within() -> Iterator[None]:
         yield
 
 
-async def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
+async def test_cluster_grows_and_shrinks_while_serving(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, config=brisk())
     async with AsyncExitStack() as stack:
         servers = [await stack.enter_async_context(shop.server(0, expect=1))]
@@ -81,7 +81,7 @@ async def test_a_cluster_grows_and_shrinks(tmp_path: Path) -> None:
         assert len(await digests(servers, inventory)) == 1
 
 
-async def test_the_last_server_cannot_leave(tmp_path: Path) -> None:
+async def test_last_server_cannot_leave(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1, config=brisk())
     async with running(shop.server(0)) as (server,), shop.client() as inventory:
         with within(), pytest.raises(InvalidRequest, match="nobody else could vote"):
@@ -91,7 +91,7 @@ async def test_the_last_server_cannot_leave(tmp_path: Path) -> None:
 
 
 @both_loops
-async def test_nobody_leaves_without_a_leader(tmp_path: Path) -> None:
+async def test_leave_fails_without_a_leader(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, config=brisk())
     async with running(shop.server(0), shop.server(1), shop.server(2)) as servers:
         for server in servers[1:]:
@@ -102,12 +102,13 @@ async def test_nobody_leaves_without_a_leader(tmp_path: Path) -> None:
 
 
 @both_loops
-async def test_who_gives_up_leaving_may_have_lost_its_vote(
+async def test_unconfirmed_leave_raises_outcome_unknown(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The leader had taken the order, and its word did not come in time: "it keeps its vote"."""
+    """The leader accepted the request, so the error must not claim that the vote is kept."""
     shop = MemoryCluster(tmp_path, config=brisk())
-    # The fourth starts later: four blank servers that expect three can found two clusters.
+    # The fourth server starts later, because four new servers that expect three could bootstrap two
+    # clusters.
     async with running(*map(shop.server, range(3))) as servers, running(shop.server(3)):
         leader = leader_of(servers)
         await eventually(lambda: len(leader.status().servers) == 4)
@@ -122,10 +123,10 @@ async def test_who_gives_up_leaving_may_have_lost_its_vote(
                 await leaver.leave(timeout=0.3)
             await eventually(lambda: not leader._engine.node.is_voter(leaver.node_id))
         with within():
-            await leaver.leave()  # what is so already is done
+            await leaver.leave()  # Leaving is idempotent.
 
 
-async def test_a_disk_that_fails_while_a_server_leaves_is_named(tmp_path: Path) -> None:
+async def test_disk_failure_during_leave_is_reported(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, config=brisk())
     async with running(shop.server(0), shop.server(1), shop.server(2)) as servers:
         for server in servers[1:]:
@@ -137,7 +138,7 @@ async def test_a_disk_that_fails_while_a_server_leaves_is_named(tmp_path: Path) 
                 await servers[0].leave()
 
 
-async def test_who_is_stopped_while_it_leaves_is_told(tmp_path: Path) -> None:
+async def test_leave_fails_on_a_stopped_server(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, config=brisk())
     async with running(shop.server(0), shop.server(1), shop.server(2)) as servers:
         for server in servers:
@@ -148,9 +149,7 @@ async def test_who_is_stopped_while_it_leaves_is_told(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("storage", ["journal", "memory"])
 @both_loops
-async def test_a_server_that_was_away_for_long_returns_by_a_snapshot(
-    tmp_path: Path, storage: str
-) -> None:
+async def test_long_absent_server_catches_up_from_a_snapshot(tmp_path: Path, storage: str) -> None:
     shop = MemoryCluster(tmp_path, config=brisk(log_keep_entries=5), storage=storage)
     async with shop.server(0), shop.server(1) as second, shop.client() as inventory:
         async with running(shop.server(2)):

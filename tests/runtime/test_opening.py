@@ -1,4 +1,4 @@
-"""What keeps a server from starting: one clear line each, and nothing is touched."""
+"""Startup failures: each produces a clear one-line error and changes nothing."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from distinv import (
 pytestmark = pytest.mark.anyio
 
 about_files = pytest.mark.parametrize("anyio_backend", ["asyncio"])
-"""What is tested is what lies on the disk: one event loop is enough."""
+"""Use only one event loop, for tests that concern only the files on disk."""
 
 
 async def refusal_of(server: Cluster) -> DistinvError:
@@ -49,7 +49,7 @@ def on_loopback(directory: Path, **settings: Any) -> Cluster:
         ({"election": "coin"}, PluginError, "there is no election 'coin'; choose one of: bully"),
         ({"transport": "tcp"}, PluginError, "choose one of: faulty, udp"),
         ({"storage": "tape"}, PluginError, "choose one of: journal, memory"),
-        ({"expect": 0}, ConfigError, "a cluster has 1 to 64 servers"),
+        ({"expect": 0}, ConfigError, "expect must be between 1 and 64"),
         ({"server_name": "a\nb"}, ConfigError, "printable text"),
         ({"server_name": "é" * 51}, ConfigError, "at most 100 bytes"),
         ({"servers": ["10.0.0.1:x"]}, ConfigError, "give HOST:PORT"),
@@ -57,7 +57,7 @@ def on_loopback(directory: Path, **settings: Any) -> Cluster:
         ({"key": "/nowhere/key"}, ConfigError, "cannot read the key file /nowhere/key"),
     ],
 )
-def test_what_cannot_be_is_said_at_once(
+def test_invalid_settings_are_rejected_by_the_constructor(
     settings: dict[str, Any], error: type[DistinvError], text: str, tmp_path: Path
 ) -> None:
     with pytest.raises(error, match=text):
@@ -71,26 +71,26 @@ class AnotherBully:
         return {"bully": lambda context: None}
 
 
-def test_two_plugins_of_one_name_are_refused(tmp_path: Path) -> None:
+def test_two_plugins_with_the_same_name_are_rejected(tmp_path: Path) -> None:
     with pytest.raises(PluginError, match="two plugins bring the election 'bully'"):
         on_loopback(tmp_path, plugins=[AnotherBully()])
 
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "192.0.2.1"])
-async def test_without_a_key_a_server_stays_on_this_machine(host: str, tmp_path: Path) -> None:
+async def test_server_without_a_key_binds_only_to_loopback(host: str, tmp_path: Path) -> None:
     refusal = await refusal_of(on_loopback(tmp_path, bind=f"{host}:0"))
     assert isinstance(refusal, ConfigError)
     assert "there is no cluster key" in str(refusal)
     assert "distinv keygen" in str(refusal)
 
 
-async def test_without_a_key_servers_on_other_machines_are_refused(tmp_path: Path) -> None:
+async def test_remote_servers_are_rejected_without_a_key(tmp_path: Path) -> None:
     refusal = await refusal_of(on_loopback(tmp_path, servers=["192.0.2.1:4747"]))
     assert "the server 192.0.2.1:4747 is on another machine" in str(refusal)
 
 
 @pytest.mark.parametrize("settings", [{"insecure": True}, {"key": new_key()}])
-async def test_the_insecure_and_the_keyed_listen_everywhere(
+async def test_server_with_key_or_insecure_listens_on_all_interfaces(
     settings: dict[str, Any], tmp_path: Path
 ) -> None:
     config = config_of_its_own()
@@ -99,14 +99,14 @@ async def test_the_insecure_and_the_keyed_listen_everywhere(
         assert server.address[0] == "0.0.0.0"
 
 
-async def test_a_port_in_use_is_named(tmp_path: Path) -> None:
+async def test_error_names_the_port_in_use(tmp_path: Path) -> None:
     async with on_loopback(tmp_path, bind="127.0.0.1:0") as first:
         port = first.address[1]
         second = on_loopback(tmp_path, data_dir=tmp_path / "other", bind=f"127.0.0.1:{port}")
         assert f"port {port}/udp of 127.0.0.1 is in use" in str(await refusal_of(second))
 
 
-async def test_a_default_port_in_use_gives_way(tmp_path: Path) -> None:
+async def test_busy_default_port_falls_back_to_a_free_one(tmp_path: Path) -> None:
     config = config_of_its_own()
     config = evolve(config, network=evolve(config.network, port=free_port()))
     async with (
@@ -116,7 +116,7 @@ async def test_a_default_port_in_use_gives_way(tmp_path: Path) -> None:
         assert first.address != second.address
 
 
-async def test_a_locked_directory_names_its_holder(tmp_path: Path) -> None:
+async def test_locked_directory_error_names_the_holder(tmp_path: Path) -> None:
     async with on_loopback(tmp_path):
         refusal = await refusal_of(on_loopback(tmp_path))
     assert isinstance(refusal, StorageError)
@@ -124,7 +124,7 @@ async def test_a_locked_directory_names_its_holder(tmp_path: Path) -> None:
 
 
 @about_files
-async def test_a_directory_of_another_cluster_names_both(tmp_path: Path) -> None:
+async def test_directory_of_another_cluster_error_names_both_clusters(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)):
         pass
@@ -143,7 +143,7 @@ async def make_some_history(shop: MemoryCluster) -> None:
 
 
 @about_files
-async def test_a_corrupt_entry_is_found(tmp_path: Path) -> None:
+async def test_corrupt_journal_entry_prevents_startup(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     await make_some_history(shop)
     (segment,) = (tmp_path / "node-0" / "journal").glob("*")
@@ -157,17 +157,17 @@ async def test_a_corrupt_entry_is_found(tmp_path: Path) -> None:
 
 
 @about_files
-async def test_a_store_without_its_journal_is_refused(tmp_path: Path) -> None:
+async def test_store_without_its_journal_is_rejected(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     await make_some_history(shop)
     shutil.rmtree(tmp_path / "node-0" / "journal")
     refusal = await refusal_of(shop.server(0))
     assert isinstance(refusal, StorageError)
-    assert "but the journal ends at 0: a part of the journal is missing" in str(refusal)
+    assert "but the journal ends at 0, so part of the journal is missing" in str(refusal)
 
 
 @about_files
-async def test_a_store_of_another_server_is_refused(tmp_path: Path) -> None:
+async def test_store_of_another_server_is_rejected(tmp_path: Path) -> None:
     for name in ("here", "there"):
         await make_some_history(MemoryCluster(tmp_path / name, expect=1))
     store = "node-0/store.sqlite3"
@@ -177,7 +177,7 @@ async def test_a_store_of_another_server_is_refused(tmp_path: Path) -> None:
 
 
 @about_files
-async def test_a_store_that_was_lost_is_made_again(tmp_path: Path) -> None:
+async def test_lost_store_is_rebuilt_from_the_journal(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     await make_some_history(shop)
     for file in (tmp_path / "node-0").glob("store.sqlite3*"):
@@ -190,14 +190,14 @@ async def test_a_store_that_was_lost_is_made_again(tmp_path: Path) -> None:
 
 
 @about_files
-async def test_in_memory_nothing_is_written(tmp_path: Path) -> None:
+async def test_memory_storage_writes_no_files(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1, storage="memory")
     async with running(shop.server(0)), shop.client() as inventory:
         await inventory.put_item("a")
     assert list(tmp_path.iterdir()) == []
 
 
-async def test_after_a_failed_start_everything_is_free_again(tmp_path: Path) -> None:
+async def test_failed_start_releases_its_resources(tmp_path: Path) -> None:
     async with on_loopback(tmp_path, data_dir=tmp_path / "first", bind="127.0.0.1:0") as first:
         port = first.address[1]
         await refusal_of(on_loopback(tmp_path, bind=f"127.0.0.1:{port}"))
@@ -210,10 +210,10 @@ def fail(context: object) -> Any:
 
 
 @pytest.mark.parametrize("kind", ["election", "multicast", "transport", "discovery", "storage"])
-async def test_a_plugin_that_fails_at_the_start_is_named(kind: str, tmp_path: Path) -> None:
+async def test_error_names_the_plugin_that_failed_to_start(kind: str, tmp_path: Path) -> None:
     refusal = await refusal_of(on_loopback(tmp_path, **{kind: fail}))
     assert isinstance(refusal, PluginError)
-    assert f"the {kind} plugin failed at the start: KeyError: 'no such" in str(refusal)
+    assert f"the {kind} plugin failed to start: KeyError: 'no such" in str(refusal)
 
 
 class FailingObserver:
@@ -222,6 +222,6 @@ class FailingObserver:
         return {"watcher": fail}
 
 
-def test_an_observer_that_fails_at_the_start_is_named(tmp_path: Path) -> None:
-    with pytest.raises(PluginError, match="the observer watcher failed at the start: KeyError"):
+def test_error_names_the_observer_that_failed_to_start(tmp_path: Path) -> None:
+    with pytest.raises(PluginError, match="the observer watcher failed to start: KeyError"):
         on_loopback(tmp_path, plugins=[FailingObserver()])

@@ -31,7 +31,10 @@ def anyio_backend(virtual_time: object) -> object:
 
 @pytest.fixture
 def state() -> Iterator[Path]:
-    """Like a `StateDirectory`, with `backup` beside it. Other users cannot reach `tmp_path`."""
+    """A directory like a `StateDirectory`, with a `backup` file next to it.
+
+    `tmp_path` is not used, because other users cannot access it.
+    """
     with TemporaryDirectory(prefix="distinv-test-") as name:
         folder = Path(name)
         folder.chmod(0o755)
@@ -75,7 +78,7 @@ def test_restore_into_a_shared_directory_stays_with_root(state: Path) -> None:
     assert owners(state) == {(0, 0)}
 
 
-def test_recovery_leaves_no_lock_of_root(state: Path, node: Path) -> None:
+def test_recovery_leaves_no_root_owned_lock(state: Path, node: Path) -> None:
     (node / "lock").unlink()
     recovery.copy_everything(node, state.parent / "copy")
     assert owners(state) == {(SERVICE, SERVICE)}
@@ -97,7 +100,7 @@ def test_service_sees_a_recovery_that_root_did_not_finish(
         recovery.check_not_interrupted(node)
 
 
-async def test_server_started_as_root_leaves_no_files_of_root(state: Path, node: Path) -> None:
+async def test_server_started_as_root_leaves_no_root_owned_files(state: Path, node: Path) -> None:
     async with running(MemoryCluster(state, expect=1).server(0)):
         assert owners(state) == {(SERVICE, SERVICE)}
         (node / "keyring").touch()
@@ -106,7 +109,7 @@ async def test_server_started_as_root_leaves_no_files_of_root(state: Path, node:
 
 @pytest.mark.parametrize("reader", [0, OTHER])
 def test_readers_leave_no_side_files_of_their_own(state: Path, node: Path, reader: int) -> None:
-    """SQLite creates the missing -shm file of a store, if it may."""
+    """SQLite creates a store's missing -shm file if it has permission."""
     with InventoryStore(state.parent / "backup") as store:
         store.put_item("CUP")
         for suffix in ("", "-wal"):
@@ -118,7 +121,7 @@ def test_readers_leave_no_side_files_of_their_own(state: Path, node: Path, reade
     assert owners(state) == {(SERVICE, SERVICE)}
 
 
-def test_backup_as_root_creates_nothing_of_root(state: Path, node: Path) -> None:
+def test_backup_as_root_creates_no_root_owned_files(state: Path, node: Path) -> None:
     (node / "store.sqlite3-wal").touch()
     os.chown(node / "store.sqlite3-wal", SERVICE, SERVICE)
     assert back_up(node, state.parent / "second").seq == 1

@@ -1,4 +1,4 @@
-"""`ServerProcesses`: what applications and benchmarks start their servers with."""
+"""`ServerProcesses`, which starts servers for application tests and benchmarks."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ def anyio_backend() -> str:
 
 
 @pytest.mark.parametrize("anyio_backend", ["trio"])
-async def test_a_sealed_cluster_is_killed_and_comes_back(
+async def test_killed_server_process_restarts_and_catches_up(
     tmp_path: Path, quick_program: tuple[str, str]
 ) -> None:
-    """The other backend's turn is in the tests of `distinv demo`."""
+    """The other backend is covered by the tests of `distinv demo`."""
     async with ServerProcesses(
         2, key=new_key(), backend="trio", election="ring", directory=tmp_path, program=quick_program
     ) as servers:
@@ -53,14 +53,14 @@ async def test_a_sealed_cluster_is_killed_and_comes_back(
     assert (tmp_path / "server-1" / "journal").is_dir()
 
 
-async def test_a_server_that_cannot_start_says_why() -> None:
+async def test_server_process_startup_failure_includes_its_error() -> None:
     servers = ServerProcesses(1, election="coin")
     with pytest.raises(ServerFailed, match="server-1 ended with status 2: distinv: there is no"):
         await servers.__aenter__()
     assert not servers.running
 
 
-async def test_no_process_outlives_an_error_of_the_body(quick_program: tuple[str, str]) -> None:
+async def test_no_process_outlives_an_exception_in_the_body(quick_program: tuple[str, str]) -> None:
     pids: list[int] = []
 
     async def fail() -> None:
@@ -74,7 +74,7 @@ async def test_no_process_outlives_an_error_of_the_body(quick_program: tuple[str
         os.kill(pids[0], 0)
 
 
-async def test_a_server_that_is_not_ready_or_has_died_is_reported(
+async def test_unready_or_dead_server_process_is_reported(
     quick_program: tuple[str, str],
 ) -> None:
     async with ServerProcesses(1, program=quick_program) as servers:
@@ -97,16 +97,17 @@ async def test_clients_of_one_cluster_do_not_find_another() -> None:
             await inventory.level("a")
 
 
-async def test_a_key_of_the_environment_does_no_harm(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_server_processes_ignore_the_key_environment_variable(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setenv("DISTINV_KEY", "/nowhere/key")
     servers = ServerProcesses(1)
     assert servers.key is not None
     servers.client()
 
 
-async def test_whoever_ends_at_the_start_is_told_though_another_is_awaited() -> None:
-    """Two servers with one port: the second could not start, and "server-1 is not ready after
-    30 s" was all that was said."""
+async def test_early_exit_is_reported_while_waiting_for_another_server() -> None:
+    """Two servers share a port. The error must name that, not a timeout of the first server."""
     ports = ReservedPorts()
     binds = [f"127.0.0.1:{port}" for port in (ports.take(), ports.take())]
     places = [Place(bind=bind) for bind in (binds[0], binds[1], binds[1])]

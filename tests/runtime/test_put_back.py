@@ -1,4 +1,4 @@
-"""A server's files are put back to an earlier state: it begins anew, and its new id votes."""
+"""A server whose files were rolled back starts over, and becomes a voter under a new id."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ def anyio_backend(virtual_time: object) -> object:
     return virtual_time
 
 
-async def test_a_follower_whose_files_were_put_back_joins_as_a_new_server(
+async def test_rolled_back_follower_rejoins_as_a_new_server(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Before, it never caught up, and nobody said so."""
+    """Under its old id, it would silently never catch up."""
     caplog.set_level("INFO", "distinv")
     kit = MemoryCluster(tmp_path)
     directory, night = tmp_path / "node-2", tmp_path / "night"
@@ -43,6 +43,6 @@ async def test_a_follower_whose_files_were_put_back_joins_as_a_new_server(
                 "the disk of node-2"
             ]
         async with running(kit.server(2)) as (server,):
-            assert server.status().put_back_us, "a restart does not forget it"
+            assert server.status().put_back_us, "the rollback time must survive a restart"
     assert (directory / f"outdated-{old:016x}" / "journal").is_dir()
     assert any("its disk was put back" in line for line in caplog.messages)

@@ -1,4 +1,4 @@
-"""Servers without a vote: what they serve, and when they step in for a voter."""
+"""Learners as read replicas, and their promotion when a voter is lost."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def anyio_backend(virtual_time: object) -> object:
 
 
 class NarrowNetwork(MemoryNetwork):
-    """Clients reach some servers only."""
+    """A network on which clients can reach only some of the servers."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -41,7 +41,7 @@ class NarrowNetwork(MemoryNetwork):
 
 
 class NarrowCluster(MemoryCluster):
-    """Three voters, and replicas that clients can be kept to."""
+    """Three voters and some replicas, with clients restricted to one server."""
 
     network: NarrowNetwork
 
@@ -66,7 +66,7 @@ def voters_of(leader: Cluster) -> set[str]:
 
 
 async def grown(shop: NarrowCluster, stack: AsyncExitStack, count: int) -> list[Cluster]:
-    """The first three vote."""
+    """Start `count` servers, of which the first three become voters."""
     servers = []
     for number in range(count):
         servers.append(await stack.enter_async_context(shop.server(number)))
@@ -76,7 +76,7 @@ async def grown(shop: NarrowCluster, stack: AsyncExitStack, count: int) -> list[
     return servers
 
 
-async def test_a_replica_serves_reads_that_see_what_was_acknowledged(tmp_path: Path) -> None:
+async def test_replica_reads_see_acknowledged_writes(tmp_path: Path) -> None:
     shop = NarrowCluster(tmp_path, brisk())
     async with AsyncExitStack() as stack:
         servers = await grown(shop, stack, 4)
@@ -99,7 +99,7 @@ def at(server: Cluster) -> list[Address]:
     return [server.address]
 
 
-async def test_a_replica_takes_no_command(tmp_path: Path) -> None:
+async def test_replica_does_not_execute_commands(tmp_path: Path) -> None:
     shop = NarrowCluster(tmp_path, brisk(client_deadline_us=400_000))
     async with AsyncExitStack() as stack:
         servers = await grown(shop, stack, 4)
@@ -109,7 +109,7 @@ async def test_a_replica_takes_no_command(tmp_path: Path) -> None:
             await client.put_item("a")
 
 
-async def test_a_replica_steps_in_for_a_voter_that_is_gone() -> None:
+async def test_replica_is_promoted_when_a_voter_is_lost() -> None:
     shop = InMemory(4, config=brisk(evict_after_us=200_000))
     async with shop, shop.client() as inventory:
         await inventory.put_item("a")

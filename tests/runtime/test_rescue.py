@@ -1,4 +1,4 @@
-"""Backups, and beginning anew from a backup or from what one server has."""
+"""Backups, restores and recovery from a single server."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def anyio_backend(virtual_time: object) -> object:
 
 
 async def sold_some(shop: MemoryCluster) -> str:
-    """Three servers with a little history; the digest of their stock."""
+    """Run a few commands on three servers, and return the inventory digest."""
     async with running(shop.server(0), shop.server(1), shop.server(2)), shop.client() as till:
         await till.put_item("a")
         await till.receive({"a": 10}, idempotency_key="delivery-1")
@@ -37,7 +37,7 @@ async def sold_some(shop: MemoryCluster) -> str:
         return (await till.digest()).value
 
 
-async def test_a_backup_is_restored_as_a_new_cluster_that_others_join(tmp_path: Path) -> None:
+async def test_backup_is_restored_as_a_new_cluster_that_others_join(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path)
     digest = await sold_some(shop)
     saved = back_up(tmp_path / "node-1", tmp_path / "backup.sqlite3")
@@ -58,7 +58,7 @@ async def test_a_backup_is_restored_as_a_new_cluster_that_others_join(tmp_path: 
 
 
 @real_time
-async def test_a_backup_is_made_while_the_server_runs(tmp_path: Path) -> None:
+async def test_backup_works_while_the_server_runs(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
@@ -67,7 +67,7 @@ async def test_a_backup_is_made_while_the_server_runs(tmp_path: Path) -> None:
         assert saved.digest == (await till.digest()).value
 
 
-async def test_one_server_goes_on_alone_with_all_that_it_has(tmp_path: Path) -> None:
+async def test_recover_continues_from_one_server_with_all_its_data(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path)
     digest = await sold_some(shop)
     old = shop.server(2)
@@ -79,12 +79,12 @@ async def test_one_server_goes_on_alone_with_all_that_it_has(tmp_path: Path) -> 
     async with running(shop.server(2)) as (server,), shop.client() as till:
         assert server.node_id != before
         await till.ship({"a": 7})
-    with pytest.raises(ConfigError, match=r"before-recovery exists already"):
+    with pytest.raises(ConfigError, match=r"before-recovery already exists"):
         recover(tmp_path / "node-2")
 
 
 async def sold_behind_its_store(shop: MemoryCluster, node: Path) -> str:
-    """One server whose store has lost what its journal has; the digest of all of it."""
+    """Leave a server whose store lags its journal, and return the digest of the full log."""
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
     early = node.with_name("early")
@@ -98,17 +98,17 @@ async def sold_behind_its_store(shop: MemoryCluster, node: Path) -> str:
     return digest
 
 
-async def test_what_only_the_log_has_is_kept(tmp_path: Path) -> None:
+async def test_recover_keeps_entries_that_are_only_in_the_journal(tmp_path: Path) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     digest = await sold_behind_its_store(shop, node)
     seen = inspect(node)
     assert (seen.seq, seen.cluster_name) == (1, "shop")
     found = recover(node)
     assert (found.seq, found.digest) == (3, digest)
-    assert found.position == seen.position, "what it was judged by is what it has"
+    assert found.position == seen.position, "recover must match what inspect reported"
 
 
-async def test_a_store_that_knows_no_voters_yet_is_recovered_by_its_log(tmp_path: Path) -> None:
+async def test_store_without_voters_is_recovered_from_the_journal(tmp_path: Path) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
@@ -119,8 +119,8 @@ async def test_a_store_that_knows_no_voters_yet_is_recovered_by_its_log(tmp_path
     assert recover(node).seq == 1
 
 
-async def test_a_store_of_another_story_than_its_log_is_not_recovered(tmp_path: Path) -> None:
-    """The log went on in term 1; the store is of a cluster that went another way."""
+async def test_recover_rejects_a_store_that_differs_from_the_journal(tmp_path: Path) -> None:
+    """Both are in term 1, but the store comes from a cluster with a different history."""
     one, other = MemoryCluster(tmp_path / "one", expect=1), MemoryCluster(tmp_path / "b", expect=1)
     await sold_behind_its_store(one, tmp_path / "one" / "node-0")
     async with running(other.server(0)), other.client() as till:
@@ -135,11 +135,11 @@ async def test_a_store_of_another_story_than_its_log_is_not_recovered(tmp_path: 
 
 
 class Stop(BaseException):
-    """The process ends here."""
+    """Simulates the death of the process."""
 
 
 class Switch:
-    """Ends the process, or lets the system refuse, before its n-th change of a directory."""
+    """Raises `error` in place of the n-th directory operation, to simulate a crash or OS error."""
 
     def __init__(self, patch: pytest.MonkeyPatch, error: BaseException) -> None:
         self.left = 0
@@ -158,8 +158,7 @@ class Switch:
 
 
 async def refuses_to_begin_anew(shop: MemoryCluster, node: Path) -> None:
-    """A server that was started between the two renames began an empty shop there; the next
-    recovery said that it was done, and what it advised to move away led to the loss of the rest."""
+    """Assert that a server does not start between the two renames, when it would have no data."""
     with pytest.raises(ConfigError, match=r"was interrupted.*`distinv recover --data .*` again"):
         await shop.server(0).__aenter__()
     assert not node.exists()
@@ -168,10 +167,10 @@ async def refuses_to_begin_anew(shop: MemoryCluster, node: Path) -> None:
 @pytest.mark.parametrize(
     "error", [Stop(), OSError(errno.EIO, "Input/output error")], ids=["crash", "refusal"]
 )
-async def test_a_recovery_is_gone_on_with_wherever_it_stopped(
+async def test_recovery_resumes_after_interruption_at_any_step(
     error: BaseException, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A crash between its two renames left two directories, and the next one did not go on."""
+    """This includes a crash between the two renames, which leaves two directories."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     digest = await sold_behind_its_store(shop, node)
     kept, aside = tmp_path / "kept", tmp_path / "node-0.before-recovery"
@@ -202,11 +201,11 @@ async def test_a_recovery_is_gone_on_with_wherever_it_stopped(
         for left in (node, aside, tmp_path / ".node-0.recovering"):
             shutil.rmtree(left, ignore_errors=True)
         shutil.copytree(kept, node)
-    assert between, "it was stopped between its two renames"
+    assert between, "no run stopped between the two renames"
 
 
 async def interrupted(tmp_path: Path, patch: pytest.MonkeyPatch) -> tuple[MemoryCluster, Path]:
-    """A recovery of `node-0` that stopped between its two renames."""
+    """Run a recovery of `node-0` that stops between its two renames."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     await sold_behind_its_store(shop, node)
     with patch.context() as during:
@@ -224,10 +223,10 @@ async def interrupted(tmp_path: Path, patch: pytest.MonkeyPatch) -> tuple[Memory
     return shop, node
 
 
-async def test_a_server_that_began_anew_in_between_is_moved_away_first(
+async def test_recovery_does_not_replace_a_directory_created_meanwhile(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """By a release that did not look, or a supervisor that made the directory."""
+    """An older release or a process supervisor could have created that directory."""
     shop, node = await interrupted(tmp_path, monkeypatch)
     (node / "journal").mkdir(parents=True)
     for _ in range(2):
@@ -239,7 +238,7 @@ async def test_a_server_that_began_anew_in_between_is_moved_away_first(
     assert recover(node).seq == 3
 
 
-async def test_a_lock_that_was_left_in_between_is_no_server(
+async def test_recovery_replaces_a_directory_with_only_a_lock_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _, node = await interrupted(tmp_path, monkeypatch)
@@ -248,8 +247,8 @@ async def test_a_lock_that_was_left_in_between_is_no_server(
     assert recover(node).seq == 3
 
 
-async def test_whose_it_is_and_who_may_read_it_stays(tmp_path: Path) -> None:
-    """`sudo distinv recover` left a directory of root's that everybody could read."""
+async def test_recovery_preserves_owner_and_permissions(tmp_path: Path) -> None:
+    """`sudo distinv recover` must not leave a root-owned, world-readable directory."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     await sold_behind_its_store(shop, node)
     owner = 65_534 if os.geteuid() == 0 else os.geteuid()
@@ -263,7 +262,7 @@ async def test_whose_it_is_and_who_may_read_it_stays(tmp_path: Path) -> None:
         assert (path.stat().st_uid, path.stat().st_mode & 0o777) == (owner, wanted), path
 
 
-async def test_what_else_lies_in_the_directory_is_not_needed(tmp_path: Path) -> None:
+async def test_recovery_ignores_unrelated_files(tmp_path: Path) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     await sold_behind_its_store(shop, node)
     os.mkfifo(node / "pipe")
@@ -272,7 +271,7 @@ async def test_what_else_lies_in_the_directory_is_not_needed(tmp_path: Path) -> 
     assert (tmp_path / "node-0.before-recovery" / "pipe").exists()
 
 
-async def test_a_mount_point_is_told_before_anything_is_copied(
+async def test_mount_point_is_rejected_before_anything_is_copied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
@@ -281,12 +280,12 @@ async def test_a_mount_point_is_told_before_anything_is_copied(
     before = sorted(tmp_path.iterdir())
     monkeypatch.setattr(os.path, "ismount", lambda path: True)
     for rescue in (lambda: recover(node), lambda: restore(tmp_path / "backup", tmp_path / "new")):
-        with pytest.raises(ConfigError, match=r"is a mount point.*name a directory in it"):
+        with pytest.raises(ConfigError, match=r"is a mount point.*use a subdirectory"):
             rescue()
     assert sorted(tmp_path.iterdir()) == before
 
 
-async def test_without_a_journal_the_way_on_is_named(tmp_path: Path) -> None:
+async def test_missing_journal_error_suggests_backup_and_restore(tmp_path: Path) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     await sold_behind_its_store(shop, node)
     shutil.rmtree(node / "journal")
@@ -297,22 +296,22 @@ async def test_without_a_journal_the_way_on_is_named(tmp_path: Path) -> None:
     assert restore(tmp_path / "backup", tmp_path / "node-9").seq == 1
 
 
-async def test_a_backup_takes_no_name_that_somebody_has(tmp_path: Path) -> None:
-    """It was written to FILE.part, whosever that was; and a link to nowhere was replaced."""
+async def test_backup_never_overwrites_an_existing_path(tmp_path: Path) -> None:
+    """This includes an unrelated FILE.part and a dangling symbolic link."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     await sold_behind_its_store(shop, node)
     (tmp_path / "backup.part").write_text("precious")
     (tmp_path / "link").symlink_to("nowhere")
     assert back_up(node, tmp_path / "backup").path == tmp_path / "backup"
-    with pytest.raises(ConfigError, match="link exists already"):
+    with pytest.raises(ConfigError, match="link already exists"):
         back_up(node, tmp_path / "link")
-    with pytest.raises(ConfigError, match="in the server's own directory"):
+    with pytest.raises(ConfigError, match="inside the server's data directory"):
         back_up(node, node / "snapshot-monday.sqlite3")
     assert (tmp_path / "backup.part").read_text() == "precious"
     assert {path.name for path in tmp_path.iterdir()} == {"node-0", "backup", "backup.part", "link"}
 
 
-async def test_a_name_that_is_taken_while_the_backup_is_made_is_left_alone(
+async def test_backup_keeps_a_file_created_while_it_runs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
@@ -324,7 +323,7 @@ async def test_a_name_that_is_taken_while_the_backup_is_made_is_left_alone(
 
     with monkeypatch.context() as during:
         during.setattr(os, "link", no_links)
-        with pytest.raises(ConfigError, match="backup exists already"):
+        with pytest.raises(ConfigError, match="backup already exists"):
             back_up(node, tmp_path / "backup")
         during.setattr(os, "link", lambda source, target: no_links(source, tmp_path / "other"))
         back_up(node, tmp_path / "second")
@@ -332,21 +331,21 @@ async def test_a_name_that_is_taken_while_the_backup_is_made_is_left_alone(
     assert restore(tmp_path / "second", tmp_path / "node-9").seq == 3
 
 
-async def test_no_backup_is_made_of_a_damaged_store(tmp_path: Path) -> None:
-    """It was said to be made, and could not be restored."""
+async def test_backup_of_a_damaged_store_fails(tmp_path: Path) -> None:
+    """A backup that cannot be restored must not be reported as successful."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     await sold_behind_its_store(shop, node)
     store = node / "store.sqlite3"
     data = bytearray(store.read_bytes())
     data[2 * 4096 + 8 : 2 * 4096 + 40] = b"\xff" * 32
     store.write_bytes(data)
-    with pytest.raises(StorageError, match="is damaged, and so would be its backup"):
+    with pytest.raises(StorageError, match=r"is damaged .*, so its backup would be too"):
         back_up(node, tmp_path / "backup")
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
-async def test_what_somebody_else_keeps_beside_it_stays(tmp_path: Path) -> None:
-    """A recovery removed the operator's own copy, as it had the name of its own."""
+async def test_recover_and_restore_keep_sibling_directories(tmp_path: Path) -> None:
+    """An operator's own copies must not be mistaken for temporary directories."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     await sold_behind_its_store(shop, node)
     back_up(node, tmp_path / "backup")
@@ -357,37 +356,37 @@ async def test_what_somebody_else_keeps_beside_it_stays(tmp_path: Path) -> None:
     recover(node)
     restore(tmp_path / "backup", tmp_path / "node-9")
     assert [(directory / "mine").read_text() for directory in own] == ["keep"] * 3
-    assert not list(tmp_path.glob(".node*")), "nor is anything of their own left"
+    assert not list(tmp_path.glob(".node*")), "no temporary directory may remain"
 
 
-async def test_a_half_exchanged_store_is_left_to_the_server(tmp_path: Path) -> None:
+async def test_half_installed_snapshot_blocks_backup_and_recovery(tmp_path: Path) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
     await sold_behind_its_store(shop, node)
     (node / "store.sqlite3").rename(node / "store.sqlite3-install")
     (node / "store.sqlite3").write_bytes(b"torn")
     for rescue in (lambda: back_up(node, tmp_path / "b"), lambda: recover(node)):
-        with pytest.raises(ConfigError, match="start the server once, it goes on with it"):
+        with pytest.raises(ConfigError, match="start the server once to finish it"):
             rescue()
     async with running(shop.server(0)):
         pass
     assert recover(node).seq == 3
 
 
-async def test_nothing_is_overwritten_or_made_of_nothing(tmp_path: Path) -> None:
+async def test_backup_and_restore_reject_invalid_sources_and_targets(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)):
         pass
     node, backup = tmp_path / "node-0", tmp_path / "backup"
     back_up(node, backup)
-    with pytest.raises(ConfigError, match="backup exists already"):
+    with pytest.raises(ConfigError, match="backup already exists"):
         back_up(node, backup)
-    with pytest.raises(ConfigError, match="no server's data directory"):
+    with pytest.raises(ConfigError, match="not a server's data directory"):
         back_up(tmp_path, tmp_path / "another")
     with pytest.raises(ConfigError, match="not empty"):
         restore(backup, node)
-    with pytest.raises(ConfigError, match="there is no backup"):
+    with pytest.raises(ConfigError, match="nowhere does not exist"):
         restore(tmp_path / "nowhere", tmp_path / "node-9")
-    with pytest.raises(ConfigError, match="no server's data directory"):
+    with pytest.raises(ConfigError, match="not a server's data directory"):
         recover(tmp_path / "node-9")
     backup.write_bytes(backup.read_bytes()[: 20 << 10])
     with pytest.raises(StorageError):
@@ -395,7 +394,7 @@ async def test_nothing_is_overwritten_or_made_of_nothing(tmp_path: Path) -> None
     assert not (tmp_path / "node-9").exists()
 
 
-async def test_a_server_that_runs_is_not_recovered(tmp_path: Path) -> None:
+async def test_running_server_cannot_be_recovered(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)):
         with pytest.raises(StorageError, match="in use"):

@@ -1,4 +1,4 @@
-"""Backups, restorations and recoveries that meet something: a server, a full disk, damage."""
+"""Backup, restore and recovery with a concurrent server, a full disk or damaged data."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def anyio_backend(virtual_time: object) -> object:
 
 @pytest.fixture
 async def node(anyio_backend: str, tmp_path: Path) -> Path:
-    """What a stopped server has left, up to seq 2."""
+    """The data directory of a server that stopped at seq 2."""
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
@@ -43,11 +43,11 @@ async def node(anyio_backend: str, tmp_path: Path) -> Path:
 
 
 class Stop(BaseException):
-    """The process ends here."""
+    """Simulates the death of the process."""
 
 
 def at_rename(patch: pytest.MonkeyPatch, name: str, do: Callable[[], None]) -> pytest.MonkeyPatch:
-    """`do` happens before the directory `name` is renamed."""
+    """Call `do` just before the directory `name` is renamed."""
     rename = Path.rename
 
     def renamed(self: Path, target: Path) -> Path:
@@ -63,20 +63,20 @@ def stop() -> None:
 
 
 def interrupt(node: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A recovery that stops between its two renames."""
+    """Run a recovery that stops between its two renames."""
     with monkeypatch.context() as during:
         at_rename(during, "whole", stop)
         with pytest.raises(Stop):
             recover(node)
 
 
-# --- a server, meanwhile ------------------------------------------------------------------------
+# --- concurrent servers -------------------------------------------------------------------------
 
 
-async def test_a_server_that_was_about_to_lock_its_directory_looks_again(
+async def test_server_rechecks_for_a_recovery_after_locking(
     node: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It had looked before the recovery began; then it began an empty shop."""
+    """The first check passed before the recovery began, so the server would start with no data."""
     recovered, begun = Journal.recover, list[Path]()
 
     def meanwhile(self: Journal) -> Recovered:
@@ -92,7 +92,7 @@ async def test_a_server_that_was_about_to_lock_its_directory_looks_again(
         with pytest.raises(ConfigError, match="was interrupted"):
             await MemoryCluster(node.parent, expect=1).server(0).__aenter__()
     assert begun
-    assert not (node / "store.sqlite3").exists(), "nothing was begun"
+    assert not (node / "store.sqlite3").exists(), "the server must not create a store"
     with pytest.raises(ConfigError, match="move that directory away"):
         recover(node)
     node.rename(node.parent / "elsewhere")
@@ -100,10 +100,10 @@ async def test_a_server_that_was_about_to_lock_its_directory_looks_again(
 
 
 @pytest.mark.parametrize("goes_on", [False, True])
-def test_the_old_directory_is_locked_until_the_new_one_is_in_place(
+def test_old_directory_stays_locked_until_the_new_one_is_in_place(
     goes_on: bool, node: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A server that had opened its lock just before got it, and made an empty directory."""
+    """Otherwise a starting server could take the lock and create an empty directory."""
     if goes_on:
         interrupt(node, monkeypatch)
     refused = list[str]()
@@ -118,7 +118,7 @@ def test_the_old_directory_is_locked_until_the_new_one_is_in_place(
     assert len(refused) == 1
 
 
-def test_nothing_is_restored_where_a_recovery_was_interrupted(
+def test_interrupted_recovery_blocks_restore_and_backup(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     back_up(node, tmp_path / "backup")
@@ -132,7 +132,7 @@ def test_nothing_is_restored_where_a_recovery_was_interrupted(
     assert recover(node).seq == 2
 
 
-def test_a_store_that_is_exchanged_meanwhile_is_copied_again(
+def test_backup_retries_if_the_store_is_replaced(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     store, copied = node / "store.sqlite3", list[int]()
@@ -150,8 +150,8 @@ def test_a_store_that_is_exchanged_meanwhile_is_copied_again(
     assert copied[0] != copied[1]
 
 
-async def test_to_look_at_a_directory_changes_nothing(node: Path, tmp_path: Path) -> None:
-    """It took the lock, which a read-only disk does not give."""
+async def test_inspect_does_not_modify_the_directory(node: Path, tmp_path: Path) -> None:
+    """It must not even create the lock file, which would fail on a read-only disk."""
 
     def everything() -> dict[Path, tuple[int, bytes]]:
         files = (path for path in tmp_path.rglob("*") if path.is_file())
@@ -169,27 +169,27 @@ async def test_to_look_at_a_directory_changes_nothing(node: Path, tmp_path: Path
             inspect(node)
 
 
-# --- what the system refuses ----------------------------------------------------------------------
+# --- OS errors ------------------------------------------------------------------------------------
 
 
-def test_what_cannot_be_renamed_leaves_nothing_behind(
+def test_failed_rename_leaves_no_temporary_files(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As a directory of the same file system that is mounted there: nothing tells it before."""
+    """A bind mount from the same file system cannot be detected in advance."""
 
     def busy() -> None:
         raise OSError(errno.EBUSY, "Device or resource busy")
 
     at_rename(monkeypatch, "node-0", busy)
-    with pytest.raises(ConfigError, match=r"mount point.*name a directory in it"):
+    with pytest.raises(ConfigError, match=r"mount point.*use a subdirectory"):
         recover(node)
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
-def test_a_full_disk_is_not_told_as_a_server_would(
+def test_full_disk_error_is_worded_for_a_command(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """ "The server has stopped, start it again", said commands that had no server."""
+    """These commands run no server, so the error must not advise restarting one."""
     back_up(node, tmp_path / "backup")
     before = sorted(tmp_path.iterdir())
 
@@ -198,16 +198,16 @@ def test_a_full_disk_is_not_told_as_a_server_would(
 
     monkeypatch.setattr(Files, "write_zeros", full)
     for rescue in (lambda: recover(node), lambda: restore(tmp_path / "backup", tmp_path / "new")):
-        with pytest.raises(StorageError, match=r"disk is full.*give the command again") as told:
+        with pytest.raises(StorageError, match=r"disk is full.*run the command again") as told:
             rescue()
         assert "server" not in str(told.value)
     assert sorted(tmp_path.iterdir()) == before
 
 
-def test_a_copy_that_does_not_fit_is_named(
+def test_full_disk_error_names_the_copy_destination(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The file that was read was blamed, or all of them in a list."""
+    """The error must not blame the source file."""
 
     def full(source: Path, target: Path) -> None:
         raise OSError(errno.ENOSPC, "No space left on device", str(source), None, str(target))
@@ -218,7 +218,7 @@ def test_a_copy_that_does_not_fit_is_named(
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
-def test_a_backup_that_does_not_fit_is_told_and_removed(
+def test_backup_on_a_full_disk_fails_and_is_removed(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     connect = sqlite3.connect
@@ -230,12 +230,12 @@ def test_a_backup_that_does_not_fit_is_told_and_removed(
         return database
 
     monkeypatch.setattr(snapshot.sqlite3, "connect", small)
-    with pytest.raises(StorageError, match=r"backup: the disk is full.*give the command again"):
+    with pytest.raises(StorageError, match=r"backup: the disk is full.*run the command again"):
         back_up(node, tmp_path / "backup")
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
-def test_a_backup_whose_name_the_disk_refuses_is_none(
+def test_backup_fails_cleanly_if_linking_it_fails(
     node: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refused(*arguments: Any) -> None:
@@ -247,11 +247,11 @@ def test_a_backup_whose_name_the_disk_refuses_is_none(
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
-# --- whose it is ----------------------------------------------------------------------------------
+# --- ownership and permissions --------------------------------------------------------------------
 
 
-def test_nothing_is_more_open_than_it_was(node: Path) -> None:
-    """The journal was as open as the store afterwards."""
+def test_recovery_never_widens_permissions(node: Path) -> None:
+    """The journal keeps its own mode, even if the store's mode is more permissive."""
     node.chmod(0o750)
     (node / "store.sqlite3").chmod(0o640)
     (node / "journal").chmod(0o700)
@@ -264,7 +264,7 @@ def test_nothing_is_more_open_than_it_was(node: Path) -> None:
     assert modes["lock"] == 0o600
 
 
-def test_an_empty_directory_keeps_its_owner_and_its_mode(node: Path, tmp_path: Path) -> None:
+def test_restore_keeps_owner_and_mode_of_an_empty_directory(node: Path, tmp_path: Path) -> None:
     back_up(node, tmp_path / "backup")
     target = tmp_path / "new"
     target.mkdir(0o700)
@@ -278,18 +278,18 @@ def test_an_empty_directory_keeps_its_owner_and_its_mode(node: Path, tmp_path: P
 # --- damage ---------------------------------------------------------------------------------------
 
 
-def test_a_store_whose_ledger_does_not_add_up_has_no_backup(node: Path, tmp_path: Path) -> None:
-    """A restoration found it, months after the backup."""
+def test_backup_fails_on_an_inconsistent_ledger(node: Path, tmp_path: Path) -> None:
+    """Otherwise the damage would be found only by a restore, perhaps months later."""
     with closing(sqlite3.connect(node / "store.sqlite3")) as database:
         database.execute("DELETE FROM ledger WHERE seq = 2")
         database.commit()
-    with pytest.raises(StorageError, match="is damaged, and so would be its backup"):
+    with pytest.raises(StorageError, match=r"is damaged .*, so its backup would be too"):
         back_up(node, tmp_path / "backup")
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
 
-def test_a_damaged_store_is_named_where_it_lies(node: Path, tmp_path: Path) -> None:
-    """And not in the copy of it, which is gone."""
+def test_damaged_store_error_names_the_original_path(node: Path, tmp_path: Path) -> None:
+    """The temporary copy no longer exists when the user reads the error."""
     with closing(sqlite3.connect(node / "store.sqlite3")) as database:
         database.execute("DELETE FROM ledger WHERE seq = 2")
         database.commit()
@@ -311,12 +311,12 @@ def spoil(node: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", [empty, spoil])
-def test_without_a_sound_journal_the_way_on_is_named(
+def test_damaged_journal_error_suggests_backup_and_restore(
     damage: Callable[[Path], None], node: Path, tmp_path: Path
 ) -> None:
     damage(node)
     for rescue in (inspect, recover):
-        with pytest.raises(StorageError, match=r"distinv backup.*distinv restore.* is lost"):
+        with pytest.raises(StorageError, match=r"distinv backup.*distinv restore.* will be lost"):
             rescue(node)
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
     back_up(node, tmp_path / "backup")

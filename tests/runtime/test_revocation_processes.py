@@ -1,4 +1,4 @@
-"""A revocation while the leader's process is killed, judged by what the servers' journals hold."""
+"""A revocation during which the leader is killed, verified against the servers' journals."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ TILL = "till-7"
 
 
 def story_of_the_till(data_dir: Path) -> list[str]:
-    """What a server's log holds of it, in order: "opens", "sells" and "is revoked"."""
+    """Return the client's events in a server's log, in order: "opens", "sells", "is revoked"."""
     story: list[str] = []
     sessions: set[int] = set()
     with closing(Journal(data_dir)) as journal:
@@ -47,9 +47,11 @@ def story_of_the_till(data_dir: Path) -> list[str]:
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_nothing_of_a_till_is_logged_behind_its_revocation(tmp_path: Path) -> None:
-    """The till is denied as soon as the leader has taken the revocation. The leader dies then:
-    whether the others have it already or not, the till goes on trying."""
+async def test_no_command_of_a_client_is_logged_after_its_revocation(tmp_path: Path) -> None:
+    """The leader is killed as soon as it has accepted the revocation and denied the client.
+
+    The client keeps trying, whether or not the other servers have the revocation yet.
+    """
     key = new_key()
     credential = make_credential(key, make_claims(TILL, "till"))
     sold, denied, revoked = anyio.Event(), anyio.Event(), anyio.Event()
@@ -58,7 +60,8 @@ async def test_nothing_of_a_till_is_logged_behind_its_revocation(tmp_path: Path)
         while True:
             is_last = revoked.is_set()
             try:
-                with suppress(OutcomeUnknown):  # it was under way, or sent to the dead leader
+                # The command was in flight, or was sent to the dead leader.
+                with suppress(OutcomeUnknown):
                     await till.ship({"MUG": 1})
                     sold.set()
                     assert not is_last
@@ -88,7 +91,8 @@ async def test_nothing_of_a_till_is_logged_behind_its_revocation(tmp_path: Path)
             group.start_soon(revoke, boss)
             await denied.wait()
             await leader.kill()
-        assert [each.name for each in await boss.revoked()] == [TILL]  # says the next leader
+        # The new leader answers this.
+        assert [each.name for each in await boss.revoked()] == [TILL]
         await sell(till)
         assert len({each.state_digest for each in await servers.wait_converged()}) == 1
         survivors = servers.running

@@ -1,4 +1,4 @@
-"""What a dissolved cluster leaves on disk: moved away whole, whatever happens on the way."""
+"""Archiving a dissolved cluster's data moves all of it, even if a crash interrupts the move."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def directory(path: Path) -> Path:
 
 
 def content(folder: Path) -> dict[str, str]:
-    """Of the files in it, but for what only setting aside needs."""
+    """Return the contents of the files in `folder`, except `lock` and `successor`."""
     own = ("lock", "successor")
     return {
         each.name: each.read_text()
@@ -51,7 +51,7 @@ def is_done(data_dir: Path) -> bool:
 
 
 def cut_power_after(steps: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Everything that is to last needs one of these calls."""
+    """Raise `PowerCut` after `steps` calls of the functions that modify or sync the disk."""
     left = [steps]
 
     def failing(call: Callable[..., Any]) -> Callable[..., Any]:
@@ -69,7 +69,7 @@ def cut_power_after(steps: int, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(module, name, failing(getattr(module, name)))
 
 
-def test_everything_is_set_aside(tmp_path: Path) -> None:
+def test_archiving_moves_all_files(tmp_path: Path) -> None:
     data_dir = directory(tmp_path / "node")
     set_aside(data_dir, GONE)
     assert is_done(data_dir)
@@ -80,8 +80,10 @@ def test_everything_is_set_aside(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("again", [False, True])
-def test_a_crash_at_any_step(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, again: bool) -> None:
-    """Either nothing has happened, or the next one to open the directory ends it."""
+def test_archiving_survives_a_crash_at_any_step(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, again: bool
+) -> None:
+    """Either nothing has moved, or the next process to open the directory finishes the move."""
     crashes = finished = 0
     for steps in range(100):
         data_dir = directory(tmp_path / f"node-{steps}")
@@ -104,13 +106,13 @@ def test_a_crash_at_any_step(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ag
         finished += 1
         assert is_done(data_dir)
         (gone,) = remembered(data_dir)
-        assert gone in (GONE, Dissolved(GONE.cluster_id, 0)), "the hint may be lost, the fact not"
+        assert gone in (GONE, Dissolved(GONE.cluster_id, 0)), "only the successor may be lost"
     assert crashes > len(HELD)
     assert finished >= len(HELD)
 
 
-def test_a_directory_may_be_set_aside_again(tmp_path: Path) -> None:
-    """One that was put back from a copy."""
+def test_same_cluster_can_be_archived_twice(tmp_path: Path) -> None:
+    """This happens if the directory was restored from a copy."""
     data_dir = directory(tmp_path / "node")
     set_aside(data_dir, GONE)
     for name, text in HELD.items():
@@ -122,7 +124,7 @@ def test_a_directory_may_be_set_aside_again(tmp_path: Path) -> None:
     assert remembered(data_dir) == (GONE, Dissolved(0xABC, 5))
 
 
-def test_they_are_remembered_in_their_order(tmp_path: Path) -> None:
+def test_dissolved_clusters_are_listed_oldest_first(tmp_path: Path) -> None:
     data_dir = tmp_path / "node"
     data_dir.mkdir()
     for cluster_id in (9, 3, 7):
@@ -132,20 +134,20 @@ def test_they_are_remembered_in_their_order(tmp_path: Path) -> None:
     assert remembered(tmp_path / "nowhere") == ()
 
 
-def test_a_successor_that_cannot_be_read_is_not_known(tmp_path: Path) -> None:
+def test_unreadable_successor_is_treated_as_unknown(tmp_path: Path) -> None:
     data_dir = directory(tmp_path / "node")
     set_aside(data_dir, GONE)
     (data_dir / FOLDER / "successor").write_text("who knows")
     assert remembered(data_dir) == (Dissolved(0xABC, 0),)
 
 
-def test_where_nothing_is_nothing_is_set_aside(tmp_path: Path) -> None:
+def test_archiving_a_missing_directory_does_nothing(tmp_path: Path) -> None:
     set_aside(tmp_path / "nowhere", GONE)
     assert not is_unfinished(tmp_path / "nowhere")
     assert not (tmp_path / "nowhere").exists()
 
 
-def test_a_directory_in_use_is_left_alone(tmp_path: Path) -> None:
+def test_directory_in_use_is_not_archived(tmp_path: Path) -> None:
     data_dir = directory(tmp_path / "node")
     lock = lock_directory(data_dir)
     try:
@@ -159,7 +161,7 @@ def test_a_directory_in_use_is_left_alone(tmp_path: Path) -> None:
         os.close(lock)
 
 
-def test_a_disk_that_refuses_is_a_storage_error(
+def test_disk_error_during_archiving_raises_storage_error(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def refuse(*arguments: Any) -> None:
@@ -173,11 +175,11 @@ def test_a_disk_that_refuses_is_a_storage_error(
         finish(data_dir)
 
 
-# --- a server that finds such a directory -----------------------------------------------------
+# --- startup with an archive ------------------------------------------------------------------
 
 
 @pytest.mark.anyio
-async def test_a_start_ends_what_a_crash_interrupted(
+async def test_startup_finishes_interrupted_archiving(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
@@ -199,14 +201,14 @@ async def test_a_start_ends_what_a_crash_interrupted(
             assert server._engine.remembered == (Dissolved(old, 0),)
             with anyio.fail_after(DEADLINE_S):
                 await inventory.put_item("MUG")
-    assert any("what it had before is set aside now" in line for line in caplog.messages)
+    assert any("finished archiving the previous data" in line for line in caplog.messages)
     kept = data_dir / f"dissolved-{old:016x}"
     assert (kept / "store.sqlite3").exists()
     assert inspect(data_dir).seq == 1
 
 
 @pytest.mark.anyio
-async def test_recovery_leaves_what_was_set_aside_where_it_is(tmp_path: Path) -> None:
+async def test_recovery_leaves_archives_in_the_old_directory(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)), shop.client() as inventory:
         await inventory.put_item("MUG")

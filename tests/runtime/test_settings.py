@@ -1,4 +1,4 @@
-"""What a user gives, as text."""
+"""Parsing and validation of user-supplied settings."""
 
 from __future__ import annotations
 
@@ -22,24 +22,24 @@ from distinv.transport.addresses import choose_binding, parse_address, parse_add
         (" 10.0.0.5:4848\n", ("10.0.0.5", 4848)),
     ],
 )
-def test_an_address(text: str, address: tuple[str, int]) -> None:
+def test_parse_address_accepts_valid_forms(text: str, address: tuple[str, int]) -> None:
     assert parse_address(text, "127.0.0.1", 4747) == address
 
 
 @pytest.mark.parametrize("text", ["a:b", "a:-1", "a:65536", "a:b:1", "a:", "a:١"])
-def test_no_address(text: str) -> None:
+def test_parse_address_rejects_invalid_forms(text: str) -> None:
     with pytest.raises(ConfigError, match="give HOST:PORT"):
         parse_address(text, "127.0.0.1", 4747)
 
 
 @pytest.mark.parametrize("text", ["::1", "fd00::2", "[fd00::2]", "[fd00::2]:4747"])
-def test_an_ipv6_address_is_called_one(text: str) -> None:
+def test_ipv6_address_gets_a_specific_error(text: str) -> None:
     with pytest.raises(ConfigError, match="IPv4 only"):
         parse_address(text, "127.0.0.1", 4747)
 
 
-def test_a_setting_that_was_split_at_commas() -> None:
-    """What is empty names no server, this machine neither."""
+def test_parse_addresses_ignores_empty_strings() -> None:
+    """An empty string, such as one left by splitting at commas, does not mean localhost."""
     network = Network()
     assert parse_addresses([""], network) == ()
     expected = (("10.0.0.5", 4747), ("10.0.0.6", 4747))
@@ -55,12 +55,12 @@ def test_addresses_are_text_or_pairs() -> None:
 
 
 @pytest.mark.parametrize("name", ["", "a\tb", None, 7, "a" * 101])
-def test_no_name(name: object) -> None:
-    with pytest.raises(ConfigError, match="a server's name"):
-        text_name("a server's name", name, Limits())
+def test_invalid_server_name_is_rejected(name: object) -> None:
+    with pytest.raises(ConfigError, match="the server name"):
+        text_name("the server name", name, Limits())
 
 
-def test_chance_follows_the_seed_and_ids_do_not() -> None:
+def test_seed_controls_randomness_but_not_ids() -> None:
     assert randomness(7).random() == randomness(7).random()
     assert randomness(None).random() != randomness(None).random()
     ids = [random_id() for _ in range(100)]
@@ -69,10 +69,10 @@ def test_chance_follows_the_seed_and_ids_do_not() -> None:
 
 
 @pytest.mark.anyio
-async def test_a_server_whose_name_is_not_found_is_nobody_elses_trouble(
+async def test_unresolvable_peer_name_does_not_prevent_startup(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Its container is down: the others start all the same."""
+    """The peer's container may be down, and the other servers must start anyway."""
 
     async def unknown(name: str) -> list[str]:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")

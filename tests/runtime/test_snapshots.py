@@ -1,4 +1,4 @@
-"""A snapshot on its way: kept piece by piece on disk, gone on with by whoever opens it next."""
+"""An incoming snapshot is stored on disk chunk by chunk, so that its transfer can resume."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ HEAD = SnapshotHead(
 )
 
 
-def test_pieces_are_gone_on_with_after_a_restart(tmp_path: Path) -> None:
+def test_partial_snapshot_resumes_after_a_restart(tmp_path: Path) -> None:
     snapshots = FileSnapshots(tmp_path, Limits())
     snapshots.begin(HEAD)
     snapshots.write(0, DATA[:PIECE])
@@ -37,7 +37,7 @@ def test_pieces_are_gone_on_with_after_a_restart(tmp_path: Path) -> None:
     assert (tmp_path / "incoming.sqlite3").read_bytes() == DATA
 
 
-def test_another_snapshot_begins_anew(tmp_path: Path) -> None:
+def test_begin_discards_the_partial_snapshot(tmp_path: Path) -> None:
     snapshots = FileSnapshots(tmp_path, Limits())
     snapshots.begin(HEAD)
     snapshots.write(0, DATA[:PIECE])
@@ -45,7 +45,7 @@ def test_another_snapshot_begins_anew(tmp_path: Path) -> None:
     assert snapshots.resume() == (HEAD, 0)
 
 
-def test_what_somebody_else_calls_a_snapshot_stays(tmp_path: Path) -> None:
+def test_startup_deletes_only_generated_snapshot_files(tmp_path: Path) -> None:
     own = {"snapshot-1.sqlite3", "snapshot-12.sqlite3.part", "snapshot-2.sqlite3-journal"}
     others = {"snapshot-monday.sqlite3", "snapshot-2026-11-23.sqlite3", "snapshot-1.sqlite3.gz"}
     for name in own | others:
@@ -54,9 +54,9 @@ def test_what_somebody_else_calls_a_snapshot_stays(tmp_path: Path) -> None:
     assert {path.name for path in tmp_path.iterdir()} == others
 
 
-def test_a_full_disk_is_told_at_the_piece_that_does_not_fit(tmp_path: Path) -> None:
+def test_full_disk_is_reported_by_the_chunk_write(tmp_path: Path) -> None:
     if not Path("/dev/full").exists():
-        pytest.skip("there is no /dev/full, a disk that is always full")
+        pytest.skip("requires /dev/full")
     snapshots = FileSnapshots(tmp_path, Limits())
     snapshots.begin(HEAD)
     (tmp_path / "incoming.sqlite3").unlink()
@@ -65,7 +65,7 @@ def test_a_full_disk_is_told_at_the_piece_that_does_not_fit(tmp_path: Path) -> N
         snapshots.write(0, DATA[:PIECE])
 
 
-def test_pieces_whose_file_is_gone_are_not_written_elsewhere(tmp_path: Path) -> None:
+def test_chunk_write_fails_if_the_incoming_file_is_gone(tmp_path: Path) -> None:
     snapshots = FileSnapshots(tmp_path, Limits())
     snapshots.begin(HEAD)
     (tmp_path / "incoming.sqlite3").unlink()

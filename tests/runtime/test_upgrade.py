@@ -1,4 +1,4 @@
-"""A server that runs an earlier release than its cluster stops, in words, and loses nothing."""
+"""A server that is older than its cluster stops with a clear error and loses no data."""
 
 from __future__ import annotations
 
@@ -23,11 +23,11 @@ def anyio_backend(virtual_time: object) -> object:
 
 
 LATER = 250
-"""A kind that no release knows."""
+"""A kind number that no release defines."""
 
 
 async def add_to_journal(shop: MemoryCluster, node: Path, kind: int, payload: bytes) -> int:
-    """The only server served, and a later release wrote one entry more. Returns its index."""
+    """Run a server, append an entry as a newer release would, and return the entry's index."""
     async with running(shop.server(0)), shop.client() as inventory:
         await inventory.put_item("a")
     journal = journal_storage(StorageContext(node))
@@ -42,7 +42,7 @@ def stored(node: Path) -> list[bytes]:
     return [each.read_bytes() for each in sorted((node / "journal").iterdir())]
 
 
-async def test_an_entry_of_a_later_release_keeps_a_server_from_starting(tmp_path: Path) -> None:
+async def test_entry_from_a_newer_release_prevents_startup(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     node = tmp_path / "node-0"
     index = await add_to_journal(shop, node, LATER, b"from the future")
@@ -56,7 +56,7 @@ async def test_an_entry_of_a_later_release_keeps_a_server_from_starting(tmp_path
     assert stored(node) == before
 
 
-async def test_a_command_of_a_later_release_stops_a_server_when_it_is_committed(
+async def test_committed_command_from_a_newer_release_stops_the_server(
     tmp_path: Path,
 ) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
@@ -73,4 +73,4 @@ async def test_a_command_of_a_later_release_stops_a_server_when_it_is_committed(
     told.append(str(refusal.value))
     assert set(told) == {
         f"entry {index} contains a command from a later release; upgrade this server"
-    }, "every time, and it is not passed over"
+    }, "the entry must fail on every start and never be skipped"

@@ -18,7 +18,7 @@ def anyio_backend():
     return "asyncio", {"use_uvloop": True}
 
 
-async def test_an_alarm_that_is_due_at_once_can_be_set_again():
+async def test_immediately_due_alarm_can_be_rescheduled():
     with closing(Alarm()) as alarm, anyio.move_on_after(30) as patience:
         alarm.set(0)
         alarm.set(0.002)
@@ -26,7 +26,7 @@ async def test_an_alarm_that_is_due_at_once_can_be_set_again():
     assert not patience.cancelled_caught
 
 
-async def test_a_cluster_outlasts_its_leader():
+async def test_uvloop_cluster_survives_loss_of_leader():
     async with ServerProcesses(backend="uvloop") as servers, servers.client(timeout=60) as client:
         await client.put_item("MUG")
         await (await servers.leader()).kill()

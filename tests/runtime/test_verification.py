@@ -1,4 +1,4 @@
-"""A store is what its own history says, and whatever differs is found."""
+"""`verify` finds every difference between a store and its own ledger."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from distinv.runtime.verification import verify
 
 @pytest.fixture
 def path(tmp_path: Path) -> Path:
-    """A closed store in which something of every kind stands."""
+    """A closed store that contains every kind of record."""
     path = tmp_path / "stock.sqlite3"
     now = [1_700_000_000_000_000]
     with InventoryStore(path, clock=lambda: now[0]) as store:
@@ -39,32 +39,32 @@ def path(tmp_path: Path) -> Path:
     return path
 
 
-def test_a_sound_store_is_sound(path: Path) -> None:
+def test_consistent_store_has_no_problems(path: Path) -> None:
     found = verify(path)
     assert (found.problems, found.seq, found.records) == ((), 17, 17)
 
 
 CORRUPTIONS = {
-    "stock from nowhere": ("UPDATE levels SET on_hand = on_hand + 1 WHERE sku = 'A'", "level"),
-    "units that nobody holds": ("UPDATE levels SET reserved = 7 WHERE sku = 'B'", "add up to"),
-    "a level that is gone": ("DELETE FROM levels WHERE location = 'back'", "level"),
-    "a hold that is forgotten": ("DELETE FROM reservations WHERE id = 3", "reservation 3"),
-    "a hold that came back": ("UPDATE reservations SET state = 1 WHERE id = 1", "reservation 1"),
-    "a key that is forgotten": ("DELETE FROM keys WHERE key = 'move'", "'move'"),
-    "a key of something else": ("UPDATE keys SET hash = x'00' WHERE key = 'delivery'", "delivery"),
-    "a sale that is forgotten": ("DELETE FROM ledger WHERE seq = 4", "seq"),
-    "a hold that began nowhere": (
+    "extra stock": ("UPDATE levels SET on_hand = on_hand + 1 WHERE sku = 'A'", "level"),
+    "units without a reservation": ("UPDATE levels SET reserved = 7 WHERE sku = 'B'", "add up to"),
+    "missing level": ("DELETE FROM levels WHERE location = 'back'", "level"),
+    "missing reservation": ("DELETE FROM reservations WHERE id = 3", "reservation 3"),
+    "revived reservation": ("UPDATE reservations SET state = 1 WHERE id = 1", "reservation 1"),
+    "missing key": ("DELETE FROM keys WHERE key = 'move'", "'move'"),
+    "wrong key hash": ("UPDATE keys SET hash = x'00' WHERE key = 'delivery'", "delivery"),
+    "missing receipt row": ("DELETE FROM ledger WHERE seq = 4", "seq"),
+    "missing reservation row": (
         "DELETE FROM ledger WHERE seq = 6",
         "reservation 1 was never created",
     ),
-    "an expiry that is forgotten": ("DELETE FROM expiries", "reserved, committed"),
-    "a count that is forgotten": ("DELETE FROM counts WHERE id = 2", "stocktake 2"),
-    "a reversal that is forgotten": ("DELETE FROM reversals", "reversal"),
-    "another threshold": ("UPDATE thresholds SET reorder_point = 11", "reorder point"),
-    "an item that is gone": ("DELETE FROM items WHERE sku = 'B'", "item"),
-    "a document that is gone": ("DELETE FROM ledger_references", "reference index"),
-    "a row that is no row": ("UPDATE ledger SET body = x'c1' WHERE seq = 9", "row at seq 9"),
-    "another time": ("UPDATE ledger SET time_us = 5 WHERE seq = 9", "older than the preceding"),
+    "missing expiry": ("DELETE FROM expiries", "reserved, committed"),
+    "missing stocktake": ("DELETE FROM counts WHERE id = 2", "stocktake 2"),
+    "missing reversal": ("DELETE FROM reversals", "reversal"),
+    "wrong threshold": ("UPDATE thresholds SET reorder_point = 11", "reorder point"),
+    "missing item": ("DELETE FROM items WHERE sku = 'B'", "item"),
+    "missing reference": ("DELETE FROM ledger_references", "reference index"),
+    "undecodable row": ("UPDATE ledger SET body = x'c1' WHERE seq = 9", "row at seq 9"),
+    "wrong time": ("UPDATE ledger SET time_us = 5 WHERE seq = 9", "older than the preceding"),
 }
 
 
@@ -76,8 +76,8 @@ def test_every_corruption_is_found(path: Path, statement: str, told: str) -> Non
     assert any(told in problem for problem in problems), problems
 
 
-def test_history_that_was_written_anew_is_found(path: Path) -> None:
-    """Somebody who knows the form makes a receipt of 100 one of 90, and the level fit."""
+def test_rewritten_ledger_row_is_found(path: Path) -> None:
+    """A receipt of 100 is changed to 90, and the level is adjusted to match."""
     with closing(sqlite3.connect(path)) as database, database:
         (body,) = database.execute("SELECT body FROM ledger WHERE seq = 4").fetchone()
         effects = msgspec.msgpack.decode(body)
@@ -102,7 +102,7 @@ def test_flipped_bits_are_found(path: Path) -> None:
 
 
 @pytest.mark.anyio
-async def test_a_server_is_verified_while_it_runs(tmp_path: Path) -> None:
+async def test_verify_works_while_the_server_runs(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (server,), shop.client() as till:
         await till.put_item("a")
@@ -112,6 +112,6 @@ async def test_a_server_is_verified_while_it_runs(tmp_path: Path) -> None:
         assert (found.problems, found.seq) == ((), 2)
 
 
-def test_there_must_be_a_store(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="no server's data directory"):
+def test_verify_requires_a_store(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="not a server's data directory"):
         verify(tmp_path)

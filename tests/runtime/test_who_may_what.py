@@ -1,4 +1,4 @@
-"""Credentials, revocations and changes of the key, with whole servers."""
+"""Credentials, revocations and key rotation, tested end to end."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def till(name: str = "till-7", may: str = "till", key: bytes = KEY) -> Credentia
     return make_credential(key, make_claims(name, may))
 
 
-async def test_a_till_sells_and_does_nothing_else(tmp_path: Path) -> None:
+async def test_till_credential_can_only_read_and_sell(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1")
     async with (
         running(*[shop.server(number) for number in range(3)]),
@@ -81,7 +81,7 @@ async def test_a_till_sells_and_does_nothing_else(tmp_path: Path) -> None:
         assert not (await seller.cluster()).keys
 
 
-async def test_nobody_signs_or_serves_with_somebody_elses_file(tmp_path: Path) -> None:
+async def test_credential_cannot_use_another_name_or_run_a_server(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="cannot sign as 'boss': leave the name out"):
         InventoryClient("shop", name="boss", key=till())
     path = tmp_path / "till-7.key"
@@ -91,7 +91,7 @@ async def test_nobody_signs_or_serves_with_somebody_elses_file(tmp_path: Path) -
         Cluster("shop", data_dir=tmp_path / "node", key=path)
 
 
-async def test_a_revoked_till_sells_nothing_more_whoever_leads(tmp_path: Path) -> None:
+async def test_revocation_holds_across_leadership_transfer_and_restart(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1")
     async with (
         running(*[shop.server(number) for number in range(3)]) as servers,
@@ -108,7 +108,7 @@ async def test_a_revoked_till_sells_nothing_more_whoever_leads(tmp_path: Path) -
                 try:
                     await seller.ship({"MUG": 1})
                 except OutcomeUnknown:
-                    pass  # it was under way
+                    pass  # The command was in flight.
                 except PermissionDenied as denied:
                     ended.append(denied)
 
@@ -131,7 +131,7 @@ async def test_a_revoked_till_sells_nothing_more_whoever_leads(tmp_path: Path) -
             await again.ship({"MUG": 1})
 
 
-async def test_a_revocation_holds_when_the_leader_crashes_before_it_answers() -> None:
+async def test_revocation_holds_if_the_leader_crashes_before_replying() -> None:
     async with (
         testing.MemoryCluster(key=KEY) as shop,
         shop.client("boss") as boss,
@@ -167,14 +167,14 @@ async def test_a_revocation_holds_when_the_leader_crashes_before_it_answers() ->
         assert [leader.cluster.status().seq] == revoked_at
 
 
-async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
-    """In three steps, with a server that is away for some time, and no call fails."""
+async def test_key_rotation_under_load_fails_no_call(tmp_path: Path) -> None:
+    """The rotation takes three steps, and one server is down for part of it."""
     shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1")
     old, new = key_print(KEY), key_print(NEW_KEY)
     gone = anyio.Event()
 
     async def visit(*, task_status: TaskStatus[tuple[Cluster, anyio.CancelScope]]) -> None:
-        """The third server, until its scope is cancelled."""
+        """Run the third server until its scope is cancelled."""
         async with shop.server(2) as third:
             with anyio.CancelScope() as scope:
                 task_status.started((third, scope))
@@ -235,7 +235,7 @@ async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
             await boss.drop_key(old)
         with pytest.raises(InvalidRequest, match="clients still use the key"):
             await chief.drop_key(old)
-        await stop_selling(0)  # a confirmed drop also cuts off the calls that are under way
+        await stop_selling(0)  # A confirmed drop also cuts off calls that are in flight.
         await chief.drop_key(KEY, confirmed=True)
         await see_sales(1)
         await stop_selling(1)
@@ -252,8 +252,8 @@ async def test_the_key_is_changed_while_tills_sell(tmp_path: Path) -> None:
         assert len({each._engine.machine.digest().value for each in servers}) == 1
 
 
-async def test_a_copied_identity_is_found_while_the_key_changes(tmp_path: Path) -> None:
-    """The copy has only the old key, and the server already speaks under the new one."""
+async def test_duplicate_id_is_detected_during_key_rotation(tmp_path: Path) -> None:
+    """The copy has only the old key, and the original already encrypts with the new key."""
     shop = MemoryCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
     async with running(shop.server(0)), shop.client("boss", key=KEY) as boss:
         await boss.put_item("MUG")
@@ -266,8 +266,8 @@ async def test_a_copied_identity_is_found_while_the_key_changes(tmp_path: Path) 
                 await copy.ready()
 
 
-async def test_a_recovered_server_keeps_its_keys(tmp_path: Path) -> None:
-    """Else a key that was dropped would open it again."""
+async def test_recovered_server_keeps_its_keyring(tmp_path: Path) -> None:
+    """Otherwise it would accept a dropped key again."""
     shop = MemoryCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
     async with (
         running(shop.server(0)),
@@ -285,7 +285,7 @@ async def test_a_recovered_server_keeps_its_keys(tmp_path: Path) -> None:
         assert key.fingerprint == key_print(NEW_KEY)
 
 
-async def test_servers_of_one_name_are_told_apart(tmp_path: Path) -> None:
+async def test_key_rotation_distinguishes_servers_with_the_same_name(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, key=KEY, bind="127.0.0.1", server_name="data")
     async with (
         shop.server(0) as one,
@@ -301,7 +301,7 @@ async def test_servers_of_one_name_are_told_apart(tmp_path: Path) -> None:
             await boss.use_key(NEW_KEY)
 
 
-async def test_a_revoked_till_is_told_no_digest(tmp_path: Path) -> None:
+async def test_revoked_client_receives_no_digest(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1, key=KEY, bind="127.0.0.1")
     async with (
         running(shop.server(0)),
@@ -314,8 +314,10 @@ async def test_a_revoked_till_is_told_no_digest(tmp_path: Path) -> None:
         assert not (await seller.cluster(digest=True)).digest
 
 
-def test_on_a_network_of_its_own(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    """As it is typed: three servers with a key, found by broadcast, and a till's file."""
+def test_credential_commands_work_across_hosts(
+    capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    """Run the CLI with a credential file against three servers that are found by broadcast."""
     try:
         network = Namespaces(3)
     except NotPermitted as reason:
@@ -329,7 +331,8 @@ def test_on_a_network_of_its_own(capsys: pytest.CaptureFixture[str], tmp_path: P
             seller = [str(file) if word == known else word for word in boss]
 
             def type_in(*words: str) -> tuple[int, str]:
-                if words[0] in ("serve", "levels"):  # with the log of a process of their own
+                # These need their own process, so that their log output is captured.
+                if words[0] in ("serve", "levels"):
                     command = [sys.executable, "-m", "distinv", *words]
                     ran = subprocess.run(command, capture_output=True, text=True, check=False)
                     return ran.returncode, ran.stdout + ran.stderr

@@ -1,7 +1,7 @@
-"""Virtual time for servers that have real files and real threads.
+"""Virtual time for servers that use real files and real threads.
 
-The clock of `jumping_clock` would run away from a thread. This one stands still while a thread
-works, so a slow disk or a busy machine causes no timeout and no election.
+The clock of `jumping_clock` would race ahead of a thread. This clock pauses while a thread is
+working, so a slow disk or a busy machine causes no timeouts or elections.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ import pytest
 from distinv.runtime.storage_thread import StorageThread
 
 _ITERATION_S = 0.000_1
-"""Each iteration of the loop takes this long, so time also passes for tasks that never rest."""
+"""Virtual duration of one loop iteration, so that time passes even if a task never blocks."""
 
 
 class _Threads:

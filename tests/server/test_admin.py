@@ -1,4 +1,4 @@
-"""Wishes about the cluster itself: who is asked, who waits, and who is told what."""
+"""Admin requests: dispatch to the core, pending requests and replies."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from distinv.server.permissions import Permissions
 from distinv.wire.messages import AdminRequest, Answer, QueryFailed
 
 ANNE, BERT = NodeId(1), NodeId(2)
-"""Clients."""
+"""Client ids."""
 SERVER = NodeId(30)
 LEADS = Situation(True, False, True, SERVER, None)
 ADDRESS = ("10.0.0.4", 4747)
@@ -39,7 +39,9 @@ def admin() -> AdminRequests:
         ("transfer", events.TransferLeadership(SERVER, 1)),
     ],
 )
-def test_the_leader_asks_its_core(admin: AdminRequests, what: str, wish: events.Event) -> None:
+def test_leader_passes_admin_request_to_core(
+    admin: AdminRequests, what: str, wish: events.Event
+) -> None:
     assert admin.on_request(ANNE, AdminRequest(7, what, SERVER), LEADS) == wish
     assert admin.take_messages() == []
     admin.on_answered(events.RequestAnswered(1, True, ""), LEADS)
@@ -47,7 +49,7 @@ def test_the_leader_asks_its_core(admin: AdminRequests, what: str, wish: events.
     assert admin.take_messages() == []
 
 
-def test_a_transfer_to_nobody_is_one_to_the_best(admin: AdminRequests) -> None:
+def test_transfer_without_target_lets_core_choose(admin: AdminRequests) -> None:
     assert admin.on_request(
         ANNE, AdminRequest(7, "transfer", 0), LEADS
     ) == events.TransferLeadership(None, 1)
@@ -60,7 +62,7 @@ def test_a_transfer_to_nobody_is_one_to_the_best(admin: AdminRequests) -> None:
         (ALONE, QueryFailed(7, "no_leader", "no_leader", 0, None)),
     ],
 )
-def test_others_say_who_leads(
+def test_non_leader_redirects_admin_request(
     admin: AdminRequests, situation: Situation, failed: QueryFailed
 ) -> None:
     assert admin.on_request(ANNE, AdminRequest(7, "promote", SERVER), situation) is None
@@ -73,24 +75,26 @@ def test_others_say_who_leads(
         ("not_yet", "not_yet"),
         ("no_leader", "no_leader"),
         ("overloaded", "overloaded"),
-        ("5 servers vote already", "invalid_request"),
+        ("there are already 5 voters", "invalid_request"),
     ],
 )
-def test_whoever_may_ask_again_is_told_so(admin: AdminRequests, detail: str, reason: str) -> None:
+def test_temporary_rejection_keeps_its_retry_reason(
+    admin: AdminRequests, detail: str, reason: str
+) -> None:
     admin.on_request(ANNE, AdminRequest(7, "promote", SERVER), LEADS)
     admin.on_answered(events.RequestAnswered(1, False, detail), LEADS)
     assert admin.take_messages() == [(ANNE, QueryFailed(7, reason, detail, SERVER, None))]
 
 
-def test_that_nobody_knows_a_server_is_said_in_words(admin: AdminRequests) -> None:
+def test_unknown_server_gets_a_readable_error(admin: AdminRequests) -> None:
     admin.on_request(ANNE, AdminRequest(7, "promote", 99), LEADS)
     admin.on_answered(events.RequestAnswered(1, False, "unknown_server"), LEADS)
-    words = "the leader knows no such server: see distinv status"
+    words = "the leader does not know this server; `distinv status` lists the servers"
     refused = QueryFailed(7, "unknown_server", words, SERVER, None)
     assert admin.take_messages() == [(ANNE, refused)]
 
 
-def test_few_wait_at_the_same_time(admin: AdminRequests) -> None:
+def test_pending_admin_requests_are_bounded(admin: AdminRequests) -> None:
     for number in (1, 2, 3):
         admin.on_request(ANNE, AdminRequest(number, "promote", SERVER), LEADS)
     refused = QueryFailed(3, "overloaded", "overloaded", SERVER, None)
@@ -101,13 +105,13 @@ def test_few_wait_at_the_same_time(admin: AdminRequests) -> None:
     assert admin.take_messages() == [(ANNE, Answer(1, b"")), (BERT, Answer(4, b""))]
 
 
-def test_an_unknown_request_is_refused_in_words(admin: AdminRequests) -> None:
+def test_unknown_admin_request_gets_a_readable_error(admin: AdminRequests) -> None:
     assert admin.on_request(ANNE, AdminRequest(7, "rule the world for ever", SERVER), LEADS) is None
-    detail = "there is no request 'rule the world for e'"
+    detail = "unknown admin request 'rule the world for e'"
     failed = QueryFailed(7, "invalid_request", detail, SERVER, None)
     assert admin.take_messages() == [(ANNE, failed)]
 
 
-def test_an_answer_that_nobody_waits_for_is_nobodys(admin: AdminRequests) -> None:
+def test_core_reply_without_pending_request_is_ignored(admin: AdminRequests) -> None:
     admin.on_answered(events.RequestAnswered(9, True, ""), LEADS)
     assert admin.take_messages() == []

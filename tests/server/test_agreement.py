@@ -1,4 +1,4 @@
-"""A cluster begins with a later protocol at one place in its log, once every server speaks it."""
+"""A cluster switches to a newer protocol at one log position, once every server supports it."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ FIRST = Agreement(1)
 
 @define
 class Leader:
-    """What `AgreementProposer` looks at."""
+    """Stub with the node attributes that `AgreementProposer` reads."""
 
     serving: bool = True
     cluster_protocol: int = 1
@@ -58,29 +58,31 @@ def ordered(proposer: AgreementProposer, machine: Machine) -> list[LogCommand]:
     return proposer.before([OPEN], machine)  # type: ignore[arg-type]
 
 
-def test_a_leader_asks_once_in_each_leadership_until_it_is_applied() -> None:
+def test_settings_are_proposed_once_per_leadership_until_applied() -> None:
     leader, machine = Leader(), Machine()
     proposer = AgreementProposer(leader, Limits())  # type: ignore[arg-type]
-    assert ordered(proposer, machine) == [OPEN], "somebody does not speak it"
+    assert ordered(proposer, machine) == [OPEN], "one server does not support protocol 2"
     leader.cluster_protocol = 2
     assert ordered(proposer, machine) == [Agreement(2), OPEN]
-    assert ordered(proposer, machine) == [OPEN], "it is on its way"
+    assert ordered(proposer, machine) == [OPEN], "the proposal is already in flight"
     leader.leader_ballot = Ballot(2, 7)
-    assert ordered(proposer, machine) == [Agreement(2), OPEN], "it may have been lost"
+    assert ordered(proposer, machine) == [Agreement(2), OPEN], (
+        "the earlier proposal may have been lost"
+    )
     assert proposer.settled_in == NO_BALLOT
     leader.leader_ballot, machine.agreement = Ballot(3, 7), Agreement(2)
     assert ordered(proposer, machine) == [OPEN]
     assert proposer.settled_in == Ballot(3, 7)
 
 
-def test_nothing_is_settled_while_a_later_protocol_may_come() -> None:
+def test_settings_stay_open_while_a_newer_protocol_is_possible() -> None:
     leader, machine = Leader(protocol=3, cluster_protocol=2), Machine(Agreement(2))
     proposer = AgreementProposer(leader, Limits())  # type: ignore[arg-type]
     assert ordered(proposer, machine) == [OPEN]
     assert proposer.settled_in == NO_BALLOT, "a server may be upgraded in this leadership"
 
 
-def test_a_relay_appends_no_key_drop_before_the_agreement_that_allows_it() -> None:
+def test_relay_appends_key_drop_only_after_settings_allow_it() -> None:
     relay = Mock(Relay, serving=True, cluster_protocol=3, protocol=3, leader_ballot=BALLOT)
     proposer, machine = AgreementProposer(relay, Limits()), Mock(agreement=Agreement(2))
     drop = KeyDrop(b"gone")
@@ -90,12 +92,12 @@ def test_a_relay_appends_no_key_drop_before_the_agreement_that_allows_it() -> No
     assert proposer.before([drop, OPEN], machine) == [Agreement(3), drop, OPEN]
 
 
-def test_a_leader_appends_no_key_drop_once_the_gate_has_closed_again() -> None:
+def test_leader_omits_key_drop_after_version_gate_closes() -> None:
     proposer = AgreementProposer(Leader(protocol=3), Limits())  # type: ignore[arg-type]
     assert proposer.before([KeyDrop(b"gone"), OPEN], Mock(agreement=Agreement(2))) == [OPEN]
 
 
-def test_who_does_not_serve_asks_for_nothing() -> None:
+def test_non_serving_leader_proposes_no_settings() -> None:
     leader = Leader(serving=False, cluster_protocol=2)
     assert ordered(AgreementProposer(leader, Limits()), Machine()) == [OPEN]  # type: ignore[arg-type]
 
@@ -110,12 +112,12 @@ def batches(server: Server) -> list[Sequence[LogCommand]]:
     ]
 
 
-def test_the_agreement_stands_before_the_first_command() -> None:
+def test_settings_entry_precedes_first_command() -> None:
     network = new_network()
     server = start(network, 1, log_of(9, 1, has_client_data=False))
     assert network.run(5_000_000, lambda: server.engine.node.serving)
     network.run(1_000_000)
-    assert batches(server) == [], "nobody wants anything: a cluster without commands has none"
+    assert batches(server) == [], "a cluster without commands must have no settings entry"
     for nonce in (5, 6):
         server.engine.front.on_open(NodeId(99), OpenSession(nonce, "till", 1))
         server.wake()
@@ -124,18 +126,18 @@ def test_the_agreement_stands_before_the_first_command() -> None:
     assert server.engine.machine.agreement == Agreement(3)
 
 
-def test_an_agreement_that_is_not_appended_is_nobodys_loss() -> None:
+def test_failed_settings_append_sends_no_reply() -> None:
     server = start(new_network(), 1, log_of(9, 1, has_client_data=False))
     server.engine.front.on_not_appended([Agreement(2), CloseSession(5)], "no_leader")
     assert server.engine.front.take_messages() == []
 
 
-# --- clients of earlier releases ----------------------------------------------------------------
+# --- older clients ------------------------------------------------------------------------------
 
 
 @pytest.fixture
 def machine() -> StateMachine:
-    """One client was refused something under a session's key."""
+    """A state machine that has applied a new cluster's first entry."""
     machine = StateMachine()
     for entry in log_of(9, 1, has_client_data=False):
         machine.apply(entry)
@@ -143,7 +145,7 @@ def machine() -> StateMachine:
 
 
 def refused(machine: StateMachine) -> tuple[bytes, str]:
-    """The result of a command that is refused, and the key to ask for it."""
+    """Apply a command that gets rejected, and return its result and idempotency key."""
 
     def apply(*commands: LogCommand) -> bytes:
         payload = encode_batch(list(commands))
@@ -160,7 +162,7 @@ def refused(machine: StateMachine) -> tuple[bytes, str]:
 EARLIER, PRESENT = NodeId(1), NodeId(2)
 
 
-def test_only_clients_of_earlier_releases_are_told_in_words(machine: StateMachine) -> None:
+def test_only_older_clients_receive_rejections_as_text(machine: StateMachine) -> None:
     clients = EarlierClients({EARLIER: 2, PRESENT: 3}.__getitem__)
     result, key = refused(machine)
     resolved = machine.query(asks.resolve(key).encode())
@@ -181,7 +183,7 @@ def test_only_clients_of_earlier_releases_are_told_in_words(machine: StateMachin
 def test_history_has_only_the_fields_that_the_client_knows(
     machine: StateMachine, protocol: int, fields: int
 ) -> None:
-    """Released clients reject an answer with more fields, so their watches would end."""
+    """Released clients reject a response with extra fields, which would end their watches."""
     answer = Answer(1, machine.query(asks.history((0, 0), 10).encode()))
     fitted = EarlierClients(lambda client: protocol).fit(NodeId(9), answer, machine)
     assert msgspec.msgpack.decode(fitted.result) == msgspec.msgpack.decode(answer.result)[:fields]

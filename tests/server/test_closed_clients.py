@@ -1,4 +1,4 @@
-"""A server is soon done with a client that has closed or was killed."""
+"""A server soon stops sending to a client that has closed or was killed."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from virtual_cluster import MS, VirtualCluster
 
 
 @pytest.mark.parametrize(("says_goodbye", "grace_ms"), [(True, 0), (False, 5_000)])
-def test_a_client_that_has_gone_is_left_alone(says_goodbye: bool, grace_ms: int) -> None:
+def test_server_stops_sending_to_departed_client(says_goodbye: bool, grace_ms: int) -> None:
     cluster = VirtualCluster(4, late=1)
     cluster.settle()
     cluster.put_mugs()
     till = cluster.till
     till.finish_turn(till.session.goodbye(cluster.now) if says_goodbye else [], None)
     till.stop()
-    cluster.servers[3].start()  # the server list changes
+    cluster.servers[3].start()  # This changes the server list.
     cluster.run(grace_ms * MS)
     cluster.recorded = []
     cluster.run(5_000 * MS)

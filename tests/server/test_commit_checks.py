@@ -1,4 +1,4 @@
-"""A leader that is heard, and answers reads, may still commit nothing."""
+"""Commit checks detect a leader that sends heartbeats and serves reads but cannot commit."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def check(cluster: VirtualCluster) -> Completion:
 
 
 def drop_appends(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Heartbeats still arrive."""
+    """Drop all `Append` messages, but let heartbeats through."""
     step = Node.step
 
     def lossy(node: Node, event: Event, now: int) -> list[Effect]:
@@ -31,7 +31,7 @@ def drop_appends(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def monitor(cluster: VirtualCluster, server: Server, seconds: int) -> int:
-    """As the driver does. Returns the whole seconds of the stall."""
+    """Call `monitor` once a second like the driver, and return the stall in whole seconds."""
     for _ in range(seconds):
         server.engine.control.commits.monitor(cluster.now)
         server.wake()
@@ -39,7 +39,7 @@ def monitor(cluster: VirtualCluster, server: Server, seconds: int) -> int:
     return server.engine.control.commits.stalled_us // 1_000_000
 
 
-def test_a_check_commits_an_entry_and_changes_nothing_else() -> None:
+def test_commit_check_commits_an_entry_and_changes_nothing_else() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     before = status(leader)
@@ -49,7 +49,7 @@ def test_a_check_commits_an_entry_and_changes_nothing_else() -> None:
     assert not leader.engine.node.has_client_data, "an unused cluster can still dissolve"
 
 
-def test_a_check_fails_while_only_heartbeats_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_commit_check_fails_while_only_heartbeats_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     drop_appends(monkeypatch)
@@ -60,7 +60,7 @@ def test_a_check_fails_while_only_heartbeats_arrive(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("leader_is_old", [False, True])
-def test_a_follower_checks_for_a_client_that_cannot_reach_the_leader(
+def test_follower_runs_commit_check_for_client_cut_off_from_leader(
     leader_is_old: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = VirtualCluster(3)
@@ -73,7 +73,7 @@ def test_a_follower_checks_for_a_client_that_cannot_reach_the_leader(
 
 
 @pytest.mark.parametrize("leads", [False, True])
-def test_a_monitored_server_notices_a_stall_in_an_idle_shop(
+def test_monitor_detects_stall_in_idle_cluster(
     leads: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     cluster = VirtualCluster(3)
@@ -87,8 +87,8 @@ def test_a_monitored_server_notices_a_stall_in_an_idle_shop(
     assert monitor(cluster, server, 2) == 0
 
 
-def test_a_follower_notices_entries_that_do_not_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
-    """By the heartbeats: a leader of an earlier release cannot be asked for an entry."""
+def test_follower_detects_missing_entries_from_heartbeats(monkeypatch: pytest.MonkeyPatch) -> None:
+    """An older leader cannot be asked for a no-op, so the follower relies on heartbeats."""
     monkeypatch.setattr(commit_checks, "NOOP_REQUESTS_SINCE", 255)
     cluster = VirtualCluster(3)
     cluster.settle()

@@ -1,4 +1,4 @@
-"""An idle follower applies at most once per heartbeat: the invariants of `server/applier.py`."""
+"""An idle follower applies entries at most once per heartbeat (see `server/applier.py`)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from distinv.testing.virtual_hosts import Server
 
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> VirtualCluster:
-    """Three servers that defer as the runtime's do. Virtual servers normally apply at once."""
+    """Three servers that defer applying as in the runtime; virtual servers normally do not."""
     cluster = VirtualCluster(3)
 
     def is_due(engine: Engine) -> bool:
@@ -43,7 +43,7 @@ def lagging_follower(cluster: VirtualCluster) -> Server:
 
 @contextmanager
 def frozen_store(server: Server) -> Iterator[None]:
-    """Make a server defer whatever happens: no answer may rely on deferring being short."""
+    """Force a server to defer indefinitely. No response may rely on the delay being short."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(server.engine.applier, "defers", lambda now: True)
         patch.setattr(server.engine.applier, "defer_until", 1 << 60)
@@ -52,12 +52,12 @@ def frozen_store(server: Server) -> Iterator[None]:
 
 
 def would_defer(cluster: VirtualCluster, server: Server) -> bool:
-    """Whether the server would defer if it had just applied an entry."""
+    """Return whether the server would defer if it had just applied an entry."""
     server.engine.applier.defer_until = cluster.now + 1
     return server.engine.applier.defers(cluster.now)
 
 
-def test_a_deferred_entry_is_applied_in_time_though_nothing_arrives(
+def test_deferred_entry_is_applied_on_time_without_traffic(
     cluster: VirtualCluster,
 ) -> None:
     follower = lagging_follower(cluster)
@@ -68,14 +68,14 @@ def test_a_deferred_entry_is_applied_in_time_though_nothing_arrives(
     assert follower.machine.position.index == applier.commit
 
 
-def test_the_status_of_a_deferring_follower_shows_its_lag(cluster: VirtualCluster) -> None:
+def test_status_of_deferring_follower_shows_its_lag(cluster: VirtualCluster) -> None:
     follower = lagging_follower(cluster)
     shown = status(follower)
     assert shown.applied == follower.machine.position.index < shown.commit
     assert shown.seq == follower.machine.seq < cluster.leader.machine.seq
 
 
-def test_a_read_waits_for_the_store_however_long_it_lags(cluster: VirtualCluster) -> None:
+def test_read_waits_for_lagging_store(cluster: VirtualCluster) -> None:
     follower, seen = lagging_follower(cluster), []
     with frozen_store(follower):
         follower.engine.front.reads.after_barrier(
@@ -87,7 +87,7 @@ def test_a_read_waits_for_the_store_however_long_it_lags(cluster: VirtualCluster
     assert seen == [cluster.leader.machine.seq]
 
 
-def test_a_new_leader_does_not_serve_while_its_store_lags(cluster: VirtualCluster) -> None:
+def test_new_leader_does_not_serve_while_its_store_lags(cluster: VirtualCluster) -> None:
     follower, leader = lagging_follower(cluster), cluster.leader
     with frozen_store(follower):
         leader.engine.transfer(follower.id, cluster.now)
@@ -98,7 +98,7 @@ def test_a_new_leader_does_not_serve_while_its_store_lags(cluster: VirtualCluste
     assert follower.machine.seq == leader.machine.seq
 
 
-def test_only_a_follower_that_has_a_leader_and_is_not_far_behind_defers(
+def test_only_caught_up_follower_with_leader_defers(
     cluster: VirtualCluster,
 ) -> None:
     behind, alone = followers(cluster)
@@ -112,7 +112,7 @@ def test_only_a_follower_that_has_a_leader_and_is_not_far_behind_defers(
     assert not would_defer(cluster, behind)
 
 
-def test_a_follower_does_not_defer_while_it_serves_a_client(cluster: VirtualCluster) -> None:
+def test_follower_does_not_defer_while_serving_a_client(cluster: VirtualCluster) -> None:
     home, other = followers(cluster)
     cluster.partition([cluster.till], [cluster.leader, other])
     call = cluster.till.submit(calls.ship({"mug": 1}))
@@ -126,7 +126,7 @@ def test_a_follower_does_not_defer_while_it_serves_a_client(cluster: VirtualClus
     assert would_defer(cluster, home)
 
 
-def test_a_follower_does_not_defer_while_a_barrier_waits(cluster: VirtualCluster) -> None:
+def test_follower_does_not_defer_while_a_barrier_waits(cluster: VirtualCluster) -> None:
     follower, passed = followers(cluster)[0], []
     follower.engine.front.reads.after_barrier(None, 0, lambda: passed.append(True))
     follower.wake()

@@ -1,4 +1,4 @@
-"""Whole servers that meet others of their name, or hear that their cluster is no more."""
+"""Servers that meet another cluster with the same name, or learn that theirs has dissolved."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def gave_way(server: Server) -> bool:
 
 
 class Outsider:
-    """Somebody who says what the test wants, and hears what is said to it or to everybody."""
+    """A scripted non-member that sends arbitrary messages and collects the replies."""
 
     def __init__(self, cluster_id: int, number: int = 99) -> None:
         self.address = (f"10.0.0.{number}", 4747)
@@ -63,7 +63,7 @@ class Outsider:
         self._endpoint = VirtualNetwork(number).endpoint(number, cluster_id=cluster_id)
 
     def say(self, server: Server, *messages: Any) -> list[Any]:
-        """Return what the server answers to this address within a millisecond."""
+        """Send messages to the server, and return its replies within the next millisecond."""
         network, endpoint = server.network, self._endpoint
         for message in messages:
             endpoint.send_to(server.address, encode(message), network.now)
@@ -88,7 +88,7 @@ class Outsider:
 @pytest.mark.parametrize(
     ("has_client_data", "goes", "stays"), [((), 88, 77), ((88,), 77, 88), ((77,), 88, 77)]
 )
-def test_an_untouched_cluster_gives_way(
+def test_unused_cluster_dissolves_when_it_meets_another(
     network: VirtualNetwork, has_client_data: tuple[int, ...], goes: int, stays: int
 ) -> None:
     servers = {
@@ -102,7 +102,7 @@ def test_an_untouched_cluster_gives_way(
     assert all(server.logged(ALARM) for server in servers.values())
 
 
-def test_two_that_hold_client_commands_stay_for_ever(network: VirtualNetwork) -> None:
+def test_two_clusters_with_client_data_never_dissolve(network: VirtualNetwork) -> None:
     one, other = (
         lone(network, 1, 77, has_client_data=True),
         lone(network, 2, 88, has_client_data=True),
@@ -118,10 +118,10 @@ def test_two_that_hold_client_commands_stay_for_ever(network: VirtualNetwork) ->
 
 
 @pytest.mark.parametrize("has_client_data", [False, True])
-def test_one_that_cannot_find_the_other_hears_of_it_all_the_same(
+def test_clusters_notice_each_other_with_one_way_discovery(
     network: VirtualNetwork, has_client_data: bool
 ) -> None:
-    """It was given addresses, say, and the other was not."""
+    """For example, only one of the two was configured with static addresses."""
     one, other = (
         lone(network, 1, 77, has_client_data=True),
         lone(network, 2, 88, has_client_data=has_client_data),
@@ -132,11 +132,11 @@ def test_one_that_cannot_find_the_other_hears_of_it_all_the_same(
     assert other.logged(ALARM)
 
 
-# --- a recording is no cluster ----------------------------------------------------------------
+# --- replayed beacons -------------------------------------------------------------------------
 
 
 def alone(network: VirtualNetwork) -> Server:
-    """An untouched leader that nobody else hears."""
+    """Return the leader of an unused single-server cluster."""
     server = lone(network, 1, 88)
     assert network.run(10 * SECOND_US, lambda: server.engine.node.serving)
     return server
@@ -147,16 +147,16 @@ def questions(heard: list[Any]) -> list[Encounter]:
 
 
 def question(server: Server, other: Outsider) -> int:
-    """Announce the other cluster until it is asked."""
+    """Send the other cluster's beacons until the server probes it, and return the nonce."""
     for _ in range(100):
         asked = questions(other.say(server, other.beacon()))
         if asked:
             return asked[0].nonce
         server.network.run(SECOND_US // 10)
-    raise AssertionError("it does not ask")
+    raise AssertionError("the server sent no probe")
 
 
-def test_announcements_alone_dissolve_nothing(network: VirtualNetwork) -> None:
+def test_beacons_alone_do_not_dissolve_a_cluster(network: VirtualNetwork) -> None:
     server = alone(network)
     past = Outsider(77)
     for _ in range(300):
@@ -165,7 +165,7 @@ def test_announcements_alone_dissolve_nothing(network: VirtualNetwork) -> None:
     assert not gave_way(server)
 
 
-def test_the_first_word_of_another_cluster_is_not_answered(network: VirtualNetwork) -> None:
+def test_first_beacon_of_another_cluster_triggers_no_probe(network: VirtualNetwork) -> None:
     server = alone(network)
     other = Outsider(77)
     assert questions(other.say(server, other.beacon(), other.beacon())) == []
@@ -173,7 +173,7 @@ def test_the_first_word_of_another_cluster_is_not_answered(network: VirtualNetwo
     assert len(questions(other.say(server, other.beacon(), other.beacon()))) == 1
 
 
-def test_a_cluster_that_was_silent_for_long_is_a_new_one(network: VirtualNetwork) -> None:
+def test_long_silent_cluster_is_treated_as_newly_seen(network: VirtualNetwork) -> None:
     server = alone(network)
     other = Outsider(77)
     question(server, other)
@@ -181,7 +181,7 @@ def test_a_cluster_that_was_silent_for_long_is_a_new_one(network: VirtualNetwork
     assert questions(other.say(server, other.beacon())) == []
 
 
-def test_only_the_answer_to_the_last_question_counts(network: VirtualNetwork) -> None:
+def test_only_reply_to_latest_cluster_probe_counts(network: VirtualNetwork) -> None:
     server = alone(network)
     other, third = Outsider(77), Outsider(66, 98)
     first = question(server, other)
@@ -200,7 +200,7 @@ def test_only_the_answer_to_the_last_question_counts(network: VirtualNetwork) ->
     assert verdict(server) == Dissolved(88, 77)
 
 
-def test_an_answer_to_no_question_does_not_count(network: VirtualNetwork) -> None:
+def test_unsolicited_cluster_probe_reply_is_ignored(network: VirtualNetwork) -> None:
     server = alone(network)
     other = Outsider(77)
     other.say(server, other.beacon(), Encountered(0, 77, "s99", True))
@@ -208,7 +208,7 @@ def test_an_answer_to_no_question_does_not_count(network: VirtualNetwork) -> Non
     assert not gave_way(server)
 
 
-def test_an_answer_that_comes_late_does_not_count(network: VirtualNetwork) -> None:
+def test_late_cluster_probe_reply_is_ignored(network: VirtualNetwork) -> None:
     server = alone(network)
     other = Outsider(77)
     nonce = question(server, other)
@@ -219,7 +219,7 @@ def test_an_answer_that_comes_late_does_not_count(network: VirtualNetwork) -> No
 
 
 @pytest.mark.parametrize("case", ["leaderless", "other name", "has_client_data", "not leading"])
-def test_whom_it_does_not_ask(network: VirtualNetwork, case: str) -> None:
+def test_no_cluster_probe_when_dissolving_is_impossible(network: VirtualNetwork, case: str) -> None:
     server = lone(
         network,
         1,
@@ -234,7 +234,7 @@ def test_whom_it_does_not_ask(network: VirtualNetwork, case: str) -> None:
         network.run(SECOND_US)
 
 
-def test_it_remembers_a_bounded_number_of_others(network: VirtualNetwork) -> None:
+def test_number_of_tracked_clusters_is_bounded(network: VirtualNetwork) -> None:
     server = alone(network)
     bound = server.config.limits.servers_max
     for cluster_id in range(1_000, 1_000 + 3 * bound):
@@ -245,7 +245,7 @@ def test_it_remembers_a_bounded_number_of_others(network: VirtualNetwork) -> Non
     question(server, Outsider(77))
 
 
-def test_only_a_cluster_with_a_leader_answers_such_a_question(network: VirtualNetwork) -> None:
+def test_only_cluster_with_leader_answers_a_probe(network: VirtualNetwork) -> None:
     server = alone(network)
     other, ask = Outsider(77), Encounter("shop", 5)
     assert other.say(server, ask) == [Encountered(5, 88, "s1", False)]
@@ -258,8 +258,8 @@ def test_only_a_cluster_with_a_leader_answers_such_a_question(network: VirtualNe
     assert other.say(has_client_data, ask) == [Encountered(5, 88, "s1", True)]
 
 
-def test_a_dissolving_cluster_says_that_nobody_leads(network: VirtualNetwork) -> None:
-    """Blank servers are not to join it, and no other cluster to give way to it."""
+def test_dissolving_cluster_announces_no_leader(network: VirtualNetwork) -> None:
+    """Uninitialized servers must not join it, and no other cluster may dissolve in its favor."""
     server = alone(network)
     other, blank = Outsider(77), Outsider(0)
     nonce = question(server, other)
@@ -269,7 +269,7 @@ def test_a_dissolving_cluster_says_that_nobody_leads(network: VirtualNetwork) ->
     assert other.say(server, Encounter("shop", 5)) == []
 
 
-def test_a_client_is_told_why_nothing_is_taken() -> None:
+def test_dissolving_cluster_explains_rejection_to_client() -> None:
     desk = Desk()
     desk.front.situation = Situation(True, False, True, NodeId(1), None, True)
     desk.ask(1)
@@ -277,23 +277,23 @@ def test_a_client_is_told_why_nothing_is_taken() -> None:
     assert isinstance(answer, NotTaken)
     assert (answer.reason, answer.detail) == (
         "no_leader",
-        "this cluster is dissolving: another one of its name goes on",
+        "this cluster is dissolving in favor of another cluster with the same name",
     )
 
 
 # --- stragglers -------------------------------------------------------------------------------
 
 
-def test_a_straggler_is_told(network: VirtualNetwork) -> None:
-    """The others of its cluster are members of another now."""
+def test_straggler_is_notified_of_dissolution(network: VirtualNetwork) -> None:
+    """The straggler's former peers have joined another cluster."""
     straggler = lone(network, 1, 88, voters=3)
     member = start(network, 2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
     assert network.run(10 * SECOND_US, lambda: verdict(straggler) == Dissolved(88, 77))
-    assert member.logged(ALARM) == [], "it is no cluster any more"
+    assert member.logged(ALARM) == [], "a dissolved cluster is not a duplicate"
     assert member.engine.past(network.now) is None
 
 
-def test_a_blank_server_does_not_join_a_cluster_that_it_knows_to_be_gone(
+def test_uninitialized_server_does_not_join_dissolved_cluster(
     network: VirtualNetwork,
 ) -> None:
     straggler = lone(network, 1, 88, voters=3)
@@ -304,14 +304,14 @@ def test_a_blank_server_does_not_join_a_cluster_that_it_knows_to_be_gone(
     assert blank.engine.node.birth.cluster_id == 77
 
 
-def test_who_waits_for_a_cluster_that_is_gone_is_told(network: VirtualNetwork) -> None:
+def test_server_waiting_to_join_dissolved_cluster_is_notified(network: VirtualNetwork) -> None:
     waiting = start(network, 1, joins=88)
     start(network, 2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
     assert network.run(10 * SECOND_US, lambda: waiting.engine.cluster_id == 77)
     assert waiting.logged("is dissolved: looking for another") != []
 
 
-def test_it_remembers_the_last_ones(network: VirtualNetwork) -> None:
+def test_only_latest_dissolved_clusters_are_remembered(network: VirtualNetwork) -> None:
     gone = [Dissolved(cluster_id, 77) for cluster_id in range(100, 120)]
     member = start(network, 2, log_of(77, 2, has_client_data=True), remembered=gone)
     bound = member.config.limits.dissolved_remembered
@@ -322,7 +322,7 @@ def test_it_remembers_the_last_ones(network: VirtualNetwork) -> None:
     assert shown == [ClusterDissolved("shop", each.cluster_id, 77) for each in gone[-bound:]]
 
 
-def test_a_client_of_a_cluster_that_is_gone_is_told(network: VirtualNetwork) -> None:
+def test_client_of_dissolved_cluster_is_notified(network: VirtualNetwork) -> None:
     member = start(network, 2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
     client = Outsider(88)
     dissolved, beacon = client.say(member, Seek("shop"))
@@ -333,7 +333,7 @@ def test_a_client_of_a_cluster_that_is_gone_is_told(network: VirtualNetwork) -> 
 
 
 @pytest.mark.parametrize("case", ["other name", "other cluster", "own member", "no cluster"])
-def test_what_is_no_word_of_the_own_end(network: VirtualNetwork, case: str) -> None:
+def test_irrelevant_dissolution_report_is_ignored(network: VirtualNetwork, case: str) -> None:
     straggler, outsider = (
         lone(network, 1, 88, voters=3),
         Outsider(88 if case == "own member" else 77),
@@ -345,7 +345,7 @@ def test_what_is_no_word_of_the_own_end(network: VirtualNetwork, case: str) -> N
     assert verdict(straggler) is None
 
 
-def test_a_cluster_that_has_a_leader_is_not_over_because_somebody_says_so(
+def test_cluster_with_leader_ignores_dissolution_report(
     network: VirtualNetwork,
 ) -> None:
     server = alone(network)
@@ -353,7 +353,7 @@ def test_a_cluster_that_has_a_leader_is_not_over_because_somebody_says_so(
     assert verdict(server) is None
 
 
-def test_a_word_is_good_for_once(network: VirtualNetwork) -> None:
+def test_dissolution_report_is_consumed_once(network: VirtualNetwork) -> None:
     straggler, outsider = lone(network, 1, 88, voters=3), Outsider(77)
     network.run(SECOND_US)
     outsider.say(straggler, ClusterDissolved("shop", 88, 77))
@@ -361,7 +361,7 @@ def test_a_word_is_good_for_once(network: VirtualNetwork) -> None:
     assert verdict(straggler) is None
 
 
-def test_a_store_with_client_commands_is_never_given_up(network: VirtualNetwork) -> None:
+def test_store_with_client_data_is_never_archived(network: VirtualNetwork) -> None:
     entries = log_of(88, 1, has_client_data=True, voters=3)
     machine = StateMachine()
     for entry in entries:
@@ -372,6 +372,6 @@ def test_a_store_with_client_commands_is_never_given_up(network: VirtualNetwork)
         outsider.say(straggler, ClusterDissolved("shop", 88, 77))
         assert verdict(straggler) is None
     network.run(SECOND_US)
-    alarms = straggler.logged("is said to be dissolved")
-    assert len(alarms) == 2, "once a minute"
+    alarms = straggler.logged("is reported as dissolved")
+    assert len(alarms) == 2, "logged once a minute"
     assert f"{88:016x}" in alarms[0]

@@ -1,8 +1,7 @@
-"""Two clusters of one name in bad weather: cuts, losses, crashes, and a command now and then.
+"""Two clusters with the same name under partitions, packet loss, crashes and occasional commands.
 
-Whatever happens, nothing is set aside of a cluster that has a committed command, and none is
-committed behind a cluster's last entry. When the weather is good again there is one cluster, or
-two if clients have used both.
+A cluster with a committed command must never be archived, and no command may commit after a
+cluster's final entry. Once the faults stop, one cluster remains, or two if clients used both.
 """
 
 from __future__ import annotations
@@ -28,7 +27,7 @@ GROUPS = {77: (1, 2, 3), 88: (4, 5, 6)}
 
 
 class Record:
-    """What is known outside: commands that are committed, and clusters that have ended."""
+    """Tracks which clusters have committed commands and which have dissolved."""
 
     def __init__(self) -> None:
         self.used: set[int] = set()
@@ -36,19 +35,19 @@ class Record:
 
     def on_applied(self, cluster_id: int, kind: int) -> None:
         if kind == EntryKind.COMMANDS:
-            assert cluster_id not in self.ended, "a command behind the last entry"
+            assert cluster_id not in self.ended, "a command was applied after the final entry"
             self.used.add(cluster_id)
         elif kind == EntryKind.DISSOLVED:
-            assert cluster_id not in self.used, "a cluster with commands has ended"
+            assert cluster_id not in self.used, "a cluster with commands was dissolved"
             self.ended.add(cluster_id)
 
     def on_set_aside(self, cluster_id: int) -> None:
-        assert cluster_id not in self.used, "commands were set aside"
-        assert cluster_id in self.ended, "set aside without a last entry"
+        assert cluster_id not in self.used, "a cluster with commands was archived"
+        assert cluster_id in self.ended, "a cluster was archived without a final entry"
 
 
 class Resident(Server):
-    """A server with a slow disk, which starts blank once its cluster has been dissolved."""
+    """A server with a slow disk that restarts uninitialized once its cluster has dissolved."""
 
     network: Weather
 
@@ -94,14 +93,15 @@ class Weather(VirtualNetwork):
         self.uses = [(self.random.randrange(STORM_US), each) for each in users]
 
     def trouble(self) -> None:
-        """Something happens about once a second."""
+        """Submit the scheduled commands, and inject a random fault about once a second."""
         random = self.random
         for at, cluster_id in list(self.uses):
             if self.now >= at and self._use(cluster_id):
                 self.uses.remove((at, cluster_id))
         for server in self.servers:
             if server.alive and server.engine.node.log.dissolved is not None:
-                self._open_session(server)  # at the worst moment: it must not be taken
+                # This is the worst moment, and the command must be rejected.
+                self._open_session(server)
         if random.random() > STEP_US / SECOND_US:
             return
         server = random.choice(self.servers)
@@ -118,7 +118,7 @@ class Weather(VirtualNetwork):
                 server.restart()
 
     def _use(self, cluster_id: int) -> bool:
-        """A client opens a session in that cluster, if anybody serves there."""
+        """Open a session in the cluster. Return False if it has no serving leader."""
         for server in self.servers:
             engine = server.engine
             if server.alive and engine.cluster_id == cluster_id and engine.node.serving:
@@ -131,7 +131,7 @@ class Weather(VirtualNetwork):
         server.wake()
 
     def clear(self) -> None:
-        """Everything works again. Who was restarted knows what it has, and no more than that."""
+        """Stop all faults and restart every server, so that only persistent state remains."""
         self.faults, self.uses = Faults(), []
         self.blocked.clear()
         for _ in range(2):
@@ -144,7 +144,7 @@ class Weather(VirtualNetwork):
         return {server.engine.cluster_id for server in self.servers}
 
     def is_calm(self) -> bool:
-        """One cluster, or those that clients have used, and no server that belongs to none."""
+        """Return whether all servers are in one cluster, or in the clusters that clients used."""
         leading = {
             server.engine.cluster_id for server in self.servers if server.engine.node.serving
         }
@@ -155,7 +155,7 @@ class Weather(VirtualNetwork):
 
 
 @pytest.mark.parametrize("seed", sweep(range(3, 11), default=1))
-def test_in_the_end_there_is_one_cluster(seed: int) -> None:
+def test_same_named_clusters_converge_after_faults(seed: int) -> None:
     weather = Weather(seed)
     while weather.now < STORM_US:
         weather.run(STEP_US)

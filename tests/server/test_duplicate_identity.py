@@ -1,4 +1,4 @@
-"""Two processes of one id: which of them stops, who is told what, and what proves nothing."""
+"""Two processes with the same id: which one stops, what is logged and which replies are ignored."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ THERE: Address = ("10.0.0.2", 4747)
 
 @define
 class Process:
-    """One of the two, and what it told people."""
+    """One of the two processes, with the messages that it logged."""
 
     boot: int
     since: int | None
@@ -43,7 +43,7 @@ class Process:
         )
 
     def asks(self, other: Process, now: int, travel_us: int = 100) -> None:
-        """A question, its answer, and what this one makes of that."""
+        """Probe `other` and process its reply."""
         question = self.duplicates.question(now)
         (answer, *_) = other.duplicates.on_claim(question, HERE, now + travel_us)
         assert isinstance(answer, Claimed)
@@ -60,7 +60,7 @@ def both_ask(one: Process, other: Process, now: int) -> None:
 
 
 @pytest.mark.parametrize("boots", [(1, 2), (2, 1)])
-def test_the_younger_stops_and_the_elder_raises_an_alarm(boots: tuple[int, int]) -> None:
+def test_newer_duplicate_stops_and_older_logs_an_error(boots: tuple[int, int]) -> None:
     elder, younger = Process(boots[0], since=0), Process(boots[1], since=50 * SECOND)
     both_ask(elder, younger, 60 * SECOND)
     assert younger.stops
@@ -68,35 +68,35 @@ def test_the_younger_stops_and_the_elder_raises_an_alarm(boots: tuple[int, int])
     refusal = younger.duplicates.displaced
     assert isinstance(refusal, IdentityInUse)
     assert str(refusal).startswith(
-        "another process at 10.0.0.2:4747 has this server's identity (000000000000002a) and was "
-        "there first: this one stops"
+        "another process at 10.0.0.2:4747 has this server's identity (000000000000002a) and "
+        "started first, so this process is stopping"
     )
     assert "empty data directory" in str(refusal)
     assert "\n" not in str(refusal)
     ((text, level),) = elder.told
     assert text.startswith("another process at 10.0.0.2:4747 has this server's identity")
-    assert "came later: it stops, this one goes on" in text
+    assert "it started later and will stop, and this process keeps running" in text
     assert level == "error"
     assert not younger.told
 
 
 @pytest.mark.parametrize("boots", [(1, 2), (2, 1)])
-def test_who_only_asks_gives_way_to_who_takes_part(boots: tuple[int, int]) -> None:
-    """Even if that one began in this very microsecond."""
+def test_starting_process_yields_to_running_duplicate(boots: tuple[int, int]) -> None:
+    """This holds even if the running process started in the same microsecond."""
     running, asking = Process(boots[0], since=SECOND), Process(boots[1], since=None)
     both_ask(running, asking, SECOND)
     assert asking.stops
     assert not running.stops
 
 
-def test_of_two_that_ask_the_higher_boot_gives_way() -> None:
+def test_higher_boot_stops_when_both_duplicates_are_starting() -> None:
     low, high = Process(1, since=None), Process(2, since=None)
     both_ask(low, high, SECOND)
     assert high.stops
     assert not low.stops
 
 
-def test_of_two_that_cannot_be_told_apart_the_higher_boot_stops() -> None:
+def test_higher_boot_stops_when_uptimes_are_equal() -> None:
     low, high = Process(1, since=0), Process(2, since=0)
     both_ask(low, high, SECOND)
     assert high.stops
@@ -105,8 +105,8 @@ def test_of_two_that_cannot_be_told_apart_the_higher_boot_stops() -> None:
 
 @pytest.mark.parametrize("difference_us", [1, 99, 100, 101, 199, 200, 201, 5_000])
 @pytest.mark.parametrize("elder_boot", [1, 2])
-def test_never_do_both_go_on(difference_us: int, elder_boot: int) -> None:
-    """However close they began; that both stop, if each asks before it hears, is harmless."""
+def test_duplicates_never_both_keep_running(difference_us: int, elder_boot: int) -> None:
+    """If they started almost together, both may stop, which is harmless."""
     elder, younger = Process(elder_boot, since=0), Process(3 - elder_boot, since=difference_us)
     both_ask(elder, younger, SECOND)
     assert younger.stops or elder.stops
@@ -114,8 +114,8 @@ def test_never_do_both_go_on(difference_us: int, elder_boot: int) -> None:
         assert not elder.stops
 
 
-def test_a_long_way_makes_nobody_older() -> None:
-    """The answer was made a second after the question, and came a second later."""
+def test_network_delay_does_not_distort_uptime_comparison() -> None:
+    """The probe and the reply each take one second to arrive."""
     elder, younger = Process(2, since=0), Process(1, since=5 * SECOND)
     elder.asks(younger, 10 * SECOND, travel_us=SECOND)
     younger.asks(elder, 10 * SECOND, travel_us=SECOND)
@@ -123,7 +123,7 @@ def test_a_long_way_makes_nobody_older() -> None:
     assert not elder.stops
 
 
-def test_what_repeats_no_question_of_this_process_proves_nothing() -> None:
+def test_reply_with_unknown_nonce_is_ignored() -> None:
     process = Process(1, since=50 * SECOND)
     process.duplicates.question(60 * SECOND)
     for nonce in range(100):
@@ -132,15 +132,15 @@ def test_what_repeats_no_question_of_this_process_proves_nothing() -> None:
     assert not process.told
 
 
-def test_an_answer_about_another_id_is_none() -> None:
+def test_reply_about_another_id_is_ignored() -> None:
     process = Process(1, since=50 * SECOND)
     nonce = process.duplicates.question(60 * SECOND).nonce
     process.duplicates.on_claimed(Claimed(NODE + 1, nonce, 2, 100 * SECOND), THERE, 61 * SECOND)
     assert not process.stops
 
 
-def test_a_process_is_not_its_own_twin() -> None:
-    """What it says comes back to it, by broadcast or by somebody's mischief."""
+def test_process_ignores_its_own_probes_and_replies() -> None:
+    """Its messages can come back through a broadcast or a replay."""
     process = Process(1, since=50 * SECOND)
     question = process.duplicates.question(60 * SECOND)
     assert process.duplicates.on_claim(question, HERE, 60 * SECOND) == []
@@ -149,13 +149,13 @@ def test_a_process_is_not_its_own_twin() -> None:
     assert not process.told
 
 
-def test_a_claim_to_another_id_is_nobodys_affair() -> None:
+def test_probe_for_another_id_is_ignored() -> None:
     process = Process(1, since=0)
     assert process.duplicates.on_claim(Claim(NODE + 1, 7, 2), THERE, SECOND) == []
 
 
-def test_who_asks_is_answered_and_asked() -> None:
-    """So both of them know."""
+def test_probe_gets_a_reply_and_a_counter_probe() -> None:
+    """The counter-probe lets both processes detect the duplicate."""
     process = Process(1, since=SECOND)
     answer, question = process.duplicates.on_claim(Claim(NODE, 7, 2), THERE, 3 * SECOND)
     assert answer == Claimed(NODE, 7, 1, 2 * SECOND)
@@ -164,7 +164,7 @@ def test_who_asks_is_answered_and_asked() -> None:
     assert question.nonce != 7
 
 
-def test_one_place_that_is_heard_is_asked_once_in_a_while() -> None:
+def test_probes_are_rate_limited_per_address() -> None:
     process, pause_us = Process(1, since=0), Timing().notice_us
     assert process.duplicates.on_heard(THERE, SECOND) is not None
     assert process.duplicates.on_heard(THERE, SECOND) is None
@@ -173,8 +173,8 @@ def test_one_place_that_is_heard_is_asked_once_in_a_while() -> None:
     assert process.duplicates.on_heard(THERE, SECOND + pause_us) is not None
 
 
-def test_every_answer_brings_a_question_until_that_is_answered() -> None:
-    """Whoever has to give way ends with the first answer that reaches it, whichever that is."""
+def test_every_reply_includes_a_probe_until_one_is_answered() -> None:
+    """The losing process exits on the first reply that it receives, which could be any of them."""
     elder, younger = Process(1, since=0), Process(2, since=None)
     now, pause_us = SECOND, Timing().notice_us
     for _ in range(2):
@@ -192,7 +192,7 @@ def test_every_answer_brings_a_question_until_that_is_answered() -> None:
     )
 
 
-def test_two_that_ask_each_other_come_to_an_end() -> None:
+def test_mutual_probing_terminates() -> None:
     one, other = Process(1, since=0), Process(2, since=50 * SECOND)
     sides = [(one, THERE), (other, HERE)]
     messages: list[Claim | Claimed] = [one.duplicates.question(60 * SECOND)]
@@ -210,7 +210,7 @@ def test_two_that_ask_each_other_come_to_an_end() -> None:
     assert len(one.told) == 1
 
 
-def test_the_alarm_is_raised_once_a_minute_for_a_place() -> None:
+def test_duplicate_error_is_logged_once_a_minute_per_address() -> None:
     elder, younger = Process(1, since=0), Process(2, since=50 * SECOND)
     elder.asks(younger, 60 * SECOND)
     elder.asks(younger, 60 * SECOND + Timing().alarm_us - 1_000)
@@ -219,7 +219,7 @@ def test_the_alarm_is_raised_once_a_minute_for_a_place() -> None:
     assert len(elder.told) == 2
 
 
-def test_the_first_that_was_met_is_named() -> None:
+def test_error_names_the_first_duplicate_found() -> None:
     younger = Process(9, since=50 * SECOND)
     younger.asks(Process(1, since=0), 60 * SECOND)
     first = younger.duplicates.displaced
@@ -227,7 +227,7 @@ def test_the_first_that_was_met_is_named() -> None:
     assert younger.duplicates.displaced is first
 
 
-def test_what_is_remembered_is_bounded() -> None:
+def test_remembered_probes_and_addresses_are_bounded() -> None:
     process = Process(1, since=0, limits=Limits(notices_max=8))
     for port in range(1, 100):
         assert process.duplicates.on_heard(("10.0.0.3", port), SECOND) is not None

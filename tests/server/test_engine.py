@@ -1,4 +1,4 @@
-"""One whole server without I/O: what its parts cannot show alone."""
+"""Engine behavior that cannot be tested on its components in isolation."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ SERVER: Address = ("10.0.0.1", 4747)
 
 
 class Contexts:
-    """An election factory that keeps what it was given."""
+    """An election factory that records its contexts."""
 
     def __init__(self) -> None:
         self.seen: list[ElectionContext] = []
@@ -49,14 +49,14 @@ class Contexts:
 
 
 def engine(**options: Any) -> Engine:
-    """Return the engine of a voter of three, which the test drives by hand."""
+    """Return the engine of one of three voters, for the test to drive manually."""
     return start(
         new_network(), ME, log_of(77, 1, has_client_data=False, voters=3), **options
     ).engine
 
 
-def test_nobody_is_told_an_id_that_a_crash_would_take_away() -> None:
-    """Two of three proposed ids once vanished in their first crash: a cluster for ever unborn."""
+def test_server_id_is_not_announced_until_durable() -> None:
+    """If a crash could erase two of three proposed ids, the cluster would never bootstrap."""
     host = start(new_network(), ME)
     server, storage = host.engine, host.storage
     server.on_deadline(0)
@@ -72,9 +72,8 @@ def test_nobody_is_told_an_id_that_a_crash_would_take_away() -> None:
     assert [address for address, _ in server.end_turn(20_000).datagrams] == [BROADCAST]
 
 
-def test_a_catch_up_reads_no_further_than_the_disk_has_got() -> None:
-    """What is not in memory any more was read from storage up to the last entry, which was still
-    being written: the leader stopped with a storage error."""
+def test_catch_up_reads_only_durable_entries_from_storage() -> None:
+    """Reading an entry that is still being written would stop the leader with a storage error."""
     network = new_network()
     network.config = evolve(network.config, limits=Limits(log_cache_bytes=0))
     entries = log_of(77, ME, has_client_data=False)
@@ -95,9 +94,11 @@ def test_a_catch_up_reads_no_further_than_the_disk_has_got() -> None:
         server._handlers[type(effect)](effect, 0)
 
 
-def test_a_followers_write_does_not_wait_for_what_is_to_be_applied() -> None:
-    """With one caller each order brings the next entry and the commit of the last one: it was
-    applied first, while the leader waited for the write."""
+def test_follower_write_does_not_wait_for_apply() -> None:
+    """With a single client, each `Append` carries a new entry and commits the previous one.
+
+    Applying that entry first would delay the write that the leader is waiting for.
+    """
     server = engine()
     peer = peer_of(server, PEER, ("10.0.0.2", 4747))
     two, last = Ballot(2, PEER), server.node.log.last
@@ -121,8 +122,8 @@ def test_a_followers_write_does_not_wait_for_what_is_to_be_applied() -> None:
     assert server.end_turn(0).write is not None
 
 
-def test_a_plugin_has_a_chance_of_its_own() -> None:
-    """It may seed it as it likes: cluster ids and back-off stay chance."""
+def test_plugin_gets_its_own_random_generator() -> None:
+    """A plugin can reseed its generator without making cluster ids or backoff predictable."""
     contexts = Contexts()
     server = engine(election=contexts)
     (context,) = contexts.seen
@@ -133,7 +134,7 @@ def test_a_plugin_has_a_chance_of_its_own() -> None:
 
 
 class Holding:
-    """A multicast that keeps what arrives until its deadline, or until somebody says "now"."""
+    """A multicast strategy that holds messages until its deadline or until it receives "now"."""
 
     def __init__(self) -> None:
         self.held: list[MulticastAction] = []
@@ -164,7 +165,7 @@ class Holding:
 
 
 def peer_of(server: Engine, id: NodeId, address: Address) -> Endpoint:
-    """Another process, which `server` has met."""
+    """Return the endpoint of another process that is connected to `server`."""
     peer = new_network().endpoint(id, boot=id + 100, random=Random(id))
     peer.connect(ME, SERVER, 0)
     for _ in range(3):
@@ -177,8 +178,8 @@ def peer_of(server: Engine, id: NodeId, address: Address) -> Endpoint:
 
 
 @pytest.mark.parametrize("released_by", ["another peer", "a deadline"])
-def test_a_multicast_delivers_under_the_name_of_the_sender_and_whenever(released_by: str) -> None:
-    """What was held back came as from whoever released it, or, by a deadline, not at all."""
+def test_delayed_multicast_is_delivered_from_original_sender(released_by: str) -> None:
+    """The source must not depend on whether another peer or a deadline released the message."""
     multicast = Holding()
     server = engine(multicast=lambda context: multicast)
     addresses: dict[NodeId, Address] = {id: (f"10.0.0.{id}", 4747) for id in (PEER, NodeId(3))}
@@ -191,7 +192,7 @@ def test_a_multicast_delivers_under_the_name_of_the_sender_and_whenever(released
 
     two = Ballot(2, PEER)
     say(PEER, encode(Append(two, server.node.log.last, (), 0, 0)))
-    say(PEER, encode(Ping(1)))  # nothing that is multicast, and no way in for it
+    say(PEER, encode(Ping(1)))  # A `Ping` must not be accepted through multicast.
     assert server.node.leader is None
     if released_by == "a deadline":
         multicast.due = 2_000

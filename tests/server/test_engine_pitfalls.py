@@ -1,4 +1,4 @@
-"""The known traps that one whole server has to face."""
+"""Known pitfalls that a complete server must handle."""
 
 from __future__ import annotations
 
@@ -7,10 +7,10 @@ from virtual_cluster import log_of, new_network, start
 MINUTE_US = 60_000_000
 
 
-def test_two_clusters_of_one_name_meet() -> None:
-    """Neither takes anything over; both say so, once a minute, and name the other.
+def test_same_named_clusters_log_an_error_and_do_not_merge() -> None:
+    """Each cluster logs an error that names the other, once a minute.
 
-    Both hold something of clients: of one that does not, see `test_dissolving_servers.py`.
+    Both have client data. For an unused cluster, see `test_dissolving_servers.py`.
     """
     network = new_network()
     servers = [
@@ -20,7 +20,7 @@ def test_two_clusters_of_one_name_meet() -> None:
     network.run(3 * MINUTE_US)
     told = [server.logged("another cluster is also named 'shop'") for server in servers]
     for at, foreign in enumerate((88, 77)):
-        assert f"{foreign:016x}, server s{2 - at} at 10.0.0.{2 - at}:4747" in told[at][0]
+        assert f"s{2 - at} at 10.0.0.{2 - at}:4747 belongs to cluster {foreign:016x}" in told[at][0]
         assert 2 <= len(told[at]) <= 3
     assert [server.engine.cluster_id for server in servers] == [77, 88]
     for server, id in zip(servers, (1, 2), strict=True):

@@ -1,4 +1,4 @@
-"""Ticks follow the log's time when the wall clock is behind it."""
+"""Ticks follow log time when the wall clock is behind."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from distinv.api import calls
 from distinv.core.clocks import SETTLED_US
 
 
-def test_reservation_expires_in_an_idle_shop_whose_clocks_were_set_back() -> None:
+def test_reservation_expires_in_idle_cluster_after_clocks_are_set_back() -> None:
     cluster = VirtualCluster(3)
     cluster.settle()
     cluster.put_mugs()

@@ -1,4 +1,4 @@
-"""What a follower passes on to its leader for clients that cannot reach it, and what they hear."""
+"""Forwarding of commands from a follower to its leader, and the replies that clients receive."""
 
 from __future__ import annotations
 
@@ -44,27 +44,27 @@ def request(number: int, copy: int = 1, command: bytes = b"ship") -> Request:
         (EndSession(5, True), Applied(5, 0, 0, b"", "closed"), SessionEnded(5)),
     ],
 )
-def test_who_waits_hears_once_what_the_log_decides(
+def test_forwarded_command_gets_exactly_one_reply(
     asked: Passed, applied: Applied, answer: Answer
 ) -> None:
     forwarder = Forwarder(Limits())
     passed = forwarder.pass_on(TILL, asked)
     assert passed is not None
-    assert not passed.pass_on, "the leader of before would pass it on for ever"
+    assert not passed.pass_on, "a former leader would forward it forever"
     assert forwarder.decided(applied) == (TILL, answer)
     assert forwarder.decided(applied) is None
 
 
 @pytest.mark.parametrize("kind", ["gap", "dropped"])
-def test_a_copy_on_its_way_is_never_called_not_taken(kind: str) -> None:
-    """The log holds another copy of that number, without effect; this one may still come."""
+def test_in_flight_attempt_is_not_reported_as_rejected(kind: str) -> None:
+    """The log holds another attempt that had no effect, but this attempt may still arrive."""
     forwarder = Forwarder(Limits())
     forwarder.pass_on(TILL, request(1))
     assert forwarder.decided(Applied(5, 1, 0, b"", kind)) is None
     assert forwarder.decided(DECIDED) == (TILL, Reply(5, 1, b"done"))
 
 
-def test_a_refused_copy_leaves_the_later_one_under_way() -> None:
+def test_rejected_attempt_leaves_later_attempt_pending() -> None:
     forwarder = Forwarder(Limits())
     forwarder.pass_on(TILL, request(1))
     forwarder.pass_on(TILL, request(1, copy=2))
@@ -74,21 +74,23 @@ def test_a_refused_copy_leaves_the_later_one_under_way() -> None:
     refusal = NotTaken(5, 2, 3, "overloaded", "", 0, None)
     assert forwarder.refused(refusal) == TILL
     assert len(forwarder.waiting) == 0
-    assert forwarder.refused(refusal) is None, "nobody waits for it"
+    assert forwarder.refused(refusal) is None, "no client is waiting"
 
 
-def test_what_is_under_way_has_bounds() -> None:
+def test_forwarded_commands_are_bounded_by_count_and_bytes() -> None:
     forwarder = Forwarder(evolve(Limits(), pending_commands=2, client_window_bytes=100))
     assert forwarder.pass_on(TILL, request(1, command=bytes(60)))
     assert forwarder.pass_on(OTHER, request(2, command=bytes(60))) is None, "too many bytes"
-    assert forwarder.pass_on(TILL, request(1, copy=2, command=bytes(60))), "it is the same number"
+    assert forwarder.pass_on(TILL, request(1, copy=2, command=bytes(60))), (
+        "a retry is not counted twice"
+    )
     assert forwarder.pass_on(TILL, request(2))
     assert forwarder.pass_on(TILL, request(3)) is None, "too many commands"
     forwarder.decided(DECIDED)
     assert forwarder.pass_on(OTHER, request(3, command=bytes(60)))
 
 
-def test_those_who_are_gone_make_room() -> None:
+def test_forwarder_drops_commands_of_disconnected_clients() -> None:
     forwarder = Forwarder(evolve(Limits(), pending_commands=2))
     forwarder.pass_on(TILL, request(1))
     forwarder.pass_on(OTHER, request(2))

@@ -1,4 +1,4 @@
-"""The front: a command enters the log once and in order, and "not taken" is the truth."""
+"""The client handler appends each command once and in order, and `NotTaken` is always accurate."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class Session:
 
 @define
 class Ledger:
-    """A machine whose commands all succeed: only its sessions matter."""
+    """A stub state machine that tracks sessions and accepts every command."""
 
     position: Position = ORIGIN
     seq: int = 0
@@ -133,7 +133,7 @@ def check(data: bytes) -> Checked:
 
 
 class Desk:
-    """A front with one open session, as the engine of a serving leader has it."""
+    """A client handler with one open session, by default on a serving leader."""
 
     def __init__(self, limits: Limits | None = None, situation: Situation = SERVING) -> None:
         limits = limits or Limits()
@@ -175,7 +175,7 @@ class Desk:
 # --- once, and in order -----------------------------------------------------------------------
 
 
-def test_numbers_enter_the_log_once_and_in_order() -> None:
+def test_commands_enter_the_log_once_and_in_order() -> None:
     desk = Desk()
     for number in (1, 2, 2, 1, 3):
         desk.ask(number)
@@ -183,7 +183,7 @@ def test_numbers_enter_the_log_once_and_in_order() -> None:
     assert desk.said() == []
 
 
-def test_a_number_after_a_gap_is_not_taken() -> None:
+def test_command_after_a_gap_is_rejected() -> None:
     desk = Desk()
     desk.ask(1)
     desk.ask(3)
@@ -191,7 +191,7 @@ def test_a_number_after_a_gap_is_not_taken() -> None:
     assert desk.said() == [desk.not_taken(3, 1, "gap", "expected 2")]
 
 
-def test_the_answer_goes_to_the_last_copy_and_once() -> None:
+def test_reply_is_sent_once_to_the_latest_attempt() -> None:
     desk = Desk()
     desk.ask(1)
     desk.front.on_request(OTHER, Request(desk.session, 1, 2, 1, b"1"))
@@ -200,7 +200,7 @@ def test_the_answer_goes_to_the_last_copy_and_once() -> None:
 
 
 @pytest.mark.parametrize("situation", [SERVING, FOLLOWING, LEADERLESS])
-def test_what_was_applied_is_answered_by_any_server(situation: Situation) -> None:
+def test_any_server_replies_to_an_applied_command(situation: Situation) -> None:
     desk = Desk(situation=situation)
     desk.apply(SessionCommand(desk.session, 1, 1, b"1"))
     desk.ask(1, copy=5)
@@ -208,7 +208,7 @@ def test_what_was_applied_is_answered_by_any_server(situation: Situation) -> Non
     assert desk.submitted() == []
 
 
-def test_a_result_that_is_not_needed_any_more_is_not_told() -> None:
+def test_retry_of_a_discarded_result_gets_no_reply() -> None:
     desk = Desk()
     desk.apply(SessionCommand(desk.session, 1, 1, b"1"), SessionCommand(desk.session, 2, 2, b"2"))
     desk.ask(1)
@@ -216,7 +216,7 @@ def test_a_result_that_is_not_needed_any_more_is_not_told() -> None:
     assert desk.submitted() == []
 
 
-def test_what_cannot_be_read_is_not_taken_and_leaves_its_number_free() -> None:
+def test_invalid_command_is_rejected_and_its_number_stays_free() -> None:
     desk = Desk()
     desk.ask(1, body=b"nonsense")
     desk.ask(2)
@@ -225,10 +225,10 @@ def test_what_cannot_be_read_is_not_taken_and_leaves_its_number_free() -> None:
         desk.not_taken(2, 1, "gap", "expected 1"),
     ]
     desk.ask(1, copy=2, body=b"")
-    assert desk.numbers() == [1], "as a void"
+    assert desk.numbers() == [1], "a cancellation can use the number"
 
 
-def test_a_command_that_some_server_cannot_carry_out_is_not_taken() -> None:
+def test_command_unsupported_by_one_server_is_rejected() -> None:
     desk = Desk()
     desk.ask(1, body=b"new")
     assert desk.said() == [
@@ -236,26 +236,26 @@ def test_a_command_that_some_server_cannot_carry_out_is_not_taken() -> None:
             1,
             1,
             "version_mismatch",
-            "the command needs protocol 2, but a server speaks only protocol 1: "
-            "upgrade all servers first",
+            "the command needs protocol 2, but a server supports only protocol 1; upgrade all "
+            "servers first",
         )
     ]
     assert desk.numbers() == []
     desk.front.situation = msgspec.structs.replace(SERVING, protocol=2)
     desk.ask(1, copy=2, body=b"new")
-    assert desk.said() == [desk.not_taken(1, 2, "overloaded")], "until the log has agreed on it"
+    assert desk.said() == [desk.not_taken(1, 2, "overloaded")], "the settings are not applied yet"
     assert desk.numbers() == []
 
 
-def test_a_command_of_the_agreed_protocol_is_taken_while_a_server_is_silent() -> None:
+def test_command_of_agreed_protocol_is_accepted_while_a_server_is_silent() -> None:
     desk = Desk()
     desk.machine.agreement = Agreement(2)
     desk.ask(1, body=b"new")
     assert desk.numbers() == [1]
 
 
-def test_a_forwarded_command_under_a_dropped_key_is_denied() -> None:
-    """The follower that passed it on may not have applied the drop yet."""
+def test_forwarded_command_under_dropped_key_is_denied() -> None:
+    """The follower that forwarded the command may not have applied the drop yet."""
     desk = Desk()
     desk.machine.dropped_keys = (b"gone",)
     for copy, key in enumerate((b"gone", b"kept"), 1):
@@ -264,7 +264,7 @@ def test_a_forwarded_command_under_a_dropped_key_is_denied() -> None:
     assert desk.numbers() == [1]
 
 
-# --- not taken, and why -----------------------------------------------------------------------
+# --- rejections -------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(
@@ -276,7 +276,7 @@ def test_a_forwarded_command_under_a_dropped_key_is_denied() -> None:
         (Situation(True, True, True, LEADER, None), "no_leader"),
     ],
 )
-def test_who_cannot_take_it_says_so_and_where_to_go(situation: Situation, reason: str) -> None:
+def test_rejection_includes_reason_and_current_leader(situation: Situation, reason: str) -> None:
     desk = Desk(situation=situation)
     desk.ask(1)
     desk.front.on_open(TILL, OpenSession(8, "till", 3))
@@ -286,7 +286,7 @@ def test_who_cannot_take_it_says_so_and_where_to_go(situation: Situation, reason
     assert desk.submitted() == []
 
 
-def test_a_follower_passes_on_what_cannot_reach_the_leader_and_answers_itself() -> None:
+def test_follower_forwards_commands_and_replies_after_applying() -> None:
     desk = Desk(situation=FOLLOWING)
     sent = Request(desk.session, 1, 1, 1, b"ship", True)
     desk.front.on_request(TILL, sent)
@@ -295,7 +295,7 @@ def test_a_follower_passes_on_what_cannot_reach_the_leader_and_answers_itself() 
     passed = desk.front.take_messages()
     assert [client for client, _ in passed] == [LEADER] * 3
     assert not any(message.pass_on for _, message in passed)  # type: ignore[union-attr]
-    assert desk.front.pending == 3, "so that what is applied brings its answers"
+    assert desk.front.pending == 3, "pending commands make the applier produce results"
     applied = desk.machine.apply(SessionCommand(desk.session, 1, 1, b"ship"), OpenCommand(8, "x"))
     desk.front.on_applied(applied)
     (reply, opened) = desk.front.take_messages()
@@ -307,25 +307,25 @@ def test_a_follower_passes_on_what_cannot_reach_the_leader_and_answers_itself() 
     ("reason", "heard"),
     [("overloaded", "overloaded"), ("gap", "gap"), ("not_leader", "no_leader")],
 )
-def test_a_follower_tells_what_its_leader_has_refused(reason: str, heard: str) -> None:
+def test_follower_relays_the_leaders_rejection(reason: str, heard: str) -> None:
     desk = Desk(situation=FOLLOWING)
     desk.front.on_request(TILL, Request(desk.session, 1, 1, 1, b"ship", True))
     desk.front.on_request(TILL, Request(desk.session, 1, 2, 1, b"ship", True))
     desk.front.take_messages()
     refusal = NotTaken(desk.session, 1, 1, reason, "why", 0, None)
     desk.front.on_refused(OTHER, refusal)
-    assert desk.front.take_messages() == [], "that is not the leader"
+    assert desk.front.take_messages() == [], "the sender is not the leader"
     desk.front.on_refused(LEADER, refusal)
     ((client, message),) = desk.front.take_messages()
     assert client == TILL
     assert isinstance(message, NotTaken)
     assert (message.number, message.reason, message.detail) == (1, heard, "why")
-    assert message.copy == 1, "the second may still be taken"
-    assert message.leader == LEADER, "it follows one, so the client stays with it"
+    assert message.copy == 1, "the second attempt may still be accepted"
+    assert message.leader == LEADER, "naming a leader keeps the client at this follower"
 
 
 @pytest.mark.parametrize("situation", [LEADERLESS, ALONE])
-def test_without_a_leader_nothing_is_passed_on(situation: Situation) -> None:
+def test_nothing_is_forwarded_without_a_leader(situation: Situation) -> None:
     desk = Desk(situation=situation)
     desk.front.on_request(TILL, Request(desk.session, 1, 1, 1, b"ship", True))
     ((client, message),) = desk.front.take_messages()
@@ -333,8 +333,8 @@ def test_without_a_leader_nothing_is_passed_on(situation: Situation) -> None:
     assert isinstance(message, NotTaken)
 
 
-def test_of_a_copy_that_was_passed_on_a_new_leader_says_nothing() -> None:
-    """It may still reach the leader of before, who may lead again."""
+def test_new_leader_does_not_reject_an_attempt_it_forwarded() -> None:
+    """The attempt may still reach the former leader, which could be elected again."""
     desk = Desk(situation=FOLLOWING)
     desk.front.on_request(TILL, Request(desk.session, 1, 1, 1, b"ship", True))
     desk.front.take_messages()
@@ -344,17 +344,17 @@ def test_of_a_copy_that_was_passed_on_a_new_leader_says_nothing() -> None:
     assert desk.front.pending == 0
 
 
-def test_more_than_can_be_held_is_not_taken() -> None:
+def test_command_over_pending_limit_is_rejected() -> None:
     desk = Desk(Limits(pending_commands=2))
     for number in (1, 2, 3):
         desk.ask(number)
     assert desk.numbers() == [1, 2]
     assert desk.said() == [desk.not_taken(3, 1, "overloaded")]
     desk.ask(2, copy=2)
-    assert desk.said() == [], "that one is under way"
+    assert desk.said() == [], "command 2 is already in flight"
 
 
-def test_what_was_submitted_but_not_appended_is_not_taken() -> None:
+def test_submitted_but_not_appended_command_is_rejected() -> None:
     desk = Desk()
     desk.ask(1)
     desk.ask(2)
@@ -367,8 +367,8 @@ def test_what_was_submitted_but_not_appended_is_not_taken() -> None:
     assert desk.said() == [], "once"
 
 
-def test_what_was_appended_by_a_leader_that_lost_office_may_still_win() -> None:
-    """The trap: "not taken" here would be a lie, if the next leader has the entry."""
+def test_command_appended_by_deposed_leader_may_still_commit() -> None:
+    """`NotTaken` would be wrong here, because the next leader may have the entry."""
     desk = Desk()
     desk.ask(1)
     commands = desk.submitted()
@@ -379,7 +379,7 @@ def test_what_was_appended_by_a_leader_that_lost_office_may_still_win() -> None:
     assert desk.said() == [Reply(desk.session, 1, b"1 done")]
 
 
-def test_a_later_copy_is_refused_while_the_earlier_one_is_in_doubt() -> None:
+def test_retry_is_redirected_while_first_attempt_is_in_doubt() -> None:
     desk = Desk()
     desk.ask(1)
     commands = desk.submitted()
@@ -390,7 +390,7 @@ def test_a_later_copy_is_refused_while_the_earlier_one_is_in_doubt() -> None:
     assert desk.said() == [Reply(desk.session, 1, b"1 done")]
 
 
-def test_when_it_serves_again_what_was_not_applied_is_gone() -> None:
+def test_reelected_leader_rejects_commands_that_did_not_survive() -> None:
     desk = Desk()
     desk.ask(1)
     desk.front.on_open(TILL, OpenSession(8, "till", 1))
@@ -399,13 +399,13 @@ def test_when_it_serves_again_what_was_not_applied_is_gone() -> None:
     desk.become(SERVING)
     assert [message.reason for message in desk.said()] == ["no_leader"] * 2
     desk.ask(1, copy=2)
-    assert desk.numbers() == [1], "and may come again"
+    assert desk.numbers() == [1], "the command can be sent again"
 
 
-# --- sessions the front does not know ---------------------------------------------------------
+# --- unknown sessions -------------------------------------------------------------------------
 
 
-def test_only_the_log_says_that_a_session_has_expired() -> None:
+def test_only_the_log_declares_a_session_expired() -> None:
     desk = Desk()
     desk.session = 12345
     desk.ask(7)
@@ -415,10 +415,13 @@ def test_only_the_log_says_that_a_session_has_expired() -> None:
     assert desk.said() == [desk.not_taken(7, 1, "session_expired")]
 
 
-def test_a_gap_behind_a_session_unknown_here_is_let_in_afterwards() -> None:
-    """Its number was thought to be in the log already: the stream stood still for ever."""
+def test_missing_command_of_unknown_session_is_accepted_after_gap() -> None:
+    """If the handler assumed that the number was already logged, the session would stall
+    forever.
+    """
     desk = Desk()
-    desk.session = session_id(desk.machine.position.index + 1, 0)  # its entry is not applied here
+    # The entry that opens this session is not applied yet.
+    desk.session = session_id(desk.machine.position.index + 1, 0)
     desk.ask(2)
     late = desk.submitted()
     desk.apply(OpenCommand(9, "till"))
@@ -428,7 +431,7 @@ def test_a_gap_behind_a_session_unknown_here_is_let_in_afterwards() -> None:
     assert desk.numbers() == [1]
 
 
-def test_an_open_session_is_opened_once_per_nonce() -> None:
+def test_session_is_opened_once_per_nonce() -> None:
     desk = Desk()
     for copy in (1, 2):
         desk.front.on_open(TILL, OpenSession(8, "till", copy))
@@ -441,8 +444,8 @@ def test_an_open_session_is_opened_once_per_nonce() -> None:
     assert desk.submitted() == []
 
 
-def test_a_copy_of_an_open_that_a_former_leader_appended_is_sent_on() -> None:
-    """Neither taken nor refused, it left the client waiting for its time-out."""
+def test_deposed_leader_redirects_retry_of_session_open() -> None:
+    """Without a response, the client would wait until its timeout."""
     desk = Desk()
     desk.front.on_open(TILL, OpenSession(8, "till", 1))
     (command,) = desk.submitted()
@@ -454,14 +457,14 @@ def test_a_copy_of_an_open_that_a_former_leader_appended_is_sent_on() -> None:
     assert desk.said() == [SessionOpened(8, desk.machine.session_of_nonce(8))]
 
 
-def test_a_name_that_is_too_long_opens_nothing() -> None:
+def test_session_with_overlong_name_is_rejected() -> None:
     desk = Desk()
     desk.front.on_open(TILL, OpenSession(8, "x" * 300, 1))
     (refused,) = desk.said()
     assert refused.reason == "invalid_request"
 
 
-def test_a_session_is_closed_through_the_log() -> None:
+def test_session_is_closed_through_the_log() -> None:
     desk = Desk()
     desk.front.on_end(TILL, EndSession(desk.session))
     commands = desk.submitted()
@@ -481,7 +484,7 @@ def query(number: int, *, linearizable: bool = True, min_seq: int = 0) -> Query:
     return Query(number, linearizable, min_seq, b"how many")
 
 
-def test_a_linearizable_read_waits_for_its_index_to_be_applied() -> None:
+def test_linearizable_read_waits_for_its_index_to_be_applied() -> None:
     desk = Desk()
     desk.front.reads.on_query(TILL, query(1))
     (ticket,) = desk.front.reads.take_tickets()
@@ -495,7 +498,7 @@ def test_a_linearizable_read_waits_for_its_index_to_be_applied() -> None:
     assert not desk.front.reads.waiting
 
 
-def test_a_read_that_failed_says_why() -> None:
+def test_failed_read_reports_its_reason() -> None:
     desk = Desk(situation=FOLLOWING)
     desk.front.reads.on_query(TILL, query(1))
     desk.front.reads.on_failed(desk.front.reads.take_tickets(), "no_leader")
@@ -504,8 +507,8 @@ def test_a_read_that_failed_says_why() -> None:
     assert desk.said() == []
 
 
-def test_clients_are_told_when_too_few_servers_are_there() -> None:
-    """The trap: they stay glued to a server that has no quorum."""
+def test_read_without_quorum_fails_with_no_quorum() -> None:
+    """Otherwise clients would stay connected to a server that has no quorum."""
     desk = Desk(situation=ALONE)
     desk.front.reads.on_query(TILL, query(1))
     desk.front.reads.on_failed(desk.front.reads.take_tickets(), "no_leader")
@@ -513,7 +516,7 @@ def test_clients_are_told_when_too_few_servers_are_there() -> None:
     assert failed.reason == "no_quorum"
 
 
-def test_a_local_read_is_answered_at_once_unless_it_is_behind() -> None:
+def test_local_read_waits_only_for_its_min_seq() -> None:
     desk = Desk(situation=ALONE)
     desk.front.reads.on_query(TILL, query(1, linearizable=False))
     assert desk.said() == [Answer(1, b"how many at 1")]
@@ -524,7 +527,7 @@ def test_a_local_read_is_answered_at_once_unless_it_is_behind() -> None:
     assert desk.said() == [Answer(2, b"how many at 2")]
 
 
-def test_reads_are_bounded() -> None:
+def test_pending_reads_are_bounded() -> None:
     desk = Desk(Limits(pending_reads=2))
     for number in range(4):
         desk.front.reads.on_query(TILL, query(number))
@@ -535,10 +538,10 @@ def test_reads_are_bounded() -> None:
 # --- clients ----------------------------------------------------------------------------------
 
 
-def test_clients_are_remembered_while_they_speak_and_bounded() -> None:
+def test_client_table_is_bounded_and_drops_idle_clients() -> None:
     front = Desk(Limits(peers_max=2)).front
     spoke = [(1, 10), (1, 20), (2, 15), (3, 30)]
     assert [front.heard(NodeId(client), now) for client, now in spoke] == [True, False, True, True]
-    assert front.clients == {1: 20, 3: 30}, "the longest silent one is forgotten for a new one"
+    assert front.clients == {1: 20, 3: 30}, "a new client evicts the longest-idle client"
     front.forget_silent(25)
     assert front.clients == {3: 30}

@@ -1,4 +1,4 @@
-"""A till whose server is cut off from the others: it goes as soon as the server says so."""
+"""A client switches servers as soon as its current server reports that it is partitioned."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ from distinv.errors import Unavailable
 
 @pytest.mark.parametrize("seed", sweep(range(5), default=1))
 @pytest.mark.parametrize("who", ["leader", "follower"])
-def test_a_home_without_a_quorum_is_left_within_a_heartbeat(who: str, seed: int) -> None:
-    """And the till does not come back to it while another serves."""
+def test_client_leaves_server_without_quorum_within_a_heartbeat(who: str, seed: int) -> None:
+    """The client does not return to that server while another is serving."""
     cluster = VirtualCluster(3, seed=seed)
     leader = cluster.settle()
     cluster.put_mugs()
@@ -28,7 +28,7 @@ def test_a_home_without_a_quorum_is_left_within_a_heartbeat(who: str, seed: int)
     cluster.isolate(home)
     cluster.until(lambda: status(home).leader == 0)
     if who == "leader":
-        # Its clients wait with it until the others have a leader, which they have by now or soon.
+        # The old leader's clients stay until the other servers have elected a new leader.
         cluster.until(lambda: any(each.serves for each in cluster.servers))
     said_at = cluster.now
     cluster.until(lambda: cluster.till.session.home not in (None, home.id))
@@ -41,8 +41,8 @@ def test_a_home_without_a_quorum_is_left_within_a_heartbeat(who: str, seed: int)
     assert cluster.till.session.home != home.id
 
 
-def test_what_only_a_server_without_a_quorum_can_tell_is_read_there() -> None:
-    """Local reads go on and say as of which seq; all else ends as unavailable in its time."""
+def test_server_without_quorum_serves_only_local_reads() -> None:
+    """Local reads succeed and report their seq. Other calls time out with `Unavailable`."""
     cluster = VirtualCluster(3)
     home = cluster.settle()
     cluster.put_mugs()
@@ -69,9 +69,11 @@ def test_what_only_a_server_without_a_quorum_can_tell_is_read_there() -> None:
 
 @pytest.mark.parametrize("seed", sweep(range(8), default=2))
 @pytest.mark.parametrize("spared", [False, True])
-def test_a_majority_that_comes_back_is_served_at_once(seed: int, spared: bool) -> None:
-    """A leader told its clients that it leads before it served, and not when it did: what they
-    sent at once was refused, and sent again after the pause of a long outage (900 ms)."""
+def test_client_is_served_promptly_when_majority_returns(seed: int, spared: bool) -> None:
+    """A leader must announce itself to clients only once it is serving.
+
+    Otherwise their first attempts are rejected, and they retry only after a 900 ms backoff.
+    """
     cluster = VirtualCluster(3, seed=seed)
     leader = cluster.settle()
     cluster.put_mugs()

@@ -1,4 +1,4 @@
-"""A whole server and a client with a credential: what it ignores, and what it holds back."""
+"""How a complete server restricts a client that uses a credential."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ WHERE = ("10.0.0.9", 4000)
     ],
     ids=lambda message: type(message).__name__,
 )
-def test_it_is_not_listened_to(message: Message) -> None:
+def test_server_only_message_with_credential_is_ignored(message: Message) -> None:
     network = new_network()
     server = start(network, 1, log_of(7, 1, has_client_data=True))
     network.run(20_000)
@@ -61,11 +61,11 @@ def test_it_is_not_listened_to(message: Message) -> None:
     network.run(1_000)
     assert [data for _, to, data in network.recorded if to == WHERE] == []
     (said,) = server.logged("till-7")
-    assert "speaks as servers do: that needs the cluster key" in said
+    assert "sent a server-only message with the credential of till-7" in said
 
 
 def asked_by_the_till(message: Message) -> tuple[Server, list[Message]]:
-    """A server that has received the message, and a list of what it sends from now on."""
+    """Deliver the message to a new server, and return the server and a list of what it sends."""
     network = new_network()
     server = start(network, 1, log_of(7, 1, has_client_data=True))
     network.run(20_000)
@@ -80,7 +80,7 @@ def asked_by_the_till(message: Message) -> tuple[Server, list[Message]]:
     return server, sent
 
 
-def test_a_revoked_watcher_is_refused_after_the_server_has_forgotten_it() -> None:
+def test_revoked_watcher_is_denied_after_its_client_is_forgotten() -> None:
     server, sent = asked_by_the_till(Query(1, False, 0, asks.history((0, 0), 9).encode(), 9))
     server.engine.front.forget_silent(30_000)
     server.engine.machine.revoked["till-7"] = Revoked(1, "")
@@ -90,7 +90,7 @@ def test_a_revoked_watcher_is_refused_after_the_server_has_forgotten_it() -> Non
 
 
 @pytest.mark.parametrize("revoked", [False, True])
-def test_a_digest_is_held_back_if_the_name_is_revoked_while_it_is_computed(revoked: bool) -> None:
+def test_digest_is_withheld_if_name_is_revoked_during_computation(revoked: bool) -> None:
     server, sent = asked_by_the_till(StatusRequest(1, True))
     jobs = server.engine.end_turn(20_000).jobs
     if revoked:

@@ -1,4 +1,4 @@
-"""A shop in which nobody writes: what is held ends on time all the same."""
+"""Reservations expire on time even when no client is writing."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ HELD_US = 400 * MS
 
 
 def held_mugs(cluster: VirtualCluster) -> int:
-    """The number of a reservation that lasts for `HELD_US`, and that everybody knows of."""
+    """Create a reservation that lasts `HELD_US`, let it replicate, and return its id."""
     cluster.put_mugs()
     call = calls.reserve({"mug": 2}, ttl=HELD_US / 1e6)
     value = cluster.ends(cluster.till.submit(call)).value
@@ -32,8 +32,8 @@ def last_index(server: Server) -> int:
     return server.engine.node.log.last_index
 
 
-def test_a_reservation_expires_though_nobody_writes() -> None:
-    """On every server, and by one entry: the leader does not repeat itself."""
+def test_reservation_expires_without_writes() -> None:
+    """A single tick entry expires the reservation on every server."""
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     number = held_mugs(cluster)
@@ -46,7 +46,7 @@ def test_a_reservation_expires_though_nobody_writes() -> None:
     assert last_index(leader) == before + 1
 
 
-def test_a_new_leader_lets_expire_what_was_due_without_one() -> None:
+def test_new_leader_expires_reservations_due_during_failover() -> None:
     cluster = VirtualCluster(3)
     first = cluster.settle()
     number = held_mugs(cluster)
@@ -55,8 +55,8 @@ def test_a_new_leader_lets_expire_what_was_due_without_one() -> None:
     cluster.until(lambda: all(state_on(server, number) == "expired" for server in others))
 
 
-def test_a_leader_without_a_majority_appends_its_tick_once() -> None:
-    """It cannot know yet that it is alone."""
+def test_leader_without_majority_appends_its_tick_once() -> None:
+    """The leader cannot know yet that it is isolated."""
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     number = held_mugs(cluster)
@@ -69,9 +69,8 @@ def test_a_leader_without_a_majority_appends_its_tick_once() -> None:
     assert state_on(leader, number) == "held"
 
 
-def test_while_no_clock_is_believed_time_goes_on_all_the_same() -> None:
-    """Each server has another time. What is held ends a little late; nothing ended at all. And
-    the leader does not spin until then."""
+def test_log_time_advances_when_all_clocks_disagree() -> None:
+    """Reservations still expire, slightly late, and the leader does not busy-loop meanwhile."""
     cluster = VirtualCluster(3)
     held_mugs(cluster)
     for server, hours in zip(cluster.servers, (0, 1, 2)):
@@ -87,7 +86,7 @@ def test_while_no_clock_is_believed_time_goes_on_all_the_same() -> None:
     assert cluster.turns - turns < 500
 
 
-def test_a_leader_tells_how_far_its_time_is_from_its_clock() -> None:
+def test_leader_status_shows_offset_between_log_time_and_clock() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     cluster.put_mugs()
@@ -96,6 +95,6 @@ def test_a_leader_tells_how_far_its_time_is_from_its_clock() -> None:
     leader.skew_us = -3_600_000 * MS
     cluster.run(100 * MS)
     told = status(leader)
-    assert told.time_us - told.clock_us == 3_600_000 * MS, "what people see there, not what counts"
+    assert told.time_us - told.clock_us == 3_600_000 * MS, "the status shows the raw wall clock"
     follower = next(server for server in cluster.servers if server is not leader)
     assert (status(follower).time_us, status(follower).clock_us > 0) == (0, True)

@@ -1,4 +1,4 @@
-"""A server remembers who used which cluster key, also of those that are switched off."""
+"""A server remembers the users of each cluster key, including those that are offline."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from distinv.wire.messages import KeyInUse, KeyUser
 OLD, NEW, SECOND = b"old!", b"new!", 1_000_000
 
 
-def test_a_quiet_till_is_not_forgotten() -> None:
+def test_offline_key_user_is_remembered() -> None:
     front: Any = SimpleNamespace(clients={}, holders={})
     speakers: list[tuple[int, tuple[str, int] | None, bytes, int]] = []
     endpoint: Any = SimpleNamespace(key_prints=(OLD, NEW), speakers=lambda: speakers)
@@ -27,7 +27,7 @@ def test_a_quiet_till_is_not_forgotten() -> None:
 
     hear(1, "till-1", "10.0.0.1", OLD, 10)
     hear(2, "till-2", "10.0.0.2", OLD, 11)
-    hear(3, "till-2", "10.0.0.9", NEW, 20)  # with a new credential, from elsewhere
+    hear(3, "till-2", "10.0.0.9", NEW, 20)  # The same name, with a new credential and address.
     hear(4, "", "10.0.0.5", NEW, 30)
     hear(5, "lost", "10.0.0.6", OLD, 40)
     hear(6, "foreign", "10.0.0.6", b"else", 41)
@@ -48,7 +48,7 @@ def test_a_quiet_till_is_not_forgotten() -> None:
     )
 
 
-def test_what_it_remembers_has_a_limit(monkeypatch: Any) -> None:
+def test_remembered_key_users_are_bounded(monkeypatch: Any) -> None:
     monkeypatch.setattr(key_users, "_REMEMBERED_MAX", 3)
     monkeypatch.setattr(key_users, "_NAMED_MAX", 2)
     clients = {peer: peer * SECOND for peer in range(1, 6)}

@@ -1,4 +1,4 @@
-"""Whatever a multicast does, its server goes on, over its links."""
+"""If a multicast strategy fails in any way, the server continues over its links."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def append(term: int) -> Append:
 
 
 class Script:
-    """A multicast that does what a test says, whatever it is asked."""
+    """A scripted multicast strategy that responds to every call with `act()`."""
 
     def __init__(self, act: Callable[[], Any], due: Callable[[], Any] = lambda: None) -> None:
         self._act = act
@@ -51,7 +51,7 @@ class Script:
 
 
 class Stage:
-    """An engine's part in it, and its endpoint's."""
+    """A `Multicaster` with a fake engine and endpoint."""
 
     def __init__(self, act: Callable[[], Any], due: Callable[[], Any] = lambda: None) -> None:
         self.script = Script(act, due)
@@ -59,7 +59,7 @@ class Stage:
         self.delivered: list[tuple[NodeId, int]] = []
         self.told: list[events.Tell] = []
         self.anew = 0
-        """How often the links were begun anew."""
+        """Number of times that the links were reset."""
         self.multicaster = Multicaster(
             self.script,
             endpoint=self,  # type: ignore[arg-type]
@@ -87,12 +87,12 @@ class Stage:
         self.multicaster.receive(incoming, body, 0)
 
 
-def test_what_a_multicast_wants_is_done_in_order() -> None:
+def test_multicast_actions_are_executed_in_order() -> None:
     actions = [
         Unicast(PEER, b"x"),
         Group(b"y"),
         Deliver(OTHER, encode(append(1))),
-        Deliver(OTHER, encode(Ping(1))),  # nothing that is multicast
+        Deliver(OTHER, encode(Ping(1))),  # Only `Append` may be delivered.
         Deliver(OTHER, b"nonsense"),
         Tell("the network carries it", "info"),
     ]
@@ -119,8 +119,8 @@ FAILURES: list[Callable[[], Any]] = [
 
 @pytest.mark.parametrize("act", FAILURES)
 @pytest.mark.parametrize("call", ["send", "message", "lost", "deadline"])
-def test_one_that_fails_is_called_no_more(act: Callable[[], Any], call: str) -> None:
-    """It once ended the server; half of what it had returned was done by then."""
+def test_failed_strategy_is_disabled(act: Callable[[], Any], call: str) -> None:
+    """The server keeps running, and none of the returned actions is executed."""
     stage = Stage(act, lambda: 0)
     multicaster = stage.multicaster
     calls: dict[str, Callable[[], None]] = {
@@ -133,9 +133,9 @@ def test_one_that_fails_is_called_no_more(act: Callable[[], Any], call: str) -> 
     assert stage.sent == []
     (line,) = stage.told
     assert line.level == "error"
-    assert line.error is not None, "the log shows no traceback"
-    assert stage.anew == 1, "the others do not know that something may be missing"
-    assert multicaster.strategy is None, "the engine would go on to ask it for messages"
+    assert line.error is not None, "the log message must have a traceback"
+    assert stage.anew == 1, "peers must learn that messages may have been lost"
+    assert multicaster.strategy is None, "the engine must stop calling the strategy"
     del calls["send"]
     for again in calls.values():
         again()
@@ -144,19 +144,19 @@ def test_one_that_fails_is_called_no_more(act: Callable[[], Any], call: str) -> 
     assert multicaster.deadline() is None
 
 
-def test_then_messages_come_over_the_links() -> None:
+def test_messages_are_received_over_links_after_strategy_fails() -> None:
     stage = Stage(lambda: 1 / 0)
     stage.hear(encode(append(1)))
-    stage.hear(encode(append(2)))  # it was in the same datagram, behind what is lost now
+    stage.hear(encode(append(2)))  # This follows a lost message in the same datagram.
     stage.multicaster.failed_in_turn = False
     stage.hear(encode(append(3)))
-    stage.hear(encode(append(4)), fresh=False)  # to the group: it may come twice, or too early
+    stage.hear(encode(append(4)), fresh=False)  # Group datagrams can be duplicated or reordered.
     stage.hear(b"\xc1 only the plugin knows what this is")
     assert stage.delivered == [(PEER, 3)]
 
 
-def test_what_was_to_follow_a_failure_is_not_done() -> None:
-    """A delivery makes the core multicast, and that fails: the rest is of a stream that is over."""
+def test_actions_after_a_strategy_failure_are_skipped() -> None:
+    """A delivery triggers a multicast that fails, so the remaining actions are obsolete."""
     answers: list[Any] = [
         [Deliver(PEER, encode(append(1))), Unicast(PEER, b"later")],
         None,
@@ -171,17 +171,17 @@ def test_what_was_to_follow_a_failure_is_not_done() -> None:
 
 
 @pytest.mark.parametrize("due", [lambda: 1 / 0, lambda: "soon"])
-def test_a_deadline_that_is_none_is_a_failure(due: Callable[[], Any]) -> None:
+def test_invalid_deadline_disables_the_strategy(due: Callable[[], Any]) -> None:
     stage = Stage(lambda: (), due)
     at = stage.multicaster.deadline()
     assert at is not None
-    assert at <= 0, "it has to be looked at now"
+    assert at <= 0, "the failure must be handled immediately"
     stage.multicaster.on_deadline(0)
     assert stage.script.asked == []
     assert stage.anew == 1
 
 
-def test_always_being_due_keeps_nobody_busy() -> None:
+def test_always_due_strategy_causes_no_busy_loop() -> None:
     stage = Stage(lambda: (), lambda: 0)
     for _ in range(100):
         stage.multicaster.on_deadline(1_000)

@@ -1,4 +1,4 @@
-"""Processes on the same network that are none of this cluster's: said, and not for ever."""
+"""Foreign processes on the same network are logged, with a rate limit."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ THERE: Address = ("10.0.0.9", 4747)
 
 
 def told_while(neighbour: Seal, cluster: str) -> list[Tell]:
-    """What a server tells people while a neighbour announces itself for two minutes."""
+    """Return a server's log messages while a foreign process sends beacons for two minutes."""
     network = new_network()
     server = start(network, 1, log_of(77, 1, has_client_data=True))
     endpoint = network.endpoint(9, seal=neighbour, cluster_id=88)
@@ -31,15 +31,15 @@ def told_while(neighbour: Seal, cluster: str) -> list[Tell]:
     return [line for line in server.lines if "10.0.0.9:4747" in line.text]
 
 
-def test_another_key_is_said_once_a_minute() -> None:
-    """Every announcement of it would fill the log: it may be somebody else's cluster."""
+def test_peer_with_another_key_is_logged_once_a_minute() -> None:
+    """The peer may belong to an unrelated cluster, whose beacons must not flood the log."""
     lines = told_while(KeySeal(bytes(32)), "shop")
     assert [line.level for line in lines] == ["warning"] * 2
     assert "this process has no key" in lines[0].text
 
 
 @pytest.mark.parametrize("cluster", ["depot", "shop"])
-def test_another_cluster_is_an_alarm_only_if_it_has_the_same_name(cluster: str) -> None:
+def test_other_cluster_is_an_error_only_with_the_same_name(cluster: str) -> None:
     lines = told_while(PlainSeal(), cluster)
     assert any("it belongs to cluster" in line.text for line in lines if line.level == "debug")
     loud = [line for line in lines if line.level != "debug"]

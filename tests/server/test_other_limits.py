@@ -1,4 +1,4 @@
-"""Servers whose shared limits differ take no part with one another, and say so."""
+"""Servers whose shared limits differ ignore each other and log an error."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def follows(server: Server) -> bool:
     return server.engine.node.leader is not None
 
 
-def test_a_majority_goes_on_without_a_server_that_is_configured_otherwise(
+def test_majority_continues_without_server_with_different_limits(
     network: VirtualNetwork,
 ) -> None:
     one, _, odd = cluster(network)
@@ -49,8 +49,8 @@ def test_a_majority_goes_on_without_a_server_that_is_configured_otherwise(
     assert len(leaders(network)) == 1
     assert not follows(odd)
     assert odd.engine.node.applied < one.engine.node.applied
-    assert len(odd.logged(COMPLAINT)) == 2, "once for each of the others"
-    (line,) = one.logged("configured otherwise")
+    assert len(odd.logged(COMPLAINT)) == 2, "logged once per peer"
+    (line,) = one.logged("its limits differ")
     assert "server s3 at 10.0.0.3:4747" in line
     assert "keys_max is 1000000 here and 5 there" in line
 
@@ -58,7 +58,7 @@ def test_a_majority_goes_on_without_a_server_that_is_configured_otherwise(
     assert network.run(10_000_000, lambda: follows(odd) and odd.engine.node.applied > 1)
 
 
-def test_a_leader_that_is_configured_otherwise_leads_nobody(network: VirtualNetwork) -> None:
+def test_leader_with_different_limits_loses_leadership(network: VirtualNetwork) -> None:
     servers = cluster(network)
     assert network.run(10_000_000, lambda: leaders(network))
     (leader,) = [server for server in servers if server.engine.node.serving]
@@ -68,19 +68,19 @@ def test_a_leader_that_is_configured_otherwise_leads_nobody(network: VirtualNetw
     assert not follows(leader)
 
 
-def test_limits_are_changed_one_server_after_the_other(network: VirtualNetwork) -> None:
+def test_limits_can_be_changed_by_rolling_restart(network: VirtualNetwork) -> None:
     servers = cluster(network)
     assert network.run(10_000_000, lambda: leaders(network))
     for server in servers:
         configured(server, **OTHER)
         network.run(1_000_000)
         assert network.run(10_000_000, lambda: leaders(network)), (
-            "there is always a majority that agrees"
+            "a majority always has equal limits"
         )
     assert network.run(10_000_000, lambda: all(map(follows, servers)))
 
 
-def test_no_cluster_is_born_while_its_servers_are_configured_differently(
+def test_cluster_does_not_bootstrap_while_limits_differ(
     network: VirtualNetwork,
 ) -> None:
     one, odd = start(network, 1), configured(start(network, 2), **OTHER)
@@ -91,7 +91,7 @@ def test_no_cluster_is_born_while_its_servers_are_configured_differently(
     assert network.run(10_000_000, lambda: one.engine.cluster_id == odd.engine.cluster_id != 0)
 
 
-def test_a_blank_server_that_is_configured_otherwise_joins_no_cluster(
+def test_new_server_with_different_limits_does_not_join(
     network: VirtualNetwork,
 ) -> None:
     start(network, 1, log_of(9, 1, has_client_data=False))
@@ -102,11 +102,11 @@ def test_a_blank_server_that_is_configured_otherwise_joins_no_cluster(
     assert odd.logged(COMPLAINT)
 
 
-def test_servers_of_an_earlier_release_may_have_any(network: VirtualNetwork) -> None:
-    """They do not tell theirs. All are configured alike, and the first one is upgraded."""
+def test_limits_of_older_servers_are_not_compared(network: VirtualNetwork) -> None:
+    """Older servers do not announce their limits. Here, only the first server is upgraded."""
     servers = [configured(server, **OTHER) for server in cluster(network)]
     for earlier in servers[1:]:
         earlier.engine.endpoint.speaks = (1, 1)
         earlier.engine._presence._limits = ()
     assert network.run(10_000_000, lambda: leaders(network) and all(map(follows, servers)))
-    assert not servers[0].logged("configured otherwise")
+    assert not servers[0].logged("its limits differ")

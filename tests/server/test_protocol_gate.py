@@ -1,7 +1,8 @@
-"""A leader accepts an operation of protocol N if and only if every member last spoke N or later.
+"""A leader accepts a protocol N operation if and only if every member last reported N or newer.
 
-It may have heard that in any role since its process started. A member that it has never heard is
-not reported as too old: the client retries, or the error says that the server does not answer.
+The leader may have received those reports in any role since its process started. A member that it
+has never seen is not reported as too old: either the client retries, or the error says that the
+server does not answer.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ def restart(cluster: VirtualCluster, server: Server, protocol: int = NEWEST) -> 
 
 
 def settled(servers: int = 3, seed: int = 1) -> VirtualCluster:
-    """Return a cluster that has had no command."""
+    """Return a cluster with a leader and no commands."""
     cluster = VirtualCluster(servers, late=servers - 3, seed=seed)
     cluster.settle()
     cluster.run(1_000 * MS)
@@ -62,7 +63,7 @@ def test_new_operation_is_accepted_after_the_first_leader_died() -> None:
     assert agreed(cluster) == NEWEST
 
 
-def test_new_operation_is_accepted_after_a_founder_died_before_any_leader() -> None:
+def test_new_operation_is_accepted_after_crash_before_first_election() -> None:
     cluster = VirtualCluster(3, late=3)
     cluster.servers = [Server(cluster, number, expect=3) for number in (1, 2, 3)]
     for server in cluster.servers:
@@ -81,12 +82,12 @@ def test_new_operation_is_accepted_after_a_rolling_upgrade_and_a_crash() -> None
             cluster.run(1_000 * MS)
         if protocol < NEWEST:
             assert cluster.ends(cluster.till.submit(calls.put_location("shelf"))).error is None
-    assert agreed(cluster) == NEWEST - 1, "without a command there is still a way back"
+    assert agreed(cluster) == NEWEST - 1, "a downgrade is possible until the next command"
     cluster.leader.crash()
     assert new_operation(cluster) is None
 
 
-def test_new_operation_waits_for_a_voter_that_has_had_no_time_to_answer() -> None:
+def test_new_operation_waits_for_a_voter_that_is_still_starting() -> None:
     cluster = VirtualCluster(3, late=1)
     leader = cluster.settle()
     call = cluster.till.submit(calls.put_item("mug"))
@@ -95,13 +96,13 @@ def test_new_operation_waits_for_a_voter_that_has_had_no_time_to_answer() -> Non
     assert cluster.ends(call).error is None
 
 
-def test_error_names_a_voter_that_is_down_and_was_never_heard() -> None:
+def test_error_names_a_voter_that_is_down_and_was_never_seen() -> None:
     cluster = VirtualCluster(3, late=1)
     error = new_operation(cluster)
     assert isinstance(error, VersionMismatch)
     assert str(error) == (
         f"the command needs protocol {NEWEST}, but server s3 does not answer, so its protocol is "
-        "unknown: start it, or remove it from the cluster"
+        "unknown; start it, or remove it from the cluster"
     )
     assert agreed(cluster) == 1
     cluster.servers[2].start()
@@ -110,7 +111,7 @@ def test_error_names_a_voter_that_is_down_and_was_never_heard() -> None:
 
 
 @pytest.mark.parametrize("down", [False, True])
-def test_voter_that_was_downgraded_blocks_the_new_operation(down: bool) -> None:
+def test_downgraded_voter_blocks_new_operation(down: bool) -> None:
     cluster = settled()
     old, leader = follower(cluster), cluster.leader
     restart(cluster, old, NEWEST - 1)
@@ -125,20 +126,20 @@ def test_voter_that_was_downgraded_blocks_the_new_operation(down: bool) -> None:
     assert cluster.leader is not leader
     error = new_operation(cluster)
     assert isinstance(error, VersionMismatch)
-    assert f"server {old.name} speaks only protocol {NEWEST - 1}: upgrade" in str(error)
+    assert f"server {old.name} supports only protocol {NEWEST - 1}; upgrade" in str(error)
     assert agreed(cluster) < NEWEST
 
 
-def test_old_learner_blocks_the_new_operation_before_it_has_found_the_new_leader() -> None:
+def test_old_learner_blocks_new_operation_across_a_failover() -> None:
     cluster = settled(4)
     learner = cluster.servers[3]
     restart(cluster, learner, NEWEST - 1)
     cluster.run(1_000 * MS)
     cluster.partition([learner], cluster.servers)
     cluster.leader.crash()
-    assert f"server s4 speaks only protocol {NEWEST - 1}" in str(new_operation(cluster))
+    assert f"server s4 supports only protocol {NEWEST - 1}" in str(new_operation(cluster))
     cluster.run(cluster.timing.link_idle_us)
-    assert new_operation(cluster) is None, "like any learner, it is given up after a long silence"
+    assert new_operation(cluster) is None, "a long-silent learner is dropped"
 
 
 def test_learner_that_joins_and_dies_does_not_block_the_new_operation() -> None:
@@ -175,8 +176,8 @@ def test_replayed_beacon_does_not_hide_a_downgrade() -> None:
     assert agreed(cluster) == NEWEST - 1
 
 
-def test_new_operation_never_precedes_the_agreement(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A learner closes the gate in the very turn in which the operation arrives."""
+def test_new_operation_never_precedes_the_settings_entry(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A learner closes the version gate in the same turn in which the operation arrives."""
     cluster = settled()
     old = follower(cluster)
     restart(cluster, old, NEWEST - 1)
@@ -207,10 +208,12 @@ def test_new_operation_is_accepted_in_a_session_from_before_the_upgrade() -> Non
     steps = calls.put_item("mug"), calls.receive({"mug": 5}), calls.ship({"mug": 5})
     for call in [cluster.till.submit(step) for step in steps]:
         assert cluster.ends(call).error is None
-    assert (agreed(cluster), cluster.leader.machine.seq) == (NEWEST, 4), "all three, in order"
+    assert (agreed(cluster), cluster.leader.machine.seq) == (NEWEST, 4), (
+        "all three commands must be applied"
+    )
 
 
-def test_old_operation_does_not_lock_out_a_voter_that_was_downgraded_unheard() -> None:
+def test_old_operation_does_not_lock_out_silently_downgraded_voter() -> None:
     cluster = settled()
     old, leader = follower(cluster), cluster.leader
     successor = next(each for each in cluster.servers if each not in (old, leader))

@@ -1,4 +1,4 @@
-"""A till beside servers without a vote, and one whose servers are all replaced under it."""
+"""Clients that use learners as read replicas, and clients whose servers are all replaced."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from distinv.api import asks, calls
 from distinv.errors import Unavailable
 
 
-def test_a_replica_serves_linearizable_reads() -> None:
-    """It is the only server in the till's reach: it asks the leader, which the till cannot."""
+def test_replica_serves_linearizable_reads() -> None:
+    """The client can reach only the replica, which contacts the leader on its behalf."""
     cluster = VirtualCluster(4)
     leader = cluster.settle()
     cluster.put_mugs()
@@ -22,15 +22,15 @@ def test_a_replica_serves_linearizable_reads() -> None:
     seen = {each.name: each.role for each in cluster.till.session.servers}
     assert (seen[leader.name], seen[replica.name]) == ("leader", "learner")
     write = cluster.ends(cluster.till.submit(calls.ship({"mug": 1})))
-    assert write.error is None, "it passes commands on, too"
+    assert write.error is None, "a replica also forwards commands"
     cluster.blocked.clear()
-    for _ in range(2):  # the leader is asked again once a second, while somebody wants something
+    for _ in range(2):  # An active client retries the leader once a second.
         cluster.run(1_000_000)
         assert cluster.ends(cluster.till.submit(calls.receive({"mug": 1}))).error is None
     assert cluster.till.session.home == leader.id
 
 
-def test_a_replica_that_hears_no_leader_reads_what_it_has() -> None:
+def test_replica_without_leader_serves_local_reads() -> None:
     cluster = VirtualCluster(4)
     leader = cluster.settle()
     cluster.put_mugs()
@@ -46,9 +46,8 @@ def test_a_replica_that_hears_no_leader_reads_what_it_has() -> None:
     assert isinstance(read.error, Unavailable)
 
 
-def test_a_till_outlives_all_the_servers_it_knew() -> None:
-    """One after the other is replaced; what the till was told of the first ones is worth nothing
-    by then. Its calls go on, and its list is that of the cluster."""
+def test_client_survives_replacement_of_all_servers() -> None:
+    """The servers are replaced one by one. Calls keep working and the server list stays current."""
     cluster = VirtualCluster(6, late=3)
     cluster.settle()
     cluster.put_mugs()
@@ -57,7 +56,8 @@ def test_a_till_outlives_all_the_servers_it_knew() -> None:
         newcomer.start()
         cluster.until(
             lambda: len([s for s in cluster.servers if s.alive]) == len(shown(cluster.settle())),
-            2 * cluster.timing.link_idle_us,  # so long one that went without a word is shown
+            # A server that disappears silently stays in the list for this long.
+            2 * cluster.timing.link_idle_us,
         )
         leaver = next(each for each in first if each.alive)
         leaver.engine.leaving.begin(cluster.now)

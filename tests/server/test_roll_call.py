@@ -1,4 +1,4 @@
-"""Asking for one's own id before taking part: who answers, who starts, who is not disturbed."""
+"""The startup identity check: it detects duplicates without disturbing other servers."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def sent(network: VirtualNetwork, source: Host) -> list[bytes]:
 
 
 class Asker(Host):
-    """A process at 10.0.0.<number> that calls the roll for the server `node`."""
+    """A process at 10.0.0.<number> that runs the identity check for the server `node`."""
 
     def __init__(self, network: VirtualNetwork, number: int, boot: int, node: int = VOTER) -> None:
         super().__init__(network, (f"10.0.0.{number}", 4747))
@@ -62,21 +62,21 @@ class Asker(Host):
         self.roll.receive(data, source, self.network.now)
 
     def turn(self) -> None:
-        """Turns continue after the roll call is over, to show that it stays silent."""
+        """Keep running turns after the check is over, to show that nothing more is sent."""
         now = self.network.now
         self.roll.on_deadline(now)
         self.finish_turn(self.roll.flush(now), now + 1_000)
 
 
 def voter(network: VirtualNetwork, number: int, boot: int, node: int = VOTER) -> Server:
-    """Start a whole server at 10.0.0.<number>, the voter `node` of the three 1, 2 and 3."""
+    """Start a complete server at 10.0.0.<number> as voter `node` out of voters 1, 2 and 3."""
     log = log_of(77, 1, has_client_data=False, voters=3)
     server = Server(network, number, log, node=node, expect=3, election="silent")
     server.start(endpoint=network.endpoint(node, boot=boot), random=Random(boot))
     return server
 
 
-def test_nobody_answers_and_the_server_may_start(network: VirtualNetwork) -> None:
+def test_identity_check_passes_without_a_reply(network: VirtualNetwork) -> None:
     asker = Asker(network, 1, boot=1)
     network.run(WINDOW_US - 1)
     assert not asker.roll.over(WINDOW_US - 1)
@@ -84,14 +84,14 @@ def test_nobody_answers_and_the_server_may_start(network: VirtualNetwork) -> Non
     assert asker.roll.refusal is None
 
 
-def test_it_calls_three_times_and_no_more(network: VirtualNetwork) -> None:
+def test_identity_check_sends_exactly_three_probes(network: VirtualNetwork) -> None:
     asker = Asker(network, 1, boot=1)
     Asker(network, 2, boot=9, node=2)
     network.run(3 * WINDOW_US)
     assert len(sent(network, asker)) == CALLS
 
 
-def test_when_it_is_to_be_called(network: VirtualNetwork) -> None:
+def test_identity_check_spaces_probes_evenly(network: VirtualNetwork) -> None:
     roll, now, times = Asker(network, 1, boot=1).roll, 0, []
     while not roll.over(now):
         now = roll.deadline()
@@ -100,10 +100,10 @@ def test_when_it_is_to_be_called(network: VirtualNetwork) -> None:
     assert times == [0, WINDOW_US // 3, 2 * WINDOW_US // 3, WINDOW_US]
 
 
-def test_an_elder_keeps_a_copy_from_starting(network: VirtualNetwork) -> None:
+def test_running_server_prevents_its_copy_from_starting(network: VirtualNetwork) -> None:
     elder = voter(network, 1, boot=5)
     network.run(1_000_000)
-    copy = Asker(network, 2, boot=3)  # a low boot is no excuse
+    copy = Asker(network, 2, boot=3)  # A lower boot number does not help the copy.
     network.run(5_000)
     assert copy.roll.over(network.now)
     assert "another process at 10.0.0.1:4747 has this server's identity" in str(copy.roll.refusal)
@@ -113,9 +113,7 @@ def test_an_elder_keeps_a_copy_from_starting(network: VirtualNetwork) -> None:
 
 
 @pytest.mark.parametrize("lost", range(CALLS))
-def test_any_of_the_three_calls_may_be_the_one_that_arrives(
-    network: VirtualNetwork, lost: int
-) -> None:
+def test_any_one_of_three_probes_detects_the_duplicate(network: VirtualNetwork, lost: int) -> None:
     voter(network, 1, boot=5)
     network.run(10_000)
     copy, calls = Asker(network, 2, boot=3), count()
@@ -124,8 +122,8 @@ def test_any_of_the_three_calls_may_be_the_one_that_arrives(
     assert copy.roll.refusal is not None
 
 
-def test_others_neither_answer_nor_take_it_for_the_server(network: VirtualNetwork) -> None:
-    """They go on with the process that they know: nothing of it is touched."""
+def test_other_servers_ignore_the_identity_check(network: VirtualNetwork) -> None:
+    """Their links to the original process are unaffected."""
     servers = [voter(network, number, boot=5 + number, node=number) for number in (1, 2, 3)]
     network.run(2_000_000)
     known = servers[1].engine.endpoint
@@ -139,8 +137,8 @@ def test_others_neither_answer_nor_take_it_for_the_server(network: VirtualNetwor
     assert answered == {servers[0].address}
 
 
-def test_it_says_nothing_under_the_id_that_it_asks_for(network: VirtualNetwork) -> None:
-    """Nor does it answer those who knew the earlier run of the server at this address."""
+def test_identity_check_sends_nothing_under_the_real_id(network: VirtualNetwork) -> None:
+    """The check also ignores peers that knew the server's previous run at this address."""
     neighbour = voter(network, 2, boot=6, node=2)
     voter(network, 1, boot=5)
     network.run(2_000_000)
@@ -162,7 +160,7 @@ def test_it_says_nothing_under_the_id_that_it_asks_for(network: VirtualNetwork) 
 
 @pytest.mark.parametrize("difference_us", [0, 1_000, 7_000, WINDOW_US // 3, WINDOW_US // 2])
 @pytest.mark.parametrize("boots", [(1, 2), (2, 1)])
-def test_of_two_copies_that_start_at_once_one_starts(
+def test_only_one_of_two_simultaneous_copies_starts(
     network: VirtualNetwork, difference_us: int, boots: tuple[int, int]
 ) -> None:
     one = Asker(network, 1, boot=boots[0])
@@ -176,7 +174,7 @@ def test_of_two_copies_that_start_at_once_one_starts(
     assert len(low.told) == 1
 
 
-def test_a_copy_that_asks_after_the_other_began_gives_way_whatever_its_boot(
+def test_later_copy_yields_regardless_of_boot_number(
     network: VirtualNetwork,
 ) -> None:
     first = Asker(network, 1, boot=9)
@@ -188,14 +186,14 @@ def test_a_copy_that_asks_after_the_other_began_gives_way_whatever_its_boot(
     assert second.roll.refusal is not None
 
 
-def test_another_server_may_call_at_the_same_time(network: VirtualNetwork) -> None:
+def test_different_servers_can_check_identity_concurrently(network: VirtualNetwork) -> None:
     one, other = Asker(network, 1, boot=1), Asker(network, 2, boot=2, node=2)
     network.run(WINDOW_US)
     assert one.roll.refusal is None
     assert other.roll.refusal is None
 
 
-def test_without_a_window_nobody_is_asked() -> None:
+def test_zero_window_disables_identity_check() -> None:
     settings = evolve(SETTINGS, timing=evolve(SETTINGS.timing, roll_call_us=0))
     roll = Asker(VirtualNetwork(config=settings, now=5), 1, boot=1).roll
     assert roll.over(5)
@@ -203,11 +201,11 @@ def test_without_a_window_nobody_is_asked() -> None:
     assert roll.flush(5) == []
 
 
-# --- whom it could not hear -----------------------------------------------------------------------
+# --- duplicates missed at startup -----------------------------------------------------------------
 
 
-def test_two_that_run_find_out_as_soon_as_they_hear_each_other(network: VirtualNetwork) -> None:
-    """Cut off from each other while the second one called: now the newer stops."""
+def test_running_duplicates_are_detected_when_partition_heals(network: VirtualNetwork) -> None:
+    """The two were partitioned during the second one's check. The newer process must stop."""
     elder = voter(network, 1, boot=9)
     network.run(100_000)
     newer = voter(network, 2, boot=3)
@@ -222,8 +220,8 @@ def test_two_that_run_find_out_as_soon_as_they_hear_each_other(network: VirtualN
     assert "10.0.0.2:4747" in alarm
 
 
-def test_the_past_of_a_server_stops_nobody(network: VirtualNetwork) -> None:
-    """Recorded datagrams of the run before, repeated: the place is asked, and nobody answers."""
+def test_replay_of_earlier_run_does_not_stop_a_server(network: VirtualNetwork) -> None:
+    """The replayed datagrams trigger one probe, which gets no reply."""
     first = voter(network, 1, boot=5)
     voter(network, 2, boot=6, node=2)
     network.run(1_000_000)
@@ -236,8 +234,8 @@ def test_the_past_of_a_server_stops_nobody(network: VirtualNetwork) -> None:
     assert not again.logged("identity")
 
 
-def test_a_till_keeps_no_server_from_starting(network: VirtualNetwork) -> None:
-    """It says that it is the elder one of this id."""
+def test_credential_holder_cannot_block_server_startup(network: VirtualNetwork) -> None:
+    """The client claims the server's id."""
     asker = Asker(network, 1, boot=7)
     roll = asker.roll
     till = network.endpoint(9, seal=seal_for(make_credential(KEY, make_claims("till-7", "read"))))
@@ -246,4 +244,4 @@ def test_a_till_keeps_no_server_from_starting(network: VirtualNetwork) -> None:
     ((_, data),) = till.flush(0)
     asked = len(roll.flush(0))
     roll.receive(data, ("10.0.0.9", 5_000), 1_000)
-    assert (asked, roll.flush(1_000)) == (1, []), "it is neither answered nor asked"
+    assert (asked, roll.flush(1_000)) == (1, []), "the client must get neither a reply nor a probe"

@@ -1,4 +1,4 @@
-"""The server list: one and the same on every server, at every change at once."""
+"""The server list is the same on every server, and changes propagate immediately."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from distinv.server.server_list import LeaderlessTimer
 from distinv.wire.messages import Servers
 
 SOON_US = 10_000
-"""Several exchanges on this network, and much less than any time after which one looks again."""
+"""Long enough for several round trips, but much shorter than any periodic refresh."""
 
 
 def same_everywhere(cluster: VirtualCluster) -> bool:
@@ -18,8 +18,8 @@ def same_everywhere(cluster: VirtualCluster) -> bool:
     return all(each == lists[0] for each in lists)
 
 
-def test_every_server_shows_the_learner() -> None:
-    """A follower knew the voters and itself."""
+def test_every_server_lists_the_learner() -> None:
+    """Followers must list learners too, not only the voters and themselves."""
     cluster = VirtualCluster(4)
     leader = cluster.settle()
     cluster.until(lambda: len(shown(leader)) == 4)
@@ -33,8 +33,8 @@ def test_every_server_shows_the_learner() -> None:
     assert same_everywhere(cluster)
 
 
-def test_every_change_reaches_every_server_at_once() -> None:
-    """Joins, promotions, a death that is noticed, a return, and a vote taken away."""
+def test_server_list_changes_reach_every_server_immediately() -> None:
+    """Covers joins, promotions, a crash, a restart and a demotion."""
     cluster = VirtualCluster(5, late=2)
     leader = cluster.settle()
     cluster.run(1_000_000)
@@ -58,18 +58,18 @@ def test_every_change_reaches_every_server_at_once() -> None:
     cluster.run(1_000_000)
     assert shown(leader) == before
     newcomer.crash()
-    changed("a death", 2 * cluster.timing.quorum_us)
+    changed("a crash", 2 * cluster.timing.quorum_us)
     assert before["s4"] == ("unreachable", True)
     newcomer.start()
-    changed("a return", 2 * cluster.timing.quorum_us)
+    changed("a restart", 2 * cluster.timing.quorum_us)
     assert before["s4"] == ("follower", True)
     leader.engine.change_vote(newcomer.id, cluster.now, votes=False)
     leader.wake()
-    changed("a vote taken away", 2_000_000)
+    changed("a demotion", 2_000_000)
     assert before["s4"] == ("learner", False)
 
 
-def test_the_till_sees_what_the_servers_see() -> None:
+def test_client_has_the_same_server_list_as_the_servers() -> None:
     cluster = VirtualCluster(4, late=1)
     leader = cluster.settle()
     cluster.put_mugs()
@@ -84,20 +84,20 @@ def test_the_till_sees_what_the_servers_see() -> None:
     assert {each.name: each.role for each in cluster.till.session.servers}["s4"] == "unreachable"
 
 
-def test_what_a_link_lost_is_given_again() -> None:
-    """The list of the leader was under way when the follower's process ended."""
+def test_server_list_is_resent_after_link_loss() -> None:
+    """The leader's list was in flight when the follower's process ended."""
     cluster = VirtualCluster(4)
     leader = cluster.settle()
     cluster.until(lambda: len(shown(leader)) == 4)
     cluster.run(1_000_000)
     follower = next(each for each in cluster.servers if not each.serves)
     follower.crash()
-    follower.start()  # before anybody has missed it
+    follower.start()  # Restart before any peer notices the crash.
     cluster.run(1_000_000)
     assert shown(follower) == shown(leader)
 
 
-def test_a_list_is_taken_from_leaders_only() -> None:
+def test_server_list_is_accepted_only_from_the_leader() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     cluster.run(1_000_000)
@@ -115,10 +115,10 @@ def test_a_list_is_taken_from_leaders_only() -> None:
         assert shown(one) == before
 
 
-# --- who has no leader ------------------------------------------------------------------------
+# --- time without a leader --------------------------------------------------------------------
 
 
-def test_without_a_quorum_servers_say_since_when() -> None:
+def test_status_shows_time_without_quorum() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     cluster.run(1_000_000)
@@ -131,7 +131,8 @@ def test_without_a_quorum_servers_say_since_when() -> None:
     cluster.run(3_000_000)
     said = status(leader).no_quorum_us
     passed = cluster.now - stepped_down
-    turns_us = 2 * cluster.timing.beacon_unjoined_us  # it announces itself, so it takes turns
+    # The server runs a turn at least with every beacon.
+    turns_us = 2 * cluster.timing.beacon_unjoined_us
     assert passed - turns_us <= said <= passed + 1_000
     assert status(leader).leader == 0
     assert {shown(leader)[each.name][0] for each in others} == {"unreachable"}
@@ -142,8 +143,8 @@ def test_without_a_quorum_servers_say_since_when() -> None:
     assert [status(server).no_quorum_us for server in cluster.servers] == [0, 0, 0]
 
 
-def test_others_tell_who_has_no_leader() -> None:
-    """Its announcements reach them, its acknowledgements do not."""
+def test_server_list_shows_peers_time_without_quorum() -> None:
+    """The deaf server's beacons reach the others, but it sends no acknowledgements."""
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     cluster.run(1_000_000)
@@ -159,7 +160,7 @@ def test_others_tell_who_has_no_leader() -> None:
     assert info_of(leader, deaf).role == "unreachable"
 
 
-def test_the_lag_of_who_was_away_is_told() -> None:
+def test_server_list_shows_lag_of_stopped_server() -> None:
     cluster = VirtualCluster(3)
     leader = cluster.settle()
     cluster.put_mugs()
@@ -178,7 +179,7 @@ def test_the_lag_of_who_was_away_is_told() -> None:
 
 
 @pytest.mark.parametrize("serving", [False, True])
-def test_being_elected_alone_ends_no_vacancy(serving: bool) -> None:
+def test_election_without_serving_does_not_reset_leaderless_timer(serving: bool) -> None:
     me, other = NodeId(1), NodeId(2)
     leaderless = LeaderlessTimer(me, 100)
     assert leaderless.lasts_us(100) == 1

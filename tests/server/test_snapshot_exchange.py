@@ -1,4 +1,4 @@
-"""Giving snapshots and getting them, when the other side is slow, wrong, or means ill."""
+"""Sending and fetching snapshots when the other side is slow, faulty or malicious."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ TIMING = config.test().timing
 LIMITS = evolve(config.test().limits, snapshot_piece_bytes=100, snapshot_takers=2)
 ANNE, BERT, CARL = NodeId(1), NodeId(2), NodeId(3)
 ANY = SnapshotPull(b"", 0, 5)
-"""For who has five entries and nothing of a snapshot."""
+"""Request from a server that has five entries and no partial snapshot."""
 LATER = 100 * TIMING.snapshot_pace_us
 VOTERS = VoterSet("shop", 7, (Voter(1, "anne"),))
 
@@ -28,7 +28,7 @@ def head(index: int, size: int = 250, digest: bytes = b"d" * 16) -> SnapshotHead
 
 @define
 class Copy:
-    """A finished snapshot of numbered bytes."""
+    """A finished snapshot whose content is the byte sequence 0, 1, 2 and so on."""
 
     head: SnapshotHead
     closed: bool = False
@@ -44,12 +44,12 @@ class Copy:
         self.closed = True
 
 
-# --- the giver ----------------------------------------------------------------------------------
+# --- sending ------------------------------------------------------------------------------------
 
 
 @define
 class Desk:
-    """A sender, and the copies that were made for it, each of ten entries more."""
+    """A `SnapshotSender` and its snapshots, each ten entries longer than the last."""
 
     made: list[Copy] = field(factory=list)
     sender: SnapshotSender = field(init=False)
@@ -63,7 +63,7 @@ class Desk:
         return self.made[-1]
 
     def work(self, now: int) -> bool:
-        """Do what is to be done in a thread; False when there is nothing."""
+        """Run the pending background work. Return False if there is none."""
         work = self.sender.take_work(7, now)
         if work is not None:
             self.sender.made(work(), now)
@@ -77,14 +77,14 @@ class Desk:
 
 @pytest.fixture
 def sender() -> Desk:
-    """With a snapshot up to entry 10."""
+    """A sender that has a snapshot up to entry 10."""
     found = Desk()
     assert found.pull(0) == SnapshotPart(None, 0, b"")
     assert found.work(0)
     return found
 
 
-def test_all_of_it_is_given_piece_by_piece(sender: Desk) -> None:
+def test_snapshot_is_sent_in_chunks(sender: Desk) -> None:
     (copy,) = sender.made
     taken = b""
     for turn in range(1, 4):
@@ -95,26 +95,26 @@ def test_all_of_it_is_given_piece_by_piece(sender: Desk) -> None:
     assert taken == bytes(range(250))
 
 
-def test_another_snapshot_than_the_one_begun_begins_at_nothing(sender: Desk) -> None:
+def test_request_for_another_snapshot_restarts_at_offset_zero(sender: Desk) -> None:
     part = sender.pull(LATER, SnapshotPull(b"another", 200, 5))
     assert part is not None
     assert (part.offset, part.data) == (0, bytes(range(100)))
 
 
 @pytest.mark.parametrize("offset", [250, 251, 10**12, 2**63 - 1])
-def test_an_offset_beyond_the_end_gets_nothing(sender: Desk, offset: int) -> None:
+def test_offset_past_the_end_gets_an_empty_chunk(sender: Desk, offset: int) -> None:
     part = sender.pull(LATER, SnapshotPull(b"d" * 16, offset, 5))
     assert part is not None
     assert (part.head, part.data) == (sender.made[0].head, b"")
 
 
-def test_who_asks_without_pause_gets_one_piece_in_its_time(sender: Desk) -> None:
+def test_chunk_requests_are_rate_limited(sender: Desk) -> None:
     parts = [sender.pull(LATER) for _ in range(1_000)]
     assert [part is not None for part in parts] == [True] + 999 * [False]
     assert sender.pull(LATER + TIMING.snapshot_pace_us) is not None
 
 
-def test_few_are_given_at_the_same_time(sender: Desk) -> None:
+def test_concurrent_snapshot_receivers_are_bounded(sender: Desk) -> None:
     strangers = [NodeId(100 + number) for number in range(1_000)]
     given = [taker for taker in strangers if sender.pull(LATER, taker=taker) is not None]
     assert given == strangers[:2]
@@ -123,7 +123,7 @@ def test_few_are_given_at_the_same_time(sender: Desk) -> None:
     assert sender.sender.takers == 1
 
 
-def test_a_snapshot_is_made_once_however_many_ask() -> None:
+def test_concurrent_requests_create_one_snapshot() -> None:
     sender = Desk()
     for taker in (ANNE, BERT):
         assert sender.pull(0, taker=taker) == SnapshotPart(None, 0, b"")
@@ -133,8 +133,8 @@ def test_a_snapshot_is_made_once_however_many_ask() -> None:
     assert sender.sender.take_work(9, LATER) is None
 
 
-def test_the_log_behind_a_snapshot_is_kept_from_the_first_moment() -> None:
-    """What was compacted while the copy was made would have been missing behind it."""
+def test_log_after_snapshot_is_retained_while_it_is_created() -> None:
+    """Otherwise compaction during the copy could remove entries that the receiver needs."""
     sender = Desk()
     sender.pull(0)
     assert sender.sender.floor() is None
@@ -145,8 +145,8 @@ def test_the_log_behind_a_snapshot_is_kept_from_the_first_moment() -> None:
     assert sender.sender.floor() == 10
 
 
-def test_nobody_makes_it_copy_the_store_again_and_again(sender: Desk) -> None:
-    """Whoever says each time that it needs a newer one than there is."""
+def test_snapshot_creation_is_rate_limited(sender: Desk) -> None:
+    """The receiver claims each time that it needs a newer snapshot."""
     for turn in range(1, 100):
         above = sender.made[-1].head.position.index
         sender.pull(turn * LATER, SnapshotPull(b"", 0, above))
@@ -156,14 +156,14 @@ def test_nobody_makes_it_copy_the_store_again_and_again(sender: Desk) -> None:
     assert [copy.closed for copy in sender.made] == [True] * (len(sender.made) - 1) + [False]
 
 
-def test_a_snapshot_in_use_is_not_taken_away_by_who_wants_a_newer_one(sender: Desk) -> None:
+def test_request_for_newer_snapshot_does_not_evict_one_in_use(sender: Desk) -> None:
     assert sender.pull(LATER, SnapshotPull(b"", 0, 10), BERT) == SnapshotPart(None, 0, b"")
     part = sender.pull(LATER, taker=ANNE)
     assert part is not None
     assert part.head == sender.made[0].head
 
 
-def test_who_is_ahead_of_the_store_makes_no_work(sender: Desk) -> None:
+def test_receiver_ahead_of_the_store_triggers_no_snapshot(sender: Desk) -> None:
     rested = TIMING.snapshot_rest_us
     for above in (1_000, 1_001, 2**63 - 1):
         rested += LATER
@@ -172,7 +172,7 @@ def test_who_is_ahead_of_the_store_makes_no_work(sender: Desk) -> None:
     assert not sender.made[0].closed
 
 
-def test_a_copy_that_fails_is_made_again_after_a_rest() -> None:
+def test_failed_snapshot_is_retried_after_a_delay() -> None:
     sender = Desk()
     sender.pull(0)
     assert sender.sender.take_work(7, 0) is not None
@@ -186,8 +186,8 @@ def test_a_copy_that_fails_is_made_again_after_a_rest() -> None:
     assert tries == 99 * LATER // TIMING.snapshot_rest_us
 
 
-def test_one_behind_the_log_is_replaced(sender: Desk) -> None:
-    sender.base = 11  # this server installed a snapshot itself
+def test_snapshot_older_than_the_log_base_is_replaced(sender: Desk) -> None:
+    sender.base = 11  # This server has installed a snapshot itself.
     at = TIMING.snapshot_rest_us
     assert sender.pull(at) == SnapshotPart(None, 0, b"")
     assert sender.made[0].closed
@@ -197,7 +197,7 @@ def test_one_behind_the_log_is_replaced(sender: Desk) -> None:
     assert part.head == sender.made[1].head
 
 
-def test_it_goes_when_nobody_asks_any_more(sender: Desk) -> None:
+def test_idle_snapshot_is_discarded(sender: Desk) -> None:
     sender.pull(LATER)
     assert sender.sender.floor() == 10
     due = sender.sender.deadline()
@@ -209,12 +209,12 @@ def test_it_goes_when_nobody_asks_any_more(sender: Desk) -> None:
     assert (sender.sender.floor(), sender.sender.deadline()) == (None, None)
 
 
-# --- the taker ----------------------------------------------------------------------------------
+# --- fetching -----------------------------------------------------------------------------------
 
 
 @define
 class Shelf:
-    """Pieces as they were written, and how often it was begun anew."""
+    """In-memory chunk storage that records every transfer that was started."""
 
     begun: list[SnapshotHead] = field(factory=list)
     data: bytes = b""
@@ -251,7 +251,7 @@ def ask(fetch: Fetch, now: int) -> SnapshotPull:
     return asked[1]
 
 
-def test_it_is_fetched_and_complete(fetch: Fetch, shelf: Shelf) -> None:
+def test_snapshot_fetch_completes(fetch: Fetch, shelf: Shelf) -> None:
     whole, now = head(10), 0
     while fetch.complete is None:
         pull = ask(fetch, now)
@@ -264,33 +264,36 @@ def test_it_is_fetched_and_complete(fetch: Fetch, shelf: Shelf) -> None:
 
 
 @pytest.mark.parametrize("size", [0, LIMITS.snapshot_bytes_max + 1, 2**63 - 1])
-def test_a_head_that_lies_about_its_size_ends_it(fetch: Fetch, shelf: Shelf, size: int) -> None:
-    """It was asked for again at once, over and over, and nobody was told why."""
+def test_snapshot_with_invalid_size_is_rejected(fetch: Fetch, shelf: Shelf, size: int) -> None:
+    """The problem is reported, and the next request is delayed."""
     ask(fetch, 0)
     problem = fetch.on_part(ANNE, SnapshotPart(head(10, size), 0, b"x" * 100), 0)
-    assert problem == f"has a snapshot of {size} bytes, at most {LIMITS.snapshot_bytes_max} fit"
+    assert problem == (
+        f"offered a snapshot of {size} bytes, which exceeds the limit of "
+        f"{LIMITS.snapshot_bytes_max}"
+    )
     assert fetch.source is None
     assert shelf.begun == []
     fetch.want(BERT, 5, 0)
     assert fetch.deadline() == TIMING.snapshot_rest_us
 
 
-def test_more_than_the_head_says_is_not_kept(fetch: Fetch, shelf: Shelf) -> None:
+def test_bytes_beyond_the_declared_size_are_discarded(fetch: Fetch, shelf: Shelf) -> None:
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10, 30), 0, b"x" * 100), 0)
     assert (fetch.complete, shelf.data) == (head(10, 30), b"x" * 30)
 
 
 @pytest.mark.parametrize("offset", [1, 99, 250, 2**63 - 1])
-def test_a_piece_of_another_place_is_not_kept(fetch: Fetch, shelf: Shelf, offset: int) -> None:
+def test_chunk_at_wrong_offset_is_discarded(fetch: Fetch, shelf: Shelf, offset: int) -> None:
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10), offset, b"x" * 100), 0)
     assert (shelf.data, fetch.complete) == (b"", None)
     assert ask(fetch, LATER).offset == 0
 
 
-def test_who_was_not_asked_is_not_heard(fetch: Fetch, shelf: Shelf) -> None:
-    fetch.on_part(ANNE, SnapshotPart(head(10), 0, b"x" * 100), 0)  # not asked yet
+def test_unsolicited_chunk_is_ignored(fetch: Fetch, shelf: Shelf) -> None:
+    fetch.on_part(ANNE, SnapshotPart(head(10), 0, b"x" * 100), 0)  # No request was sent yet.
     ask(fetch, 0)
     fetch.on_part(BERT, SnapshotPart(head(10), 0, b"x" * 100), 0)
     assert shelf.begun == []
@@ -300,8 +303,10 @@ def test_who_was_not_asked_is_not_heard(fetch: Fetch, shelf: Shelf) -> None:
     "answer",
     [SnapshotPart(None, 0, b""), SnapshotPart(head(5), 0, b"x"), SnapshotPart(head(10), 0, b"x")],
 )
-def test_a_question_has_one_answer(fetch: Fetch, shelf: Shelf, answer: SnapshotPart) -> None:
-    """Else a flood of them would put the next question off for ever, or write without pause."""
+def test_only_one_response_per_chunk_request_is_processed(
+    fetch: Fetch, shelf: Shelf, answer: SnapshotPart
+) -> None:
+    """Otherwise a flood of responses could delay the next request forever or force writes."""
     ask(fetch, 0)
     fetch.on_part(ANNE, answer, 0)
     due = fetch.deadline()
@@ -312,7 +317,7 @@ def test_a_question_has_one_answer(fetch: Fetch, shelf: Shelf, answer: SnapshotP
     assert len(shelf.begun) <= 1
 
 
-def test_another_snapshot_in_the_middle_begins_anew(fetch: Fetch, shelf: Shelf) -> None:
+def test_fetch_restarts_when_the_snapshot_changes(fetch: Fetch, shelf: Shelf) -> None:
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10), 0, b"x" * 100), 0)
     assert ask(fetch, LATER).offset == 100
@@ -322,8 +327,8 @@ def test_another_snapshot_in_the_middle_begins_anew(fetch: Fetch, shelf: Shelf) 
     assert ask(fetch, 2 * LATER) == SnapshotPull(b"e" * 16, 100, 5)
 
 
-def test_after_one_that_was_refused_the_next_is_asked_for_after_a_rest(fetch: Fetch) -> None:
-    """One of a later format was fetched over and over, as fast as the link carried it."""
+def test_fetch_backs_off_after_a_rejected_snapshot(fetch: Fetch) -> None:
+    """Otherwise a snapshot in a newer format would be refetched at full link speed."""
     now = LATER
     fetch.refuse(now)
     rested = now + TIMING.snapshot_rest_us
@@ -335,8 +340,8 @@ def test_after_one_that_was_refused_the_next_is_asked_for_after_a_rest(fetch: Fe
     assert fetch.on_deadline(5, rested) == (BERT, SnapshotPull(b"", 0, 5))
 
 
-def test_every_refusal_makes_the_rest_longer_until_one_is_installed(fetch: Fetch) -> None:
-    """All of a snapshot of a later format was fetched six times a minute, for ever."""
+def test_fetch_backoff_grows_until_a_snapshot_is_installed(fetch: Fetch) -> None:
+    """With a fixed delay, an unusable snapshot would be refetched six times a minute forever."""
     now, rests = 0, []
     for _ in range(8):
         fetch.refuse(now)
@@ -354,7 +359,7 @@ def test_every_refusal_makes_the_rest_longer_until_one_is_installed(fetch: Fetch
     assert fetch.deadline() == now + first
 
 
-def test_one_that_never_grows_is_given_up(fetch: Fetch, shelf: Shelf) -> None:
+def test_fetch_without_progress_is_abandoned(fetch: Fetch, shelf: Shelf) -> None:
     now = 0
     while fetch.source is not None:
         if fetch.on_deadline(5, now) is not None:
@@ -364,29 +369,29 @@ def test_one_that_never_grows_is_given_up(fetch: Fetch, shelf: Shelf) -> None:
     assert shelf.data == b""
 
 
-def test_it_is_gone_on_with_after_a_restart(shelf: Shelf) -> None:
+def test_snapshot_fetch_resumes_after_restart(shelf: Shelf) -> None:
     shelf.resumed = head(10), 200
     fetch = Fetch(shelf, TIMING, LIMITS)
     fetch.want(ANNE, 5, 0)
     assert ask(fetch, 0) == SnapshotPull(b"d" * 16, 200, 5)
 
 
-def test_what_was_begun_and_is_of_no_use_any_more_is_begun_anew(shelf: Shelf) -> None:
+def test_obsolete_partial_snapshot_is_not_resumed(shelf: Shelf) -> None:
     shelf.resumed = head(10), 200
     fetch = Fetch(shelf, TIMING, LIMITS)
     fetch.want(ANNE, 10, 0)
     assert fetch.on_deadline(10, 0) == (ANNE, SnapshotPull(b"", 0, 10))
 
 
-def test_another_server_goes_on_where_one_was_left(fetch: Fetch) -> None:
+def test_snapshot_fetch_resumes_from_another_server(fetch: Fetch) -> None:
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10), 0, b"x" * 100), 0)
     fetch.want(BERT, 5, LATER)
     assert fetch.on_deadline(5, LATER) == (BERT, SnapshotPull(b"d" * 16, 100, 5))
 
 
-def test_it_is_not_fetched_to_the_end_when_entries_come_after_all(fetch: Fetch) -> None:
-    """Another leader may hold the log that the one before had forgotten."""
+def test_snapshot_fetch_stops_when_entries_arrive(fetch: Fetch) -> None:
+    """A new leader may still have the entries that the previous leader had compacted."""
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10), 0, b"x" * 100), 0)
     assert fetch.on_deadline(6, LATER) is None

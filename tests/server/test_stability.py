@@ -1,4 +1,4 @@
-"""Which messages of a multicast an acknowledgement of entries speaks for."""
+"""Mapping log acknowledgements to the multicast messages that they cover."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ def count(stability: Stability, ballot: Ballot, verified: int) -> int:
     return stability.on_ack(AppendAck(ballot, verified, 0, 0, 0))
 
 
-def test_it_speaks_for_all_up_to_its_index() -> None:
+def test_ack_covers_all_messages_up_to_its_index() -> None:
     stability = Stability()
-    sent(stability, FIRST, 7, 8, 11)  # 9 and 10 went to nobody by multicast
+    sent(stability, FIRST, 7, 8, 11)  # Entries 9 and 10 were not multicast.
     assert [count(stability, FIRST, verified) for verified in (6, 7, 8, 10, 11, 99)] == [
         *(0, 1, 2, 2, 3, 3)
     ]
 
 
-def test_another_ballot_says_nothing_of_it() -> None:
-    """The same index may be another entry, and what was sent before may have been truncated."""
+def test_ack_from_another_ballot_covers_nothing() -> None:
+    """The same index may hold a different entry, because the log may have been truncated."""
     stability = Stability()
     assert count(stability, FIRST, 5) == 0
     sent(stability, FIRST, 7, 8)
@@ -38,7 +38,7 @@ def test_another_ballot_says_nothing_of_it() -> None:
     assert count(stability, SECOND, 8) == 3
 
 
-def test_what_is_waited_for_is_bounded() -> None:
+def test_tracked_messages_are_bounded() -> None:
     stability = Stability()
     sent(stability, FIRST, *range(1, 3_000))
     assert len(stability._last_entries) == 1_024

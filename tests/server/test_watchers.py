@@ -1,4 +1,4 @@
-"""Who watches is answered when there is something to tell: at once, together, not too often."""
+"""Watchers are answered promptly when there are changes, in batches and at a limited rate."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def store(commands: int = 0) -> StateMachine:
 
 
 def write(machine: StateMachine, number: int) -> None:
-    """The command with that number, and that seq."""
+    """Apply a command whose session number and seq are both `number`."""
     command = calls.put_item(f"mug-{number}").encode()
     _apply(machine, SessionCommand(session_id(1, 0), number, number, command))
 
@@ -48,13 +48,13 @@ def answered(watchers: Watchers, machine: StateMachine, now: int) -> list[tuple[
     return [(client, query.number) for client, query, _ in watchers.take(machine, now)]
 
 
-def test_who_has_missed_something_is_answered_at_once_and_the_others_when_it_happens() -> None:
+def test_watcher_is_answered_as_soon_as_it_has_changes() -> None:
     watchers, machine = Watchers(TIMING, LIMITS), store(3)
     assert watchers.deadline() is None
     watchers.add(ANN, ask(7, after=2), 0)
     watchers.add(BEN, ask(7, after=3), 0)
     assert answered(watchers, machine, 0) == [(ANN, 7)]
-    assert watchers.deadline() == PATIENCE, "there is nothing to do until then"
+    assert watchers.deadline() == PATIENCE, "nothing is due before the poll times out"
     write(machine, 4)
     watchers.on_applied()
     assert watchers.deadline() == PACE
@@ -62,7 +62,7 @@ def test_who_has_missed_something_is_answered_at_once_and_the_others_when_it_hap
     assert watchers.deadline() is None
 
 
-def test_what_happens_in_quick_succession_is_told_together() -> None:
+def test_rapid_changes_are_batched_for_watchers() -> None:
     watchers, machine = Watchers(TIMING, LIMITS), store()
     served, told = 0, 0
     watchers.add(ANN, ask(1, after=told), 0)
@@ -77,7 +77,7 @@ def test_what_happens_in_quick_succession_is_told_together() -> None:
     assert told > 90
 
 
-def test_patience_ends_with_an_answer_and_has_a_limit() -> None:
+def test_long_poll_times_out_and_its_timeout_is_capped() -> None:
     watchers, machine = Watchers(TIMING, LIMITS), store()
     watchers.add(ANN, ask(1, after=0, patience_us=50 * MS), 0)
     watchers.add(BEN, ask(1, after=0, patience_us=10**15), 0)
@@ -87,15 +87,15 @@ def test_patience_ends_with_an_answer_and_has_a_limit() -> None:
     assert answered(watchers, machine, PATIENCE) == [(BEN, 1)]
 
 
-def test_one_too_many_is_not_kept_waiting() -> None:
+def test_watcher_over_the_limit_is_not_held() -> None:
     watchers = Watchers(TIMING, evolve(LIMITS, pending_reads=2))
     assert watchers.add(ANN, ask(1, after=0), 0)
     assert watchers.add(ANN, ask(2, after=0), 0)
     assert not watchers.add(BEN, ask(1, after=0), 0)
 
 
-def test_what_a_snapshot_brings_is_told_as_well() -> None:
-    """Until the next command, or their patience's end, watchers did not hear of it."""
+def test_installed_snapshot_wakes_watchers() -> None:
+    """Otherwise watchers would see the changes only after the next command or a poll timeout."""
     copy = worked_copy()
     head = head_of(copy)
     server = start(new_network(), 2, log_of(7, 1, has_client_data=False, voters=3))
@@ -107,11 +107,11 @@ def test_what_a_snapshot_brings_is_told_as_well() -> None:
     assert answered(watchers, machine, 0) == [(ANN, 1)]
 
 
-# --- with everything around it --------------------------------------------------------------------
+# --- in a complete cluster ------------------------------------------------------------------------
 
 
 class Onlooker:
-    """The till, while somebody watches there."""
+    """A watch that runs on the cluster's client."""
 
     def __init__(self, cluster: VirtualCluster) -> None:
         self._cluster = cluster
@@ -119,7 +119,7 @@ class Onlooker:
         self.answers = 0
 
     def next(self) -> list[Change | Progress]:
-        """What the next answer tells."""
+        """Poll once, and return the events in the response."""
         till, question = self._cluster.till, self._watch.ask()
         number = till.ask(question, linearizable=False, patience_us=PATIENCE)
         value = self._cluster.ends(number).value
@@ -128,14 +128,14 @@ class Onlooker:
         return list(self._watch.read(question.value(value)))
 
     def until(self, seq: int) -> list[tuple[int, str]]:
-        """Everything up to a seq."""
+        """Return (seq, kind) for all changes up to `seq`."""
         told: list[tuple[int, str]] = []
         while not told or told[-1][0] < seq:
             told += [(each.seq, each.kind) for each in self.next() if isinstance(each, Change)]
         return told
 
 
-def test_a_watch_goes_on_at_another_server_when_its_own_dies() -> None:
+def test_watch_fails_over_when_its_server_crashes() -> None:
     cluster = VirtualCluster(3)
     cluster.settle()
     cluster.put_mugs()
@@ -149,8 +149,8 @@ def test_a_watch_goes_on_at_another_server_when_its_own_dies() -> None:
     assert cluster.till.session.home != home.id
 
 
-def test_a_watch_goes_on_at_another_server_when_the_disk_of_its_own_stands_still() -> None:
-    """It was told for ever that nothing had happened: that server applies nothing any more."""
+def test_watch_fails_over_when_its_servers_disk_stalls() -> None:
+    """A stalled server applies nothing, so it must not keep reporting that nothing has changed."""
     cluster = VirtualCluster(3)
     cluster.settle()
     cluster.put_mugs()
@@ -163,12 +163,12 @@ def test_a_watch_goes_on_at_another_server_when_the_disk_of_its_own_stands_still
     home.sync_us = 1 << 60
     expired: list[Change | Progress] = []
     while not expired:
-        assert onlooker.answers < 60, "it is told that nothing has happened"
+        assert onlooker.answers < 60, "the stalled server keeps reporting no changes"
         expired = [each for each in onlooker.next() if isinstance(each, Change)]
     assert cluster.till.session.home not in (home.id, cluster.leader.id)
 
 
-def test_in_a_quiet_shop_a_watcher_is_a_small_burden() -> None:
+def test_idle_watcher_causes_few_responses() -> None:
     cluster = VirtualCluster(3)
     cluster.settle()
     cluster.put_mugs()

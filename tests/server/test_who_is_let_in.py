@@ -1,4 +1,4 @@
-"""Who is let in: at the server that a client talks to, before anything is in the log."""
+"""Permission checks at the client's server, before anything enters the log."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ RECEIVE = calls.receive({"MUG": 1}).encode()
 
 
 class Counter:
-    """A serving leader's front, with the log behind it."""
+    """A serving leader's client handler, with a real state machine."""
 
     def __init__(self, limits: Limits | None = None, protocol: int = 2) -> None:
         limits = limits or Limits()
@@ -83,7 +83,7 @@ class Counter:
         self.admin.on_applied()
 
     def pass_through(self) -> list[LogCommand]:
-        """What was submitted goes through the log."""
+        """Apply the submitted commands as if they had been committed, and return them."""
         commands = self.front.take_submissions()
         if commands:
             self.apply(*commands)
@@ -97,7 +97,7 @@ class Counter:
         return opened.session
 
     def ask(self, client: NodeId, session: int, number: int, command: bytes, **more: Any) -> Any:
-        """The answer; what was submitted when there is none."""
+        """Send a request. Return the reply or, if there is none, the submitted commands."""
         self.front.on_request(client, Request(session, number, 1, 1, command, **more))
         said = self.said()
         return said[0] if said else self.front.take_submissions()
@@ -111,32 +111,32 @@ class Counter:
         return [message for _, message in self.front.take_messages()]
 
 
-def test_the_actor_is_the_credentials_name() -> None:
+def test_session_takes_the_credentials_name() -> None:
     shop = Counter()
     session = shop.open(TILL, 2, "boss")
     assert shop.machine.session_name(session) == "till-7"
 
 
-def test_what_is_not_allowed_does_not_reach_the_log() -> None:
+def test_forbidden_command_does_not_reach_the_log() -> None:
     shop = Counter()
     session = shop.open(TILL, 2)
     denied = shop.ask(TILL, session, 1, RECEIVE)
     assert isinstance(denied, NotTaken)
     assert denied.reason == "permission_denied"
     assert "needs the right 'receive'" in denied.detail
-    assert len(shop.ask(TILL, session, 1, b"")) == 1, "its number may be filled"
+    assert len(shop.ask(TILL, session, 1, b"")) == 1, "a cancellation can use the number"
     assert shop.ask(TILL, session, 2, SHIP) == [SessionCommand(session, 2, 1, SHIP)]
 
 
-def test_a_session_is_its_owners() -> None:
-    """Its numbers, its answers and its end: not even a gap of it may be filled by another."""
+def test_only_the_owner_can_use_a_session() -> None:
+    """Another client cannot send commands, read results, fill a gap or close the session."""
     shop = Counter()
     assert shop.boss is not None
     shop.apply(SessionCommand(shop.boss, 1, 1, SHIP))
     for number, command in ((1, SHIP), (2, SHIP), (2, b"")):
         denied = shop.ask(TILL, shop.boss, number, command)
         assert isinstance(denied, NotTaken)
-        assert denied.detail == f"the session {shop.boss} is not one of till-7"
+        assert denied.detail == f"session {shop.boss} does not belong to till-7"
     shop.front.on_end(TILL, EndSession(shop.boss))
     assert shop.front.take_submissions() == []
     (denied,) = shop.said()
@@ -146,14 +146,14 @@ def test_a_session_is_its_owners() -> None:
     assert len(shop.front.take_submissions()) == 1
 
 
-def test_a_session_may_be_opened_by_an_entry_that_is_not_applied_yet() -> None:
-    """Whose it will be is not known: later. One that has expired is settled by the log."""
+def test_request_in_a_not_yet_applied_session_must_be_retried() -> None:
+    """Its owner is not known yet. An expired session, by contrast, is left to the log."""
     shop = Counter()
     assert shop.ask(TILL, 99 << 12, 1, SHIP).reason == "overloaded"
     assert len(shop.ask(TILL, 1 << 11, 1, SHIP)) == 1
 
 
-def test_a_follower_says_for_whom_it_passes_on() -> None:
+def test_follower_forwards_the_clients_claims() -> None:
     shop = Counter()
     shop.front.on_open(FOLLOWER, OpenSession(2, "boss", 1, claims=encode_claims(SELLER)))
     shop.pass_through()
@@ -164,7 +164,7 @@ def test_a_follower_says_for_whom_it_passes_on() -> None:
     assert len(shop.ask(FOLLOWER, opened.session, 1, SHIP, claims=claims)) == 1
     boss = encode_claims(make_claims("boss", "office"))
     assert isinstance(shop.ask(TILL, opened.session, 2, RECEIVE, claims=boss), NotTaken), (
-        "who has a credential cannot speak for others"
+        "a credential holder cannot forward claims"
     )
     shop.front.situation = Situation(False, False, True, BOSS, None)
     shop.front.on_request(TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True, claims=boss))
@@ -175,10 +175,10 @@ def test_a_follower_says_for_whom_it_passes_on() -> None:
     shop.front.permissions._protocol_of = lambda leader: 1
     shop.front.on_request(TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True))
     (refused,) = shop.said()
-    assert refused.reason == "not_leader", "an earlier release does not look at claims"
+    assert refused.reason == "not_leader", "an older leader does not check claims"
 
 
-def test_questions() -> None:
+def test_queries_require_the_read_right() -> None:
     shop = Counter()
     question = Query(1, True, 0, asks.get_item("MUG").encode())
     assert shop.front.reads.denies_query(TILL, question)
@@ -190,7 +190,7 @@ def test_questions() -> None:
     assert not shop.front.reads.denies_query(THIEF, question)
 
 
-def test_a_credential_ends_by_the_time_in_the_log() -> None:
+def test_credential_expires_by_log_time() -> None:
     shop = Counter()
     shop.connect(THIEF, Claims("till-8", 0b11, expires_s=100))
     session = shop.open(THIEF, 2)
@@ -198,21 +198,22 @@ def test_a_credential_ends_by_the_time_in_the_log() -> None:
     assert len(shop.ask(THIEF, session, 1, SHIP)) == 1
     shop.time_us += 1
     denied = shop.ask(THIEF, session, 2, SHIP)
-    assert "the credential of till-8 has expired, on 1970-01-01 at 00:01 UTC" in denied.detail
-    assert "by the servers' clocks it is 1970-01-01 at" in denied.detail
-    assert len(shop.ask(THIEF, session, 2, b"")) == 1, "what it has begun may end"
+    assert "the credential of till-8 expired on 1970-01-01 at 00:01 UTC" in denied.detail
+    assert "server time is 1970-01-01 at" in denied.detail
+    assert len(shop.ask(THIEF, session, 2, b"")) == 1, "a cancellation is still allowed"
 
 
 # --- revoked names ----------------------------------------------------------------------------
 
 
-def test_nothing_of_a_revoked_name_is_behind_its_revocation() -> None:
+def test_no_command_of_a_revoked_name_follows_its_revocation() -> None:
     shop = Counter()
     session = shop.open(TILL, 2)
     assert len(shop.ask(TILL, session, 1, SHIP)) == 1
     revocation = shop.admin_request(BOSS, "revoke", "till-7")
     assert revocation == Revocation("till-7", True, "")
-    for _ in range(2):  # while the revocation is under way, and once it is applied
+    # Check once while the revocation is in flight, and once after it is applied.
+    for _ in range(2):
         denied = shop.ask(TILL, session, 2, SHIP)
         assert denied.detail.startswith("till-7 was revoked")
         shop.front.on_open(TILL, OpenSession(3, "till-7", 1))
@@ -222,11 +223,13 @@ def test_nothing_of_a_revoked_name_is_behind_its_revocation() -> None:
         shop.apply(revocation)
     assert [message for _, message in shop.admin.take_messages()] == [Answer(5, SEEN)]
     assert shop.ask(TILL, session, 2, b"").reason == "session_expired"
-    assert shop.admin_request(BOSS, "revoke", "till-7") == Answer(5, SEEN), "also by a later leader"
+    assert shop.admin_request(BOSS, "revoke", "till-7") == Answer(5, SEEN), (
+        "a retry gets the same reply"
+    )
 
 
-def test_whoever_signs_by_a_revoked_name_is_refused() -> None:
-    """With the cluster key one may choose a name, but not that one."""
+def test_revoked_name_is_denied_even_with_the_cluster_key() -> None:
+    """A client with the cluster key can choose any name except a revoked one."""
     shop = Counter()
     assert shop.boss is not None
     shop.apply(shop.admin_request(BOSS, "revoke", "boss"))
@@ -239,8 +242,8 @@ def test_whoever_signs_by_a_revoked_name_is_refused() -> None:
     assert shop.machine.session_name(shop.open(BOSS, 4, "boss")) == "boss"
 
 
-def test_what_was_done_before_is_still_answered() -> None:
-    """The reply was lost; the sale was made."""
+def test_command_applied_before_revocation_still_gets_its_reply() -> None:
+    """The command took effect, but its first reply was lost."""
     shop = Counter()
     session = shop.open(TILL, 2)
     shop.apply(SessionCommand(session, 1, 1, SHIP))
@@ -249,11 +252,11 @@ def test_what_was_done_before_is_still_answered() -> None:
     assert isinstance(shop.ask(TILL, session, 1, SHIP), Reply)
 
 
-def test_of_two_opposite_wishes_one_waits() -> None:
-    """It was told that the name was revoked, and then that was taken back."""
+def test_opposite_revoke_and_allow_requests_are_serialized() -> None:
+    """Otherwise a client could be told that a name is revoked just before that is undone."""
     shop = Counter()
     first = shop.admin_request(BOSS, "revoke", "till-7")
-    assert shop.admin_request(BOSS, "revoke", "till-7") is None, "once is enough"
+    assert shop.admin_request(BOSS, "revoke", "till-7") is None, "a duplicate is not appended"
     assert shop.admin_request(BOSS, "allow", "till-7").reason == "not_yet"
     shop.apply(first)
     assert [message for _, message in shop.admin.take_messages()] == [Answer(5, SEEN)] * 2
@@ -261,7 +264,7 @@ def test_of_two_opposite_wishes_one_waits() -> None:
     assert shop.admin_request(BOSS, "revoke", "till-7").reason == "not_yet"
 
 
-def test_who_waits_for_news_is_told_nothing_once_it_is_revoked() -> None:
+def test_waiting_watcher_is_denied_after_revocation() -> None:
     shop = Counter()
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.apply(shop.admin_request(BOSS, "revoke", "reader"))
@@ -271,8 +274,8 @@ def test_who_waits_for_news_is_told_nothing_once_it_is_revoked() -> None:
     assert denied.reason == "permission_denied"
 
 
-def test_an_earlier_client_hears_of_a_reason_that_it_knows() -> None:
-    """It asked again until its time was over."""
+def test_older_client_gets_a_rejection_reason_it_knows() -> None:
+    """With an unknown reason, it would retry until its timeout."""
     shop = Counter()
     denied = NotTaken(1, 1, 1, "permission_denied", "boss was revoked", 0, None)
     for protocol, reason in ((1, "invalid_request"), (2, "permission_denied")):
@@ -280,7 +283,7 @@ def test_an_earlier_client_hears_of_a_reason_that_it_knows() -> None:
         assert found.reason == reason
 
 
-def test_a_revocation_that_was_not_appended_holds_nobody_back() -> None:
+def test_revocation_that_was_not_appended_blocks_no_client() -> None:
     shop = Counter()
     session = shop.open(TILL, 2)
     shop.admin_request(BOSS, "revoke", "till-7")
@@ -295,11 +298,11 @@ def test_a_revocation_that_was_not_appended_holds_nobody_back() -> None:
 @pytest.mark.parametrize(
     ("name", "words"),
     [
-        ("", "a name is missing"),
-        ("x", "1 names are revoked already: change the cluster key"),
+        ("", "name of the credential is required"),
+        ("x", "1 names are already revoked, which is the limit; change the cluster key"),
     ],
 )
-def test_revocations_that_cannot_be(name: str, words: str) -> None:
+def test_invalid_revocation_is_rejected(name: str, words: str) -> None:
     shop = Counter(Limits(revoked_max=1))
     shop.apply(Revocation("till-1", True, ""))
     failed = shop.admin_request(BOSS, "revoke", name)
@@ -307,8 +310,8 @@ def test_revocations_that_cannot_be(name: str, words: str) -> None:
     assert words in failed.detail
 
 
-def test_names_are_revoked_while_a_server_is_down() -> None:
-    """What that one speaks is not known then; but the log tells that all have known it once."""
+def test_revocation_works_while_a_server_is_down() -> None:
+    """That server's protocol is unknown, but the log shows that all servers support revocations."""
     shop, order = Counter(), AdminRequest(5, "revoke", 0, name="till-7")
     alone = Situation(True, False, True, BOSS, None, protocol=1)
     assert shop.admin.on_request(BOSS, order, alone) == Revocation("till-7", True, "")
@@ -319,7 +322,7 @@ def test_names_are_revoked_while_a_server_is_down() -> None:
     assert "upgrade all servers first" in failed.detail
 
 
-def test_orders_about_the_cluster_need_a_right() -> None:
+def test_admin_requests_require_the_operate_right() -> None:
     shop = Counter()
     for what in ("transfer", "remove", "revoke", "revoked"):
         denied = shop.admin_request(TILL, what, "boss")
@@ -331,11 +334,11 @@ def test_orders_about_the_cluster_need_a_right() -> None:
     assert shop.admin_request(THIEF, "revoke", "till-7") == Revocation("till-7", True, "operator")
 
 
-# --- what changes while somebody waits ------------------------------------------------------------
+# --- permission changes while a request is waiting ------------------------------------------------
 
 
 def ask_ahead(shop: Counter, *, linearizable: bool) -> None:
-    """The thief asks for what is not there yet."""
+    """Send a query from `THIEF` that cannot be answered yet."""
     question = asks.get_item("MUG").encode()
     query = Query(1, linearizable, 0 if linearizable else shop.machine.seq + 1, question)
     assert not shop.front.reads.denies_query(THIEF, query)
@@ -344,7 +347,7 @@ def ask_ahead(shop: Counter, *, linearizable: bool) -> None:
 
 
 @pytest.mark.parametrize("linearizable", [True, False])
-def test_a_read_is_judged_when_it_is_answered(linearizable: bool) -> None:
+def test_read_permission_is_rechecked_when_answered(linearizable: bool) -> None:
     shop = Counter()
     shop.connect(THIEF, make_claims("reader", "read"))
     ask_ahead(shop, linearizable=linearizable)
@@ -353,7 +356,7 @@ def test_a_read_is_judged_when_it_is_answered(linearizable: bool) -> None:
     assert [message.reason for message in shop.said()] == ["permission_denied"]
 
 
-def test_so_is_one_of_an_expired_credential_whose_client_is_forgotten() -> None:
+def test_expired_credential_is_rechecked_after_client_is_forgotten() -> None:
     shop = Counter()
     shop.connect(THIEF, Claims("reader", 1, expires_s=100))
     ask_ahead(shop, linearizable=True)
@@ -363,7 +366,7 @@ def test_so_is_one_of_an_expired_credential_whose_client_is_forgotten() -> None:
     assert [message.reason for message in shop.said()] == ["permission_denied"]
 
 
-def test_nobody_ends_a_session_that_is_just_being_opened() -> None:
+def test_other_client_cannot_close_a_session_being_opened() -> None:
     shop = Counter()
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.front.on_open(BOSS, OpenSession(77, "boss", 1))
@@ -372,8 +375,8 @@ def test_nobody_ends_a_session_that_is_just_being_opened() -> None:
     assert shop.machine.session_of_nonce(77) is not None
 
 
-def test_who_follows_leaves_it_to_the_leader() -> None:
-    """The name is allowed again, and this follower has not applied that yet."""
+def test_follower_leaves_revocation_check_to_the_leader() -> None:
+    """The name has been allowed again, but this follower has not applied that yet."""
     shop = Counter()
     shop.apply(Revocation("till-7", True, ""))
     shop.front.situation = Situation(False, False, True, BOSS, None)
@@ -383,21 +386,21 @@ def test_who_follows_leaves_it_to_the_leader() -> None:
     assert {message.reason for message in shop.said()} == {"not_leader"}
 
 
-def test_claims_of_a_later_release_allow_nothing() -> None:
+def test_undecodable_claims_allow_nothing() -> None:
     shop = Counter()
     session = shop.open(BOSS, 2)
     said = shop.ask(FOLLOWER, session, 1, RECEIVE, claims=b"of a later release")
     assert said.reason == "permission_denied"
 
 
-def test_a_name_that_nobody_can_have_is_not_revoked() -> None:
-    """Hundreds of them made the list too long to be answered."""
+def test_overlong_name_cannot_be_revoked() -> None:
+    """Hundreds of such names would make the list of revoked names too large to send."""
     shop = Counter()
-    assert "so long a name" in shop.admin_request(BOSS, "revoke", "é" * 256).detail
+    assert "the name exceeds" in shop.admin_request(BOSS, "revoke", "é" * 256).detail
 
 
-def test_nobody_gets_the_answer_of_a_session_to_be() -> None:
-    """At a follower that is behind: the number of the next session is easily guessed."""
+def test_client_cannot_obtain_replies_of_a_future_session() -> None:
+    """The next session id is easy to guess, and a lagging follower does not know its owner."""
     shop = Counter()
     shop.front.situation = Situation(False, False, True, FOLLOWER, None)
     ahead = (shop.last.index + 1) << 12

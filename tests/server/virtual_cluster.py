@@ -32,14 +32,14 @@ MS = 1_000
 
 
 def first_entry(cluster_id: int, voters: Mapping[int, int]) -> Entry:
-    """Return the entry that founds a cluster. `voters` maps server numbers to ids."""
+    """Return a cluster's bootstrap entry. `voters` maps server numbers to ids."""
     members = tuple(Voter(node, f"s{number}") for number, node in voters.items())
     payload = encode_voters(VoterSet("shop", cluster_id, members))
     return make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, payload)
 
 
 def log_of(cluster_id: int, number: int, *, has_client_data: bool, voters: int = 1) -> list[Entry]:
-    """Return the log of a cluster of `voters` servers, with ids from `number` on."""
+    """Return the log of a cluster of `voters` servers, whose ids start at `number`."""
     entries = [first_entry(cluster_id, {each: each for each in range(number, number + voters)})]
     if has_client_data:
         batch = encode_batch([OpenCommand(5, "till")])
@@ -55,21 +55,21 @@ def new_network() -> VirtualNetwork:
 def start(
     network: VirtualNetwork, number: int, log: Sequence[Entry] = (), **options: Any
 ) -> Server:
-    """Start a server whose id is its number and whose election plugin nominates nobody."""
+    """Start a server whose id is its number and whose election plugin never nominates."""
     server = Server(network, number, log, node=number, election="silent")
     server.start(**options)
     return server
 
 
 class Till(Client):
-    """A client that hears no broadcasts and learns of no closed ports."""
+    """A client that receives no broadcasts and does not detect closed ports."""
 
     hears_broadcasts = False
 
     def __init__(self, network: VirtualNetwork) -> None:
         super().__init__(network)
         self.homes: list[NodeId | None] = [None]
-        """The servers that it has used, in order, with None in between."""
+        """The servers that the client has used, in order, with None for the gaps."""
 
     def submit(self, call: calls.Call[object], seconds: int = 10) -> int:
         self.wake()
@@ -91,7 +91,7 @@ class Till(Client):
 
 
 class CheckedServer(Server):
-    """Fails if two servers apply different entries at one index, or lead in one ballot."""
+    """A server that asserts one entry per index and one leader per ballot across the cluster."""
 
     network: VirtualCluster
 
@@ -109,7 +109,10 @@ class CheckedServer(Server):
 
 
 class VirtualCluster(VirtualNetwork):
-    """Three voters, then blank servers, and a till. The test starts the last `late` servers."""
+    """Three voters, any number of uninitialized servers, and one client.
+
+    The last `late` servers are left for the test to start.
+    """
 
     def __init__(self, servers: int, *, late: int = 0, seed: int = 1) -> None:
         super().__init__(seed, config=config.test())
@@ -136,7 +139,7 @@ class VirtualCluster(VirtualNetwork):
         return completion
 
     def isolate(self, server: Server) -> None:
-        """Cut a server off from the other servers, but not from the till."""
+        """Partition a server from the other servers, but not from the client."""
         self.partition([server], self.servers)
 
     @property
@@ -150,7 +153,7 @@ class VirtualCluster(VirtualNetwork):
         return self.leader
 
     def put_mugs(self) -> None:
-        """Stock five mugs, which also gives the till a server and a session."""
+        """Stock five mugs, which also connects the client and opens its session."""
         assert self.ends(self.till.submit(calls.put_item("mug"))).error is None
         assert self.ends(self.till.submit(calls.receive({"mug": 5}))).error is None
 
