@@ -224,7 +224,11 @@ class Cluster:
             return
         self._stopping = True
         await driver.sign_off()
-        if self.is_leader and self._engine.node.other_voters() and await self._hand_over(None):
+        if (
+            self.is_leader
+            and self._engine.node.other_voters()
+            and await self._transfer_leadership(None)
+        ):
             self._audience.say("transferred leadership; stopping")
         else:
             self._audience.say("stopping")
@@ -263,10 +267,10 @@ class Cluster:
         if leaving.refusal:
             raise InvalidRequest(f"{leaving.refusal}.")
         if not leaving.done:
-            self._say_why_it_has_not_left()
+            self._raise_leave_error()
         await driver.ended.wait()
 
-    def _say_why_it_has_not_left(self) -> NoReturn:
+    def _raise_leave_error(self) -> NoReturn:
         driver = self._require_driver()
         if driver.ended.is_set():
             self._raise_failure()
@@ -306,7 +310,7 @@ class Cluster:
             )
         if self._plan.log is not None:
             raise ConfigError("cannot transfer leadership: a cluster on a shared log has no leader")
-        return await self._hand_over(None if target is None else self._voter(target))
+        return await self._transfer_leadership(None if target is None else self._voter(target))
 
     # --- state ----------------------------------------------------------------------------------
 
@@ -336,7 +340,7 @@ class Cluster:
 
         On a shared log, this is true for every server that is serving.
         """
-        return self._takes_part and self._engine.node.serving
+        return self._participates and self._engine.node.serving
 
     @property
     def stopping(self) -> bool:
@@ -346,7 +350,7 @@ class Cluster:
     @property
     def leader(self) -> NodeId | None:
         """The leader's id, or None if no leader is known or this server has stopped."""
-        return self._engine.node.leader if self._takes_part else None
+        return self._engine.node.leader if self._participates else None
 
     def status(self) -> StatusReply:
         """Return this server's status, as shown by `distinv status`."""
@@ -373,7 +377,7 @@ class Cluster:
         return self._require_opened().driver
 
     @property
-    def _takes_part(self) -> bool:
+    def _participates(self) -> bool:
         driver = self._require_driver()
         return not (driver.ended.is_set() or driver.renewing)
 
@@ -390,7 +394,7 @@ class Cluster:
             self._failure_raised = True
             raise failure
 
-    async def _hand_over(self, target: NodeId | None) -> bool:
+    async def _transfer_leadership(self, target: NodeId | None) -> bool:
         """Transfer leadership and wait for the new leader, which may need this server's promise."""
         driver, node = self._require_driver(), self._engine.node
         driver.transfer(target)
@@ -401,8 +405,8 @@ class Cluster:
 
         # This matches `HandOver.patience_us`: one period for queued entries and one for the
         # promises.
-        patience_us = 2 * node.with_writes_us(self._config.timing.transfer_us, 4)
-        with anyio.move_on_after(patience_us / SECOND):
+        timeout_us = 2 * node.with_writes_us(self._config.timing.transfer_us, 4)
+        with anyio.move_on_after(timeout_us / SECOND):
             await driver.wait_until(settled)
         return not isinstance(node.role, Leader)
 

@@ -37,7 +37,7 @@ from distinv.runtime.resources import Resources
 from distinv.runtime.snapshots import Snapshots, replace_store
 from distinv.runtime.storage_thread import CommitSignal, Committer, StorageInline, StorageThread
 from distinv.server.background_jobs import BackgroundJob
-from distinv.server.dissolving import Dissolved, Past
+from distinv.server.dissolving import Dissolved, ResetReason
 from distinv.server.engine import Engine, Turn
 from distinv.server.snapshot_sender import SnapshotSource
 from distinv.sharedlog.api import SharedLog
@@ -49,7 +49,7 @@ from distinv.wire.messages import StatusReply
 
 T = TypeVar("T")
 
-Renew = Callable[[Past], Awaitable[Resources]]
+Renew = Callable[[ResetReason], Awaitable[Resources]]
 
 _ANSWER_US = 1_000
 """Time spent applying entries before replies are sent, so that clients can continue."""
@@ -152,7 +152,7 @@ class Driver:
                 async with anyio.create_task_group() as group:
                     self._tasks = group
                     if self._measurements is not None:
-                        self._tell_started()
+                        self._publish_started()
                         self._start(self._tick)
                     machine = self.engine.machine
                     if isinstance(machine, StateMachine) and machine.path != MEMORY:
@@ -162,7 +162,7 @@ class Driver:
                         self._start(self._read, self._group)
                     self._start(self._read_discovery)
                     self._start(self._read_storage)
-                    await self._keeping_failure(self._keep_time)
+                    await self._run_and_record_failure(self._run_timer)
                     group.cancel_scope.cancel()
             except Exception as error:
                 self._fail(error)
@@ -176,9 +176,11 @@ class Driver:
 
     def _start(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
         assert self._tasks is not None, "tasks can be started only while `run` is running"
-        self._tasks.start_soon(self._keeping_failure, task, *args)
+        self._tasks.start_soon(self._run_and_record_failure, task, *args)
 
-    async def _keeping_failure(self, task: Callable[..., Awaitable[None]], *args: object) -> None:
+    async def _run_and_record_failure(
+        self, task: Callable[..., Awaitable[None]], *args: object
+    ) -> None:
         try:
             await task(*args)
         except Exception as error:
@@ -280,10 +282,10 @@ class Driver:
     async def _read(self, source: Transport | GroupListener) -> None:
         receive = source.receive
         while True:
-            self._take_in(await receive())
+            self._enqueue(await receive())
             self._take_turn()
 
-    def _take_in(self, datagrams: list[Datagram]) -> None:
+    def _enqueue(self, datagrams: list[Datagram]) -> None:
         room = self._limits.inbox_datagrams - len(self._inbox)
         if len(datagrams) > room:
             self.overflowed += len(datagrams) - room
@@ -294,7 +296,7 @@ class Driver:
         """Receive announcements. A failure is not fatal, because known servers stay reachable."""
 
         def deliver(datagram: Datagram) -> None:
-            self._take_in([datagram])
+            self._enqueue([datagram])
             self._alarm.ring()
 
         try:
@@ -341,25 +343,25 @@ class Driver:
             await self._run_blocking(lambda: snapshots.look(head))
         except StorageError as error:
             snapshots.discard()
-            rest_s = engine.refused_snapshot(monotonic_us()) // SECOND
+            backoff_s = engine.refused_snapshot(monotonic_us()) // SECOND
             self._audience.say(
-                f"cannot use the received snapshot: {error} Retrying in {rest_s} s",
+                f"cannot use the received snapshot: {error} Retrying in {backoff_s} s",
                 "warning",
             )
         else:
-            engine.exchanging = True
+            engine.installing_snapshot = True
             while self._jobs:
                 await self.sleep(self._timing.tick_us)
-            engine.exchanging = False
+            engine.installing_snapshot = False
             from_log = self._log_worker is not None
             if replace_store(engine, snapshots, head, monotonic_us(), from_log=from_log):
                 self._unflushed, self._flush_at = 0, None
         self._installing = False
         self._alarm.ring()
 
-    async def _begin_anew(self, past: Past) -> None:
+    async def _start_over(self, past: ResetReason) -> None:
         """Archive the current engine's data and continue with an uninitialized engine."""
-        self._audience.say(_why_anew(past), "warning")
+        self._audience.say(_reset_message(past), "warning")
         with anyio.CancelScope(shield=True):
             while self._jobs:
                 await self.sleep(self._timing.tick_us)
@@ -372,7 +374,7 @@ class Driver:
         self._unflushed, self._flush_at = 0, None
         self._deadline, self._clock_read_at = 0, -_CLOCK_US
         self._status_before = None
-        self._tell_started()
+        self._publish_started()
         self._alarm.ring()
 
     async def _run_blocking(self, work: Callable[[], T], *, abandon: bool = False) -> T:
@@ -409,7 +411,7 @@ class Driver:
 
     # --- turns ----------------------------------------------------------------------------------
 
-    async def _keep_time(self) -> None:
+    async def _run_timer(self) -> None:
         """Run a turn when a deadline passes, when `wake` is called, and while work remains."""
         with closing(self._alarm):
             self._alarm.ring()
@@ -441,7 +443,7 @@ class Driver:
                 now = monotonic_us()
                 if engine.has_output or not ended:
                     ended = True
-                    self._carry_out(engine.end_turn(now))
+                    self._execute(engine.end_turn(now))
         if self._flush_at is not None and self._flush_at <= now:
             self._flush()
         if engine.leaving.done and not self._stopping:
@@ -450,7 +452,7 @@ class Driver:
         past = None if self._installing or self._stopping else engine.past(now)
         if past is not None:
             self._status_before, self._deadline = engine.status(), now + _FOREVER_US
-            self._start(self._begin_anew, past)
+            self._start(self._start_over, past)
             return
         self._deadline = engine.deadline()
         if self._flush_at is not None and self._flush_at < self._deadline:
@@ -490,26 +492,26 @@ class Driver:
         engine, committed = self.engine, self._committed
         turn = engine.end_turn(now)
         if turn.write is None:
-            self._carry_out(turn)
+            self._execute(turn)
             done = bool(committed.outcomes)
         else:
             committed.expect()
-            self._carry_out(turn)
+            self._execute(turn)
             done = committed.wait()  # The completed write may be an earlier one.
         if done:
             now = monotonic_us()
             self._process_commits(now)
             if engine.has_output:
-                self._carry_out(engine.end_turn(now))
+                self._execute(engine.end_turn(now))
 
     def _apply(self, now: int) -> None:
         """Apply committed entries until it is time to send replies."""
-        applier, most = self.engine.applier, self._limits.store_flush_entries
+        applier, flush_entries = self.engine.applier, self._limits.store_flush_entries
         at, until = now, now + _ANSWER_US
         while applier.waiting and at < until:
             applier.apply_next(now)
             self._unflushed += 1
-            if self._unflushed >= most or applier.machine.flush_due:
+            if self._unflushed >= flush_entries or applier.machine.flush_due:
                 self._flush()
             at = monotonic_us()
         self._on_applied()
@@ -520,7 +522,7 @@ class Driver:
         self._unflushed, self._flush_at = 0, None
         self.engine.machine.flush()
 
-    def _carry_out(self, turn: Turn) -> None:
+    def _execute(self, turn: Turn) -> None:
         if turn.write is not None:
             self._storage.submit(turn.write.ticket, turn.write.records)
         if turn.datagrams:
@@ -542,11 +544,11 @@ class Driver:
         hands_over = type(node.role) is Leader and node.role.hand_over.target is not None
         situation = (node.role, hands_over, node.leader, node.leader_ballot, node.serving)
         if turn.lines or self._measurements is not None or situation != self._situation:
-            self._tell(turn, situation)
+            self._publish(turn, situation)
 
     # --- observers ------------------------------------------------------------------------------
 
-    def _tell_started(self) -> None:
+    def _publish_started(self) -> None:
         if self._measurements is not None:
             self._measurements.attach(self.engine)
             self._audience.tell([Started(self.engine.self_id, self._transport.address)])
@@ -565,7 +567,7 @@ class Driver:
             self.engine.control.disk = disk
             await anyio.sleep(_TICK_S)
 
-    def _tell(self, turn: Turn, situation: tuple[Any, ...]) -> None:
+    def _publish(self, turn: Turn, situation: tuple[Any, ...]) -> None:
         """Publish the turn's log messages, leadership changes and, for observers, progress."""
         node = self.engine.node
         events: list[object] = list(turn.lines)
@@ -585,7 +587,7 @@ class Driver:
             self._audience.tell(events)
 
 
-def _why_anew(past: Past) -> str:
+def _reset_message(past: ResetReason) -> str:
     if isinstance(past, Dissolved):
         return f"cluster {past.cluster_id:016x} is dissolved; archiving its data and starting over"
     return (

@@ -92,19 +92,19 @@ def store_in(data_dir: Path) -> Path:
     return store
 
 
-def _refused(data_dir: Path, error: OSError) -> StorageError:
+def _os_error(data_dir: Path, error: OSError) -> StorageError:
     # For a copy, `filename2` is the destination.
     where = error.filename2 or error.filename or data_dir
     reason = error.strerror or str(error)
     if error.errno in DISK_FULL:
-        return _full(where, reason)
+        return _disk_full_error(where, reason)
     return StorageError(
         f"{where}: file system error ({reason}). No data is lost; fix the problem and run the "
         "command again"
     )
 
 
-def _full(where: object, reason: str) -> StorageError:
+def _disk_full_error(where: object, reason: str) -> StorageError:
     return StorageError(
         f"{where}: the disk is full ({reason}). No data is lost; free some space and run the "
         "command again"
@@ -112,23 +112,23 @@ def _full(where: object, reason: str) -> StorageError:
 
 
 @contextmanager
-def telling(data_dir: Path) -> Iterator[None]:
+def reporting_os_errors(data_dir: Path) -> Iterator[None]:
     """Convert OS errors into one-line messages worded for a command rather than for a server."""
     try:
         yield
     except OSError as error:
-        raise _refused(data_dir, error) from error
+        raise _os_error(data_dir, error) from error
     except StorageError as error:
         cause = error.__cause__
         # BlockingIOError means that the directory is locked.
         if isinstance(cause, OSError) and not isinstance(cause, BlockingIOError):
-            raise _refused(data_dir, cause) from error
+            raise _os_error(data_dir, cause) from error
         if getattr(cause, "sqlite_errorcode", None) == sqlite3.SQLITE_FULL:
-            raise _full(data_dir, str(cause)) from error
+            raise _disk_full_error(data_dir, str(cause)) from error
         raise
 
 
-def found(
+def create_data_dir(
     store: Path,
     data_dir: Path,
     server_name: str,
@@ -149,7 +149,7 @@ def found(
         storage.recover()
         storage.commit(first_records(node, voters, position, time_us))
     sync_directory(data_dir)
-    return described(target)
+    return summarize(target)
 
 
 def first_records(node: NodeId, voters: VoterSet, position: Position, time_us: int) -> list[Record]:
@@ -226,7 +226,7 @@ def state_of(store: Path) -> StoreState:
     return read_with(store, read)
 
 
-def described(store: Path) -> Rescued:
+def summarize(store: Path) -> Rescued:
     state, digest = read_with(
         store, lambda database: (read_state(database), stock_digest(database))
     )

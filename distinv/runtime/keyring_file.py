@@ -27,7 +27,7 @@ _LINE = re.compile(r"(?:(dropped) )?([0-9a-f]{64}|[0-9a-f]{8})")
 
 
 @define
-class _Kept:
+class _KeyringFile:
     path: Path
     keys: list[bytes]
     dropped: list[bytes]
@@ -52,9 +52,9 @@ class _Kept:
         self.keys, self.dropped = [*keys], dropped
 
 
-def open_keyring(data_dir: Path, given: bytes, say: Callable[[str], None]) -> Keyring:
+def open_keyring(data_dir: Path, given: bytes, log: Callable[[str], None]) -> Keyring:
     """Load the keyring of a server started with the cluster key `given`. Raises StorageError."""
-    kept = _Kept(data_dir / KEYRING_FILE, [], [])
+    kept = _KeyringFile(data_dir / KEYRING_FILE, [], [])
     try:
         text = kept.path.read_text("ascii", "replace")
     except FileNotFoundError:
@@ -75,18 +75,18 @@ def open_keyring(data_dir: Path, given: bytes, say: Callable[[str], None]) -> Ke
     own = KeySeal(given).key_print
     if own in kept.dropped:
         present = KeySeal(kept.keys[0]).key_print
-        say(
+        log(
             f"this server was started with the dropped cluster key {own.hex()}; using "
             f"{present.hex()} instead. Configure the new key, or delete {kept.path} on every "
             "server to return to the old key"
         )
     elif given not in kept.keys:
         # Do not save this key, because the next start may use the right key again.
-        say(f"the cluster key {own.hex()} is not in the saved keyring; using only this key")
+        log(f"the cluster key {own.hex()} is not in the saved keyring; using only this key")
         kept.keys = [given]
     if len(kept.keys) > 1:
         having = ", ".join([KeySeal(key).key_print.hex() for key in kept.keys])
-        say(
+        log(
             f"a cluster key rotation is unfinished: this server accepts {having} and encrypts "
             "with the first. Finish it with `distinv key`, or stop all servers and delete "
             f"{kept.path} on each"

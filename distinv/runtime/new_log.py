@@ -18,7 +18,13 @@ from distinv._util.entropy import random_id
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.inventory.database.snapshot import Snapshot, write_snapshot
 from distinv.plugins.manager import Plugins
-from distinv.runtime.founding import Rescued, copy_for_cluster, described, name_for, telling
+from distinv.runtime.founding import (
+    Rescued,
+    copy_for_cluster,
+    name_for,
+    reporting_os_errors,
+    summarize,
+)
 from distinv.runtime.recovery import copy_everything
 from distinv.sharedlog import records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogFactory, SharedLog
@@ -53,13 +59,13 @@ async def restore_to_log(
         if await opened.get(records.HEADER) is not None:
             raise taken
         with TemporaryDirectory(prefix="distinv-") as folder:
-            snapshot, told = await anyio.to_thread.run_sync(
+            snapshot, info = await anyio.to_thread.run_sync(
                 _prepare, path, Path(folder), header, keep_numbers
             )
             with closing(snapshot):
                 if not await _begin(opened, header, snapshot):
                     raise taken
-    return evolve(told, path=path)
+    return evolve(info, path=path)
 
 
 async def recover_to_log(
@@ -74,11 +80,11 @@ async def recover_to_log(
 def _prepare(
     path: Path, folder: Path, header: records.Header, keep_numbers: bool
 ) -> tuple[Snapshot, Rescued]:
-    with telling(folder):
+    with reporting_os_errors(folder):
         store = folder / "store"
         copy_for_cluster(path, store, header.voters, keep_numbers=keep_numbers)
-        told = described(store)
-        return write_snapshot(str(store), folder / "snapshot", durable=False), told
+        info = summarize(store)
+        return write_snapshot(str(store), folder / "snapshot", durable=False), info
 
 
 async def _begin(log: SharedLog, header: records.Header, snapshot: Snapshot) -> bool:

@@ -24,10 +24,10 @@ from distinv.multicast.api import Multicast, MulticastContext
 from distinv.runtime.driver import Driver
 from distinv.runtime.measuring import Measurements
 from distinv.runtime.ownership import inherit_owner
-from distinv.runtime.resources import Plan, Resources, begin_anew, blaming, open_resources
-from distinv.runtime.roll_call import call_the_roll
+from distinv.runtime.resources import Plan, Resources, archive_and_reopen, blaming, open_resources
+from distinv.runtime.roll_call import run_identity_check
 from distinv.server.cluster_keys import make_endpoint
-from distinv.server.dissolving import Past
+from distinv.server.dissolving import ResetReason
 from distinv.server.engine import Engine
 from distinv.server.roll_call import RollCall
 from distinv.sharedlog.api import SharedLog
@@ -80,15 +80,17 @@ async def open_server(plan: Plan, stack: AsyncExitStack) -> Opened:
     name = plan.settings.cluster_name
     boot, found = random_id(), holder.resources.recovered.node
     if found is not None:
-        roll = _make_roll_call(plan, holder.resources.keyring, found, boot, transport, discovery)
-        await call_the_roll(roll, transport, discovery)
+        check = _make_identity_check(
+            plan, holder.resources.keyring, found, boot, transport, discovery
+        )
+        await run_identity_check(check, transport, discovery)
     plan.audience.say(f"listening on {host}:{port} as a server of cluster {name!r}")
     shared_log = _log_settings(plan, binding, transport)
     engine = _make_engine(plan, holder.resources, boot, transport, discovery, shared_log)
     group = _join_group(plan, transport) if engine.uses_group else None
 
-    async def renew(past: Past) -> Resources:
-        resources = holder.resources = await begin_anew(plan, holder.resources, past)
+    async def renew(past: ResetReason) -> Resources:
+        resources = holder.resources = await archive_and_reopen(plan, holder.resources, past)
         _make_engine(
             plan, resources, random_id(), transport, discovery, shared_log, joins=past.successor
         )
@@ -199,7 +201,7 @@ def _make_endpoint(
     return make_endpoint(node, boot, keyring, plan.config, plan.random, transport.payload_bytes)
 
 
-def _make_roll_call(
+def _make_identity_check(
     plan: Plan,
     keyring: Keyring | None,
     node: NodeId,
@@ -208,11 +210,13 @@ def _make_roll_call(
     discovery: Discovery,
 ) -> RollCall:
     """Create the identity check for an id found on disk, which may have been copied."""
-    stranger, stranger_boot = random_id(), random_id()
+    temporary_id, temporary_boot = random_id(), random_id()
     return RollCall(
         node=node,
         boot=boot,
-        make_endpoint=lambda: _make_endpoint(plan, keyring, stranger, stranger_boot, transport),
+        make_endpoint=lambda: _make_endpoint(
+            plan, keyring, temporary_id, temporary_boot, transport
+        ),
         targets=discovery.targets,
         timing=plan.config.timing,
         limits=plan.config.limits,

@@ -16,7 +16,7 @@ from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.storage.api import BaseRecord, Recovered
 
-_WAY_FORWARD = (
+_ADVICE = (
     "Keep this directory. If the cluster's other servers are running, start this server with an "
     "empty data directory, so that it joins as a new server and copies their data. Otherwise, "
     "restore from a backup"
@@ -37,7 +37,7 @@ def reconcile(
     if position.index < base:
         raise StorageError(
             f"{where}: the store is at log entry {position.index}, but the journal begins after "
-            f"{base}, so the store is older than the journal. {_WAY_FORWARD}."
+            f"{base}, so the store is older than the journal. {_ADVICE}."
         )
     if position.index == 0:
         return recovered, None
@@ -53,11 +53,11 @@ def reconcile(
     if position.index > end:
         raise StorageError(
             f"{where}: the store is at log entry {position.index}, but the journal ends at "
-            f"{end}, so part of the journal is missing. {_WAY_FORWARD}."
+            f"{end}, so part of the journal is missing. {_ADVICE}."
         )
     raise StorageError(
         f"{where}: the store and the journal differ at log entry {position.index}, so they "
-        f"belong to different servers. {_WAY_FORWARD}."
+        f"belong to different servers. {_ADVICE}."
     )
 
 

@@ -22,13 +22,13 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory
 from distinv.runtime.founding import (
     Rescued,
-    described,
-    found,
+    create_data_dir,
     keep_owner,
     not_mounted,
+    reporting_os_errors,
     resolved,
     store_in,
-    telling,
+    summarize,
 )
 from distinv.runtime.keyring_file import KEYRING_FILE
 from distinv.runtime.ownership import give, inherit_owner
@@ -59,7 +59,7 @@ class _Stage(Enum):
     """The swap is done, and only cleanup remains."""
 
 
-def _aside(data_dir: Path) -> Path:
+def _old_dir(data_dir: Path) -> Path:
     return data_dir.with_name(data_dir.name + ".before-recovery")
 
 
@@ -69,7 +69,7 @@ def _folder(data_dir: Path) -> Path:
 
 def _stage(data_dir: Path) -> _Stage:
     folder = _folder(data_dir)
-    if not _aside(data_dir).is_dir() or not folder.is_dir():
+    if not _old_dir(data_dir).is_dir() or not folder.is_dir():
         return _Stage.NONE
     if (folder / _WHOLE).is_dir():
         return _Stage.EXCHANGING
@@ -98,13 +98,13 @@ def recover(data_dir: Path) -> Rescued:
     `….before-recovery`. Calling this again resumes an interrupted recovery. Raises StorageError or
     ConfigError.
     """
-    with telling(data_dir):
+    with reporting_os_errors(data_dir):
         data_dir = not_mounted(resolved(data_dir))
-        aside, folder, stage = _aside(data_dir), _folder(data_dir), _stage(data_dir)
+        old_dir, folder, stage = _old_dir(data_dir), _folder(data_dir), _stage(data_dir)
         if stage is _Stage.NONE:
-            if aside.exists():
+            if old_dir.exists():
                 raise ConfigError(
-                    f"{aside} already exists, so {data_dir} has been recovered before. To "
+                    f"{old_dir} already exists, so {data_dir} has been recovered before. To "
                     "recover it again, move the old copy away first"
                 )
             store_in(data_dir)
@@ -113,21 +113,21 @@ def recover(data_dir: Path) -> Rescued:
             with locked(data_dir):
                 inherit_owner(data_dir)  # The lock file may have just been created.
                 _prepare(data_dir, folder)
-                _put_aside(data_dir)
+                _move_old_dir(data_dir)
                 _put_in_place(data_dir)
         elif stage is _Stage.EXCHANGING:
-            with locked(aside):
+            with locked(old_dir):
                 _put_in_place(data_dir)
         folder.rmdir()
-    return described(data_dir / STORE_FILE)
+    return summarize(data_dir / STORE_FILE)
 
 
-def _put_aside(data_dir: Path) -> None:
-    aside = _aside(data_dir)
+def _move_old_dir(data_dir: Path) -> None:
+    old_dir = _old_dir(data_dir)
     try:
-        data_dir.rename(aside)
+        data_dir.rename(old_dir)
     except OSError as error:
-        if not aside.exists():
+        if not old_dir.exists():
             shutil.rmtree(_folder(data_dir), ignore_errors=True)
         if error.errno == errno.EBUSY:  # This happens with a bind mount.
             raise ConfigError(
@@ -139,12 +139,12 @@ def _put_aside(data_dir: Path) -> None:
 
 
 def _put_in_place(data_dir: Path) -> None:
-    _make_room(data_dir)
+    _remove_stray_dir(data_dir)
     (_folder(data_dir) / _WHOLE).rename(data_dir)
     sync_directory(data_dir.parent)
 
 
-def _make_room(data_dir: Path) -> None:
+def _remove_stray_dir(data_dir: Path) -> None:
     """Remove a `data_dir` that was recreated during the swap and contains only a lock file.
 
     Any other file means that a server started there with no data, which raises ConfigError.
@@ -168,19 +168,19 @@ def inspect(data_dir: Path) -> Rescued:
 
     In the result, `seq` is the store's last seq and `position` is the end of the log.
     """
-    with telling(data_dir):
+    with reporting_os_errors(data_dir):
         data_dir = resolved(data_dir)
         if _stage(data_dir) is _Stage.EXCHANGING:
-            return described(_folder(data_dir) / _WHOLE / STORE_FILE)
-        seen = described(store_in(data_dir))
+            return summarize(_folder(data_dir) / _WHOLE / STORE_FILE)
+        seen = summarize(store_in(data_dir))
         with looked_at(data_dir):
             log = _log_of(data_dir)
             if log.node is None and seen.position.index:
                 raise StorageError(
-                    f"{data_dir} has a store, but its journal is empty. {_way_on(data_dir)}"
+                    f"{data_dir} has a store, but its journal is empty. {_advice(data_dir)}"
                 )
     name = log.cluster_name or seen.cluster_name
-    return evolve(seen, cluster_name=name, position=max(log.last, seen.position, key=_place))
+    return evolve(seen, cluster_name=name, position=max(log.last, seen.position, key=_sort_key))
 
 
 def _log_of(data_dir: Path) -> JournalState:
@@ -188,15 +188,15 @@ def _log_of(data_dir: Path) -> JournalState:
     if not (data_dir / _JOURNAL).is_dir():
         raise StorageError(
             f"{data_dir} has a store but no journal, so the contents of its log are unknown. "
-            f"{_way_on(data_dir)}"
+            f"{_advice(data_dir)}"
         )
     try:
         return scan(Files(), data_dir / _JOURNAL).state
     except CorruptLog as error:
-        raise CorruptLog(f"{error} {_way_on(data_dir)}") from error
+        raise CorruptLog(f"{error} {_advice(data_dir)}") from error
 
 
-def _way_on(data_dir: Path) -> str:
+def _advice(data_dir: Path) -> str:
     return (
         f"As a last resort, save the store with `distinv backup FILE --data {data_dir}` and "
         "restore it into another directory with `distinv restore FILE --data ANOTHER`. The "
@@ -204,7 +204,7 @@ def _way_on(data_dir: Path) -> str:
     )
 
 
-def _place(position: Position) -> tuple[Ballot, int]:
+def _sort_key(position: Position) -> tuple[Ballot, int]:
     return position.ballot, position.index
 
 
@@ -222,7 +222,7 @@ def _prepare(data_dir: Path, folder: Path) -> None:
     try:
         _copy_needed(data_dir, copy)
         _apply_everything(copy, data_dir)
-        found(copy / STORE_FILE, made, data_dir.name)
+        create_data_dir(copy / STORE_FILE, made, data_dir.name)
         shutil.rmtree(copy)
         # Without the keyring, the server would accept a dropped key again.
         if (data_dir / KEYRING_FILE).exists():
@@ -233,8 +233,8 @@ def _prepare(data_dir: Path, folder: Path) -> None:
     except StorageError as error:
         shutil.rmtree(folder, ignore_errors=True)
         # The user does not know about the copy.
-        told = str(error).replace(str(copy), str(data_dir))
-        raise type(error)(told) from error.__cause__
+        message = str(error).replace(str(copy), str(data_dir))
+        raise type(error)(message) from error.__cause__
     except Exception:
         shutil.rmtree(folder, ignore_errors=True)
         raise
@@ -245,7 +245,7 @@ def _prepare(data_dir: Path, folder: Path) -> None:
 
 def copy_everything(data_dir: Path, folder: Path) -> Path:
     """Create a store in `folder` with a stopped server's entire log applied."""
-    with telling(data_dir):
+    with reporting_os_errors(data_dir):
         store_in(data_dir)
         with locked(data_dir):
             inherit_owner(data_dir)
@@ -274,7 +274,7 @@ def _apply_everything(copy: Path, data_dir: Path) -> None:
             try:
                 recovered, _ = reconcile(machine, recovered, installed, data_dir)
             except StorageError as error:
-                raise StorageError(f"{error} {_way_on(data_dir)}") from error
+                raise StorageError(f"{error} {_advice(data_dir)}") from error
             base = 0 if recovered.base is None else recovered.base.position.index
             for entry in recovered.entries[machine.position.index - base :]:
                 machine.apply(entry)

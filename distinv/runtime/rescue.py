@@ -29,14 +29,14 @@ from distinv.inventory.protocol.rules import LIMITS
 from distinv.runtime.backlog import read_backlog
 from distinv.runtime.founding import (
     Rescued,
-    described,
-    found,
+    create_data_dir,
     keep_owner,
     not_mounted,
     read_with,
+    reporting_os_errors,
     resolved,
     store_in,
-    telling,
+    summarize,
 )
 from distinv.runtime.ownership import give
 from distinv.runtime.recovery import check_not_interrupted
@@ -60,7 +60,7 @@ def back_up(data_dir: Path, path: Path) -> Rescued:
         ConfigError: `path` exists, or `data_dir` contains no store.
         StorageError: The store is empty or damaged, or the copy failed.
     """
-    with telling(path):
+    with reporting_os_errors(path):
         check_not_interrupted(data_dir)
         store = store_in(data_dir)
         if os.path.lexists(path):
@@ -77,18 +77,18 @@ def back_up(data_dir: Path, path: Path) -> Rescued:
         backlog = read_backlog(data_dir)
         if not backlog.entries and read_with(store, read_state).voters is None:
             raise StorageError(f"{store} is still empty; try again in a moment")
-        with _beside(path) as folder:
+        with _temp_dir_next_to(path) as folder:
             copy = folder / "backup"
             _copy(store, copy)
             try:
                 backlog.apply_to(copy)
             finally:  # If applying failed, the likely cause is damage, so report that.
-                read_with(copy, lambda database: _believe(database, store))
+                read_with(copy, lambda database: _check_backup(database, store))
             sync_file(copy)
-            told = described(copy)
+            info = summarize(copy)
             _publish(copy, path)
             sync_directory(parent)
-    return evolve(told, path=path, warning=backlog.warning)
+    return evolve(info, path=path, warning=backlog.warning)
 
 
 def _copy(store: Path, path: Path) -> None:
@@ -101,19 +101,19 @@ def _copy(store: Path, path: Path) -> None:
         try:
             copy_store(store, path)
         except StorageError:
-            if _is_still(store, before):
+            if _is_unchanged(store, before):
                 raise
         else:
-            if _is_still(store, before):
+            if _is_unchanged(store, before):
                 return
     raise StorageError(f"{store} keeps being replaced by snapshots; try again in a moment")
 
 
-def _is_still(store: Path, inode: int) -> bool:
+def _is_unchanged(store: Path, inode: int) -> bool:
     return store.stat().st_ino == inode and not is_half_exchanged(store)
 
 
-def _believe(database: sqlite3.Connection, store: Path) -> None:
+def _check_backup(database: sqlite3.Connection, store: Path) -> None:
     """Raise StorageError if the copy could not be restored."""
     try:
         check_copy(database, str(store))
@@ -143,7 +143,7 @@ def _publish(made: Path, path: Path) -> None:
 
 
 @contextmanager
-def _beside(path: Path) -> Iterator[Path]:
+def _temp_dir_next_to(path: Path) -> Iterator[Path]:
     """Create a private temporary directory next to `path`."""
     folder = Path(tempfile.mkdtemp(prefix=f".{path.name[:100]}.", dir=path.absolute().parent))
     try:
@@ -170,7 +170,7 @@ def restore(
         ConfigError: The backup does not exist, or `data_dir` is not empty.
         StorageError: The backup is damaged.
     """
-    with telling(data_dir):
+    with reporting_os_errors(data_dir):
         if not path.is_file():
             raise ConfigError(f"the backup {path} does not exist")
         data_dir = not_mounted(resolved(data_dir))
@@ -181,8 +181,8 @@ def restore(
         if missing := [parent for parent in data_dir.parents if not parent.exists()]:
             Files().make_directory(data_dir.parent)
             give(missing[-1], like=missing[-1].parent)
-        with _beside(data_dir) as folder:
-            told = found(
+        with _temp_dir_next_to(data_dir) as folder:
+            info = create_data_dir(
                 path, folder / "made", data_dir.name, cluster_name, keep_numbers=keep_numbers
             )
             if data_dir.exists():
@@ -195,4 +195,4 @@ def restore(
                     raise ConfigError(taken) from None
                 raise
             sync_directory(data_dir.parent)
-    return evolve(told, path=data_dir / STORE_FILE)
+    return evolve(info, path=data_dir / STORE_FILE)

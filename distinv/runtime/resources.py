@@ -31,7 +31,7 @@ from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.set_aside import finish, is_unfinished, put_back_us, remembered, set_aside
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots, Snapshots
 from distinv.server.context import Settings
-from distinv.server.dissolving import Dissolved, Past
+from distinv.server.dissolving import Dissolved, ResetReason
 from distinv.server.engine import Engine
 from distinv.sharedlog.urls import ChosenLog
 from distinv.storage.api import Recovered, Storage, StorageContext, StorageFactory
@@ -185,7 +185,7 @@ def _open_applied(data_dir: Path, machine: StateMachine, recovered: Recovered) -
     return AppliedFile(data_dir, mark)
 
 
-async def begin_anew(plan: Plan, resources: Resources, past: Past) -> Resources:
+async def archive_and_reopen(plan: Plan, resources: Resources, past: ResetReason) -> Resources:
     """Archive the current data and open uninitialized resources. Raises StorageError.
 
     An in-memory storage that keeps its data after `close` must have a `set_aside` method, which is

@@ -19,25 +19,25 @@ from distinv.server.roll_call import RollCall
 from distinv.transport.api import Datagram, Transport
 
 
-async def call_the_roll(roll: RollCall, transport: Transport, discovery: Discovery) -> None:
+async def run_identity_check(check: RollCall, transport: Transport, discovery: Discovery) -> None:
     """Run the identity check. Raises IdentityInUse if this server must not start."""
-    caller = _Caller(roll, transport, discovery)
+    runner = _CheckRunner(check, transport, discovery)
     async with anyio.create_task_group() as group:
-        group.start_soon(caller.read_transport)
-        group.start_soon(caller.read_discovery)
-        await caller.call()
+        group.start_soon(runner.read_transport)
+        group.start_soon(runner.read_discovery)
+        await runner.call()
         group.cancel_scope.cancel()
-    if roll.refusal is not None:
-        raise roll.refusal
+    if check.refusal is not None:
+        raise check.refusal
 
 
-class _Caller:
-    def __init__(self, roll: RollCall, transport: Transport, discovery: Discovery) -> None:
-        self._roll = roll
+class _CheckRunner:
+    def __init__(self, check: RollCall, transport: Transport, discovery: Discovery) -> None:
+        self._check = check
         self._transport = transport
         self._discovery = discovery
         self._inbox: deque[Datagram] = deque()
-        self._news = anyio.Event()
+        self._received = anyio.Event()
 
     async def read_transport(self) -> None:
         with suppress(Exception):
@@ -51,20 +51,20 @@ class _Caller:
 
     def _deliver(self, datagram: Datagram) -> None:
         self._inbox.append(datagram)
-        self._news.set()
+        self._received.set()
 
     async def call(self) -> None:
         """Send probes and process replies until the check is over."""
-        roll = self._roll
+        check = self._check
         while True:
             now = monotonic_us()
             while self._inbox:
                 data, address = self._inbox.popleft()
-                roll.receive(data, address, now)
-            roll.on_deadline(now)
-            self._transport.send(roll.flush(now))
-            if roll.over(now):
+                check.receive(data, address, now)
+            check.on_deadline(now)
+            self._transport.send(check.flush(now))
+            if check.over(now):
                 return
-            self._news = anyio.Event()
-            with anyio.move_on_after(max(0, roll.deadline() - now) / SECOND):
-                await self._news.wait()
+            self._received = anyio.Event()
+            with anyio.move_on_after(max(0, check.deadline() - now) / SECOND):
+                await self._received.wait()

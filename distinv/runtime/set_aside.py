@@ -17,7 +17,7 @@ from pathlib import Path
 
 from distinv.inventory.database.file import sync_directory, sync_file
 from distinv.runtime.keyring_file import KEYRING_FILE
-from distinv.server.dissolving import Dissolved, Past
+from distinv.server.dissolving import Dissolved, ResetReason
 from distinv.storage.failures import disk_failure
 from distinv.storage.lock import LOCK_FILE, locked
 
@@ -26,7 +26,7 @@ _DONE = re.compile(r"(dissolv|outdat)ed-([0-9a-f]{16})(-\d+)?")
 _SUCCESSOR = "successor"
 
 
-def set_aside(data_dir: Path, past: Past) -> None:
+def set_aside(data_dir: Path, past: ResetReason) -> None:
     """Archive everything in `data_dir` except the cluster keys, leaving it uninitialized.
 
     The directory must not be in use. Raises StorageError.

@@ -116,7 +116,7 @@ class FileSnapshots:
         """Return a function that snapshots `machine` in a thread. Call this on the loop."""
         self._made += 1
         write = machine.snapshot_writer(self._data_dir / f"snapshot-{self._made}.sqlite3")
-        return lambda: _nameless(write())
+        return lambda: _unlinked(write())
 
     # --- incoming -----------------------------------------------------------------------------
 
@@ -177,7 +177,7 @@ class FileSnapshots:
             raise disk_failure(self._data_dir, error) from error
 
 
-def _nameless(snapshot: Snapshot) -> Snapshot:
+def _unlinked(snapshot: Snapshot) -> Snapshot:
     """Unlink the snapshot's file, so that it disappears on close even if the process is killed."""
     if isinstance(snapshot, SnapshotFile):
         snapshot.path.unlink(missing_ok=True)

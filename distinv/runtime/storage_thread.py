@@ -72,7 +72,7 @@ class StorageThread:
         self._thread.join()
 
     def _run(self) -> None:
-        ends, look_at = False, monotonic() + _LOOK_EVERY_S
+        ends, next_check_at = False, monotonic() + _LOOK_EVERY_S
         while not ends:
             batch = self._take()
             if batch and batch[-1] is _END:
@@ -82,8 +82,8 @@ class StorageThread:
                 records = [record for _, part in batch for record in part]
                 if records:
                     self._storage.commit(records)
-                if ends or monotonic() >= look_at:
-                    look_at = monotonic() + _LOOK_EVERY_S
+                if ends or monotonic() >= next_check_at:
+                    next_check_at = monotonic() + _LOOK_EVERY_S
                     self._storage.commit([])
             except Exception as error:
                 self._is_over = True
@@ -148,11 +148,11 @@ def _as_failure(error: Exception) -> StorageError:
 # blocks instead, because sleeping and waking up would take longer than the sync itself.
 
 
-_PATIENCE_S = 0.003
+_FAST_COMMIT_S = 0.003
 """Maximum time to block for a commit. An SSD needs a few percent of it; the rest allows for a busy
 CPU.
 """
-_IMPATIENT_WRITES = 10
+_NONBLOCKING_WRITES = 10
 """Number of writes that the loop does not block for after a slow commit."""
 
 
@@ -166,14 +166,14 @@ class CommitSignal:
         self._near.setblocking(False)
         self._far.setblocking(False)
         self._waits = False
-        """Whether the loop is blocking on `_come`, so that no socket wake-up is needed."""
-        self._come: SimpleQueue[None] = SimpleQueue()
-        self._impatient = 0
+        """Whether the loop is blocking on `_signals`, so that no socket wake-up is needed."""
+        self._signals: SimpleQueue[None] = SimpleQueue()
+        self._nonblocking_left = 0
 
     def put(self, outcome: int | StorageError) -> None:
         self.outcomes.append(outcome)
         if self._waits:
-            self._come.put(None)
+            self._signals.put(None)
             return
         try:
             self._far.send(b"\0")
@@ -182,20 +182,20 @@ class CommitSignal:
 
     def expect(self) -> None:
         """Prepare to wait for a commit. Call this before submitting the write, and `wait` after."""
-        while not self._come.empty():
+        while not self._signals.empty():
             # Discard the signal of a commit that finished after the wait timed out.
-            self._come.get()
-        self._waits = self._impatient == 0
+            self._signals.get()
+        self._waits = self._nonblocking_left == 0
 
     def wait(self) -> bool:
         """Block briefly, and return whether any commit has finished."""
         if not self._waits:
-            self._impatient -= 1
+            self._nonblocking_left -= 1
         elif not self.outcomes:
             try:
-                self._come.get(timeout=_PATIENCE_S)
+                self._signals.get(timeout=_FAST_COMMIT_S)
             except Empty:
-                self._impatient = _IMPATIENT_WRITES
+                self._nonblocking_left = _NONBLOCKING_WRITES
         return self.forget()
 
     def forget(self) -> bool:

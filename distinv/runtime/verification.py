@@ -18,7 +18,7 @@ from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.plugins.manager import Plugins
 from distinv.runtime.backlog import Backlog, read_backlog
-from distinv.runtime.founding import state_of, store_in, telling
+from distinv.runtime.founding import reporting_os_errors, state_of, store_in
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogFactory
@@ -57,7 +57,7 @@ def verify(path: Path) -> Verified:
         ConfigError: There is no store at `path`.
         StorageError: The store cannot be opened. This does not imply that it is damaged.
     """
-    with telling(path):
+    with reporting_os_errors(path):
         if path.is_file():
             return _verified(path)
         store = store_in(path)

@@ -19,12 +19,12 @@ from distinv.wire.batch import KEY_DROPS_SINCE, KeyDrop, Revocation
 from distinv.wire.messages import AdminRequest, Answer, Message, QueryFailed
 from distinv.wire.seal import FINGERPRINT_BYTES
 
-ASK_AGAIN = ("not_leader", "no_leader", "not_yet", "overloaded")
+RETRY_REASONS = ("not_leader", "no_leader", "not_yet", "overloaded")
 """Rejection reasons that make the client retry. Any other reason is shown to the user."""
 
 UNKNOWN = "unknown_server"
 
-_NEED_NO_RIGHT = ("whoami", "check")
+_UNRESTRICTED_REQUESTS = ("whoami", "check")
 
 REVOCATIONS_SINCE = 2
 """First protocol version that allows revocations in the log."""
@@ -43,9 +43,9 @@ class AdminRequests:
         self._name_chars = limits.name_chars
         self._permissions = permissions
         self._waiting: dict[int, tuple[NodeId, AdminRequest]] = {}
-        self._next_ticket = 1
+        self._next_request_id = 1
         self._answer_from_term = 0
-        self.naming: list[tuple[NodeId, AdminRequest, bytes]] = []
+        self.pending_revocations: list[tuple[NodeId, AdminRequest, bytes]] = []
         """Pending `revoke` and `allow` requests, each with its client and the reply to send."""
         self.outbox: list[tuple[NodeId, Message]] = []
 
@@ -58,8 +58,8 @@ class AdminRequests:
         claims = self._permissions.holders.get(client)
         if claims is None:
             return False
-        denied = self._permissions.why_not(claims.name, claims)
-        if not denied and request.what not in _NEED_NO_RIGHT and not claims.may("operate"):
+        denied = self._permissions.check_name(claims.name, claims)
+        if not denied and request.what not in _UNRESTRICTED_REQUESTS and not claims.may("operate"):
             denied = claims.lacks("operate")
         if denied:
             self._deny(client, request, denied, situation, "permission_denied")
@@ -84,7 +84,7 @@ class AdminRequests:
             reason = "no_leader" if situation.leader is None else "not_leader"
             self._deny(client, request, reason, situation)
             return None
-        if len(self._waiting) + len(self.naming) >= self._limit:
+        if len(self._waiting) + len(self.pending_revocations) >= self._limit:
             self._deny(client, request, "overloaded", situation)
             return None
         if request.what == "revoked":
@@ -93,17 +93,17 @@ class AdminRequests:
             self.outbox.append((client, Answer(request.number, found)))
             return None
         if request.what in ("revoke", "allow"):
-            return self._on_name(client, request, situation, term)
+            return self._on_revocation(client, request, situation, term)
         if request.what == "drop_key":
             return self._on_key_drop(client, request, situation)
         server = NodeId(request.server)
-        ticket = self._next_ticket
-        wish: events.VoteChange | events.TransferLeadership
+        request_id = self._next_request_id
+        event: events.VoteChange | events.TransferLeadership
         if request.what == "transfer":
-            wish = events.TransferLeadership(server or None, ticket)
+            event = events.TransferLeadership(server or None, request_id)
         elif request.what in ("promote", "remove", "leave"):
-            wish = events.VoteChange(
-                ticket,
+            event = events.VoteChange(
+                request_id,
                 server,
                 votes=request.what == "promote",
                 stop=request.what == "leave",
@@ -112,9 +112,9 @@ class AdminRequests:
         else:
             self._deny(client, request, f"unknown admin request {request.what[:20]!r}", situation)
             return None
-        self._waiting[ticket] = (client, request)
-        self._next_ticket += 1
-        return wish
+        self._waiting[request_id] = (client, request)
+        self._next_request_id += 1
+        return event
 
     def _on_key_drop(
         self, client: NodeId, request: AdminRequest, situation: Situation
@@ -136,8 +136,8 @@ class AdminRequests:
                 client, request, "invalid key, or the server still encrypts with it", situation
             )
         elif max(situation.protocol, machine.agreement.protocol) < KEY_DROPS_SINCE:
-            refusal = situation.explain_protocol("dropping a key", KEY_DROPS_SINCE)
-            self._deny(client, request, refusal or "not_yet", situation)
+            rejection = situation.explain_protocol("dropping a key", KEY_DROPS_SINCE)
+            self._deny(client, request, rejection or "not_yet", situation)
         else:
             self._deny(client, request, "not_yet", situation)
             return KeyDrop(fingerprint)
@@ -145,7 +145,7 @@ class AdminRequests:
 
     # --- revocations --------------------------------------------------------------------------
 
-    def _on_name(
+    def _on_revocation(
         self, client: NodeId, request: AdminRequest, situation: Situation, term: int | None
     ) -> Revocation | None:
         permissions, revoke = self._permissions, request.what == "revoke"
@@ -153,36 +153,38 @@ class AdminRequests:
         # A server that is down cannot report its protocol, but the log may show that all servers
         # already support it.
         protocol = max(situation.protocol, permissions.machine.agreement.protocol)
-        refusal = ""
+        rejection = ""
         if not request.name:
-            refusal = "the name of the credential is required"
+            rejection = "the name of the credential is required"
         elif len(request.name) > self._name_chars:
-            refusal = f"the name exceeds {self._name_chars} characters"
+            rejection = f"the name exceeds {self._name_chars} characters"
         elif protocol < REVOCATIONS_SINCE:
-            refusal = situation.explain_protocol(request.what, REVOCATIONS_SINCE) or "not_yet"
+            rejection = situation.explain_protocol(request.what, REVOCATIONS_SINCE) or "not_yet"
         elif revoke and len(revoked) >= self._revoked_max and request.name not in revoked:
-            refusal = (
+            rejection = (
                 f"{len(revoked)} names are already revoked, which is the limit; change the "
                 "cluster key to invalidate all credentials, then allow the old names again"
             )
-        if refusal:
-            self._deny(client, request, refusal, situation)
+        if rejection:
+            self._deny(client, request, rejection, situation)
             return None
         connected = request.name in [each.name for each in permissions.holders.values()]
         known = connected or permissions.machine.has_session_of(request.name)
         seen = SEEN if known else b""
-        under_way = [each.what for _, each, _ in self.naming if each.name == request.name]
-        if under_way and request.what not in under_way:
+        in_flight = [
+            each.what for _, each, _ in self.pending_revocations if each.name == request.name
+        ]
+        if in_flight and request.what not in in_flight:
             # The opposite request is still pending.
             self._deny(client, request, "not_yet", situation)
             return None
-        if term is None and not under_way and (request.name in revoked) is revoke:
+        if term is None and not in_flight and (request.name in revoked) is revoke:
             self.outbox.append((client, Answer(request.number, seen)))
             return None
-        self.naming.append((client, request, seen))
+        self.pending_revocations.append((client, request, seen))
         if term is not None:
             self._answer_from_term = term + 1
-        elif under_way:
+        elif in_flight:
             return None
         if revoke:
             permissions.revoking[request.name] = None
@@ -194,29 +196,31 @@ class AdminRequests:
         if self._permissions.machine.position.ballot.term < self._answer_from_term:
             return
         revoked, revoking = self._permissions.machine.revoked, self._permissions.revoking
-        waiting, self.naming = self.naming, []
+        waiting, self.pending_revocations = self.pending_revocations, []
         for client, request, seen in waiting:
             if (request.name in revoked) is (request.what == "revoke"):
                 revoking.pop(request.name, None)
                 self.outbox.append((client, Answer(request.number, seen)))
             else:
-                self.naming.append((client, request, seen))
+                self.pending_revocations.append((client, request, seen))
 
     def on_not_appended(
         self, names: Container[str], situation: Situation, reason: str = "no_leader"
     ) -> None:
         """Tell clients to retry, because the revocations of `names` were not appended."""
-        waiting, self.naming = self.naming, []
+        waiting, self.pending_revocations = self.pending_revocations, []
         for client, request, seen in waiting:
             if request.name in names:
                 self._permissions.revoking.pop(request.name, None)
                 self._deny(client, request, reason, situation)
             else:
-                self.naming.append((client, request, seen))
+                self.pending_revocations.append((client, request, seen))
 
     def on_leadership(self, situation: Situation) -> None:
         """Tell waiting clients to retry with the new leader, which knows the final log."""
-        self.on_not_appended([request.name for _, request, _ in self.naming], situation, "not_yet")
+        self.on_not_appended(
+            [request.name for _, request, _ in self.pending_revocations], situation, "not_yet"
+        )
 
     def ask_again(self, client: NodeId, request: AdminRequest, situation: Situation) -> None:
         """Tell the client to retry, without ruling out that the request has taken effect."""
@@ -247,7 +251,7 @@ class AdminRequests:
                 UNKNOWN,
                 "the leader does not know this server; `distinv status` lists the servers",
             )
-        elif detail in ASK_AGAIN:
+        elif detail in RETRY_REASONS:
             reason = detail
         leader, address = situation.leader or 0, situation.leader_address
         self.outbox.append((client, QueryFailed(request.number, reason, detail, leader, address)))

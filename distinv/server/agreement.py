@@ -20,11 +20,11 @@ from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.messages import Beacon
 from distinv.wire.shared_limits import TOLD_SINCE, differences, told
 
-AGREEMENTS_SINCE = 2
+CLUSTER_SETTINGS_SINCE = 2
 """First protocol version that allows cluster settings in the log."""
 
 
-class AgreementProposer:
+class SettingsProposer:
     def __init__(self, node: Sequencer, limits: Limits) -> None:
         self._node = node
         self._limits = told(limits)
@@ -33,12 +33,12 @@ class AgreementProposer:
 
     def forget(self) -> None:
         """Forget the last proposal, which may not have reached the log if leadership changed."""
-        self._asked = NO_BALLOT, Agreement(0)
+        self._proposed = NO_BALLOT, Agreement(0)
         """The settings that this server last proposed, and the ballot in which it did so."""
         self.settled_in = NO_BALLOT
-        """Ballot in which nothing is left to propose, so that `before` can be skipped."""
+        """Ballot in which nothing is left to propose, so that `prepend_settings` can be skipped."""
 
-    def before(
+    def prepend_settings(
         self, commands: list[LogCommand], machine: Machine, *, needed: bool = False
     ) -> list[LogCommand]:
         """Return `commands`, preceded by new cluster settings if these must change first.
@@ -48,25 +48,25 @@ class AgreementProposer:
         since.
         """
         node, present = self._node, machine.agreement
-        may_change = present.protocol < AGREEMENTS_SINCE or node.may_change_agreement
+        may_change = present.protocol < CLUSTER_SETTINGS_SINCE or node.may_change_agreement
         kinds = {type(each) for each in commands}
         newest = node.cluster_protocol if may_change else 0
         if not (needed or KeyDrop in kinds or node.protocol_confirmed):
-            newest = min(newest, AGREEMENTS_SINCE if Revocation in kinds else 0)
+            newest = min(newest, CLUSTER_SETTINGS_SINCE if Revocation in kinds else 0)
         protocol = max(present.protocol, newest)
         if protocol < KEY_DROPS_SINCE:
             # A key drop must follow the settings entry that allows it. The client will retry.
             commands = [each for each in commands if not isinstance(each, KeyDrop)]
         wanted = Agreement(protocol, self._limits)
-        if not node.serving or protocol < AGREEMENTS_SINCE:
+        if not node.serving or protocol < CLUSTER_SETTINGS_SINCE:
             return commands
         if wanted == present:
             if protocol == node.protocol:  # This server supports nothing newer.
                 self.settled_in = node.leader_ballot
             return commands
-        if not may_change or (node.leader_ballot, wanted) == self._asked:
+        if not may_change or (node.leader_ballot, wanted) == self._proposed:
             return commands
-        self._asked = node.leader_ballot, wanted
+        self._proposed = node.leader_ballot, wanted
         return [wanted, *commands]
 
 
@@ -81,13 +81,13 @@ class AgreementProposer:
 
 class OtherLimits:
     def __init__(
-        self, endpoint: Endpoint, limits: Limits, timing: Timing, tell: Callable[[str, str], None]
+        self, endpoint: Endpoint, limits: Limits, timing: Timing, log: Callable[[str, str], None]
     ) -> None:
-        """`tell(text, level)` logs a message."""
+        """`log(text, level)` logs a message."""
         self._endpoint = endpoint
         self._own = told(limits)
-        self._most = limits.servers_max
-        self._tell = tell
+        self._max_servers = limits.servers_max
+        self._log = log
         self._alarms = Throttle(timing.alarm_us, limits.servers_max)
         self.servers: dict[NodeId, None] = {}
         """Servers whose messages are ignored."""
@@ -101,12 +101,12 @@ class OtherLimits:
         if beacon.limits == self._own or beacon.newest_protocol < TOLD_SINCE:
             self.servers.pop(peer, None)
             return
-        if peer not in self.servers and len(self.servers) >= self._most:
+        if peer not in self.servers and len(self.servers) >= self._max_servers:
             del self.servers[next(iter(self.servers))]
         self.servers[peer] = None
         if self._alarms.allows((peer, beacon.limits), now):
             host, port = incoming.address
-            self._tell(
+            self._log(
                 f"ignoring server {beacon.server_name} at {host}:{port} because its limits "
                 f"differ: {differences(self._own, beacon.limits)}. Configure the same limits on "
                 "all servers of the cluster and restart them",

@@ -80,7 +80,7 @@ class Applier:
             control.keys.enforce(machine.dropped_keys)
         if pending or front.in_log:
             front.on_applied(applied)
-        if control.admin.naming:
+        if control.admin.pending_revocations:
             control.admin.on_applied()
         self.waiting = index < self.commit
         self.defer_until = 0 if self.waiting else now + context.timing.heartbeat_us

@@ -11,7 +11,7 @@ from typing import Any, TypeAlias
 
 from attrs import frozen
 
-Then: TypeAlias = Callable[[Any, int], None]
+ResultCallback: TypeAlias = Callable[[Any, int], None]
 """Callback that receives the result and the time in microseconds, between turns."""
 
 
@@ -20,7 +20,7 @@ class BackgroundJob:
     """A background job: call `run` in a worker thread, then `finish` or `fail` between turns."""
 
     run: Callable[[], Any]
-    finish: Then
+    finish: ResultCallback
     fail: Callable[[], None]
     """Called if `run` raises. No reply is sent, so clients that are still waiting retry."""
     fatal: bool = False
@@ -33,15 +33,15 @@ class BackgroundJobs:
     def __init__(self, limit: int) -> None:
         self._limit = limit
         self._count = 0
-        self.waiting: dict[bytes, list[Then]] = {}
-        self._running: dict[bytes, list[Then]] = {}
+        self.waiting: dict[bytes, list[ResultCallback]] = {}
+        self._running: dict[bytes, list[ResultCallback]] = {}
 
-    def ask(self, kind: bytes, then: Then) -> bool:
+    def request(self, kind: bytes, callback: ResultCallback) -> bool:
         """Queue a callback for a job of this kind. Return False if the queue is full."""
         if self._count >= self._limit:
             return False
         self._count += 1
-        self.waiting.setdefault(kind, []).append(then)
+        self.waiting.setdefault(kind, []).append(callback)
         return True
 
     def take(self, start: Callable[[bytes], Callable[[], Any]]) -> list[BackgroundJob]:
@@ -52,14 +52,14 @@ class BackgroundJobs:
     def _begin(self, kind: bytes, work: Callable[[], Any]) -> BackgroundJob:
         self._running[kind] = self.waiting.pop(kind)
 
-        def end() -> list[Then]:
-            askers = self._running.pop(kind)
-            self._count -= len(askers)
-            return askers
+        def end() -> list[ResultCallback]:
+            callbacks = self._running.pop(kind)
+            self._count -= len(callbacks)
+            return callbacks
 
         def finish(result: Any, now: int) -> None:
-            for then in end():
-                then(result, now)
+            for callback in end():
+                callback(result, now)
 
         def fail() -> None:
             end()

@@ -25,7 +25,7 @@ from distinv.wire.messages import (
     QueryFailed,
 )
 
-_NOBODY = NodeId(0)
+_NO_CLIENT = NodeId(0)
 
 
 @define
@@ -36,7 +36,7 @@ class _Read:
     """Claims of the client's credential, which may be revoked before the result is ready."""
     index: int = -1
     """Log index at which the read can be served, or -1 until the core provides it."""
-    then: Callable[[], None] | None = None
+    callback: Callable[[], None] | None = None
     """For a barrier, the callback to run instead of answering the query."""
 
 
@@ -56,21 +56,21 @@ class ClientReads:
         self._permissions = permissions
         self._situation = situation
         self._send = send
-        self._next_ticket = 1
+        self._next_request_id = 1
         self.linearizable: dict[int, _Read] = {}
         """Pending linearizable reads, by request id."""
         self.behind: list[_Read] = []
         """Local reads that are waiting for their `min_seq`."""
-        self.asked: list[int] = []
+        self.unsubmitted: list[int] = []
         """Ids of reads that have not been passed to the core yet."""
 
     @property
     def waiting(self) -> int:
         return len(self.linearizable) + len(self.behind)
 
-    def take_tickets(self) -> list[int]:
-        tickets, self.asked = self.asked, []
-        return tickets
+    def take_request_ids(self) -> list[int]:
+        request_ids, self.unsubmitted = self.unsubmitted, []
+        return request_ids
 
     def keep(self, clients: Container[NodeId]) -> None:
         """Drop the local reads of disconnected clients, whose `min_seq` may never be reached."""
@@ -87,7 +87,7 @@ class ClientReads:
     def _denies(self, client: NodeId, query: Query, claims: Claims | None) -> bool:
         if claims is None:
             return False
-        denied = self._permissions.why_not(claims.name, claims)
+        denied = self._permissions.check_name(claims.name, claims)
         denied = denied or self._machine.why_not_ask(query.query, claims)
         if denied:
             self._send(client, QueryFailed(query.number, "permission_denied", denied, 0, None))
@@ -108,48 +108,52 @@ class ClientReads:
             else:
                 self._answer(read)
             return
-        self._ask_core(_Read(client, query, claims))
+        self._submit_read(_Read(client, query, claims))
 
-    def after_barrier(self, client: NodeId | None, number: int, then: Callable[[], None]) -> None:
-        """Call `then` once this server has applied everything acknowledged by any server so far.
+    def after_barrier(
+        self, client: NodeId | None, number: int, callback: Callable[[], None]
+    ) -> None:
+        """Call `callback` once everything that any server has acknowledged is applied here.
 
         If the barrier fails and `client` is given, the client's query `number` fails too.
         """
-        self._ask_core(_Read(client or _NOBODY, Query(number, True, 0, b""), None, then=then))
+        self._submit_read(
+            _Read(client or _NO_CLIENT, Query(number, True, 0, b""), None, callback=callback)
+        )
 
-    def _ask_core(self, read: _Read) -> None:
+    def _submit_read(self, read: _Read) -> None:
         if len(self.linearizable) >= self._limits.pending_reads:
             self._fail(read.client, read.query, "overloaded")
             return
-        ticket, self._next_ticket = self._next_ticket, self._next_ticket + 1
-        self.linearizable[ticket] = read
-        self.asked.append(ticket)
+        request_id, self._next_request_id = self._next_request_id, self._next_request_id + 1
+        self.linearizable[request_id] = read
+        self.unsubmitted.append(request_id)
 
-    def tell(self, watchers: Iterable[tuple[NodeId, Query, Claims | None]]) -> None:
+    def answer_watchers(self, watchers: Iterable[tuple[NodeId, Query, Claims | None]]) -> None:
         """Answer waiting watchers. Most send the same query, so each query runs only once."""
         answers: dict[bytes, bytes] = {}
         for client, query, claims in watchers:
             if self._denies(client, query, claims):
                 continue
-            question = query.query
-            if question not in answers:
-                answers[question] = self._machine.query(question)
-            self._send(client, Answer(query.number, answers[question]))
+            encoded = query.query
+            if encoded not in answers:
+                answers[encoded] = self._machine.query(encoded)
+            self._send(client, Answer(query.number, answers[encoded]))
 
-    def on_ready(self, tickets: Iterable[int], index: int) -> None:
-        for ticket in tickets:
-            read = self.linearizable.get(ticket)
+    def on_ready(self, request_ids: Iterable[int], index: int) -> None:
+        for request_id in request_ids:
+            read = self.linearizable.get(request_id)
             if read is not None:
                 read.index = index
-        self.serve(tickets)
+        self.serve(request_ids)
 
-    def serve(self, tickets: Iterable[int] | None = None) -> None:
+    def serve(self, request_ids: Iterable[int] | None = None) -> None:
         """Answer every read whose index has been applied."""
         position = self._machine.position.index
-        for ticket in list(self.linearizable) if tickets is None else tickets:
-            read = self.linearizable.get(ticket)
+        for request_id in list(self.linearizable) if request_ids is None else request_ids:
+            read = self.linearizable.get(request_id)
             if read is not None and 0 <= read.index <= position:
-                del self.linearizable[ticket]
+                del self.linearizable[request_id]
                 self._answer(read)
         if self.behind:
             seq = self._machine.seq
@@ -158,14 +162,14 @@ class ClientReads:
             for read in ready:
                 self._answer(read)
 
-    def on_failed(self, tickets: Iterable[int], reason: str) -> None:
-        for ticket in tickets:
-            read = self.linearizable.pop(ticket, None)
+    def on_failed(self, request_ids: Iterable[int], reason: str) -> None:
+        for request_id in request_ids:
+            read = self.linearizable.pop(request_id, None)
             if read is not None:
                 self._fail(read.client, read.query, reason)
 
     def _fail(self, client: NodeId, query: Query, reason: str) -> None:
-        if client == _NOBODY:
+        if client == _NO_CLIENT:
             return
         situation = self._situation()
         if reason == "no_leader" and situation.leader is None and not situation.quorum:
@@ -180,8 +184,8 @@ class ClientReads:
         self._send(client, QueryFailed(query.number, InvalidRequest.code, detail, 0, None))
 
     def _answer(self, read: _Read) -> None:
-        if read.then is not None:
-            read.then()
+        if read.callback is not None:
+            read.callback()
             return
         if self._denies(read.client, read.query, read.claims):
             return
@@ -202,5 +206,5 @@ class ClientReads:
             if not self._denies(client, read.query, read.claims):
                 self._send(client, Answer(number, result))
 
-        if not self._jobs.ask(read.query.query, answer):
+        if not self._jobs.request(read.query.query, answer):
             self._fail(client, read.query, "overloaded")

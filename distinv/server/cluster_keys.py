@@ -56,7 +56,7 @@ class ClusterKeys:
         self._node = context.node.self_id
         self._settings = context.settings
         self._announce = announce
-        self._tell = context.tell
+        self._log = context.log
         self.dropped: tuple[bytes, ...] = ()
         """Fingerprints of the keys dropped by the entries applied so far."""
         if keyring is not None:
@@ -77,18 +77,18 @@ class ClusterKeys:
                 self.change("use", kept[0])
                 self.change("drop", key)
 
-    def on_request(self, message: KeyRequest, refusal: str = "") -> KeyAnswer:
-        """Perform the requested step, unless `refusal` gives a reason not to. Raises
+    def on_request(self, message: KeyRequest, rejection: str = "") -> KeyAnswer:
+        """Perform the requested step, unless `rejection` gives a reason not to. Raises
         StorageError.
         """
         keyring, public = self.keyring, b""
         if keyring is None:
-            refusal = "the server has no cluster key"
+            rejection = "the server has no cluster key"
         elif message.step == "offer":
             public = keyring.offer()
-        elif not refusal:
-            refusal = self.change(message.step, message.key)
-        return KeyAnswer(message.number, self._node, self._settings.server_name, public, refusal)
+        elif not rejection:
+            rejection = self.change(message.step, message.key)
+        return KeyAnswer(message.number, self._node, self._settings.server_name, public, rejection)
 
     def change(self, step: str, key: bytes) -> str:
         """Perform one rotation step, and return an error message, or "" on success.
@@ -106,10 +106,10 @@ class ClusterKeys:
         if step not in steps:
             return f"unknown key rotation step {step[:20]!r}"
         before = keyring.seals
-        refusal = steps[step](key)
+        rejection = steps[step](key)
         if keyring.seals is not before:
             self._endpoint.change_seals(keyring.seals)
             self._announce()  # Let peers learn which key this server uses.
             names = ", ".join([seal.key_print.hex() for seal in keyring.seals])
-            self._tell(f"the cluster keys are now {names}; encrypting with the first", "info")
-        return refusal
+            self._log(f"the cluster keys are now {names}; encrypting with the first", "info")
+        return rejection

@@ -53,7 +53,7 @@ class Context:
     random: Random
     step: Callable[[events.Event, int], None]
     """`step(event, now)` passes an event to the node and executes the resulting effects."""
-    update_situation: Callable[[], None]
+    update_leadership_view: Callable[[], None]
     """Callback that refreshes `Front.situation`."""
     read_log: Callable[[int, int, int], list[Entry]]
     """`read_log(first, last, bytes_max)` reads entries from storage."""
@@ -64,7 +64,7 @@ class Context:
         send = self.endpoint.send if type(message) in ORDERED else self.endpoint.send_now
         send(to, encode(message), now)
 
-    def tell(self, text: str, level: str = "info") -> None:
+    def log(self, text: str, level: str = "info") -> None:
         self.lines.append(events.Tell(level, text))
 
 

@@ -42,7 +42,7 @@ class Control:
         self._front = front
         self._permissions = front.permissions
         self._presence = presence
-        self._update_situation = context.update_situation
+        self._update_leadership_view = context.update_leadership_view
         self.admin = AdminRequests(
             context.limits, front.permissions, lambda: b"".join(context.endpoint.key_prints[:1])
         )
@@ -78,8 +78,8 @@ class Control:
         node, keys, dropped = self._node, self.keys, self.keys.dropped
 
         def decide() -> None:
-            refusal = "" if keys.dropped == dropped else _NOT_CURRENT
-            self._send(client, keys.on_request(message, refusal), node.now)
+            rejection = "" if keys.dropped == dropped else _NOT_CURRENT
+            self._send(client, keys.on_request(message, rejection), node.now)
 
         if message.step != "add" or node.birth is not None:
             self._send(client, keys.on_request(message), now)
@@ -90,7 +90,7 @@ class Control:
 
     def _on_admin_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
         if message.what == "check":
-            self._update_situation()
+            self._update_leadership_view()
             if not self.admin.denies(client, message, self._front.situation):
                 self.commits.on_request(client, message.number)
         elif message.what == "whoami":
@@ -105,7 +105,7 @@ class Control:
     def _decide_admin_request(
         self, client: NodeId, message: AdminRequest, now: int, term: int | None = None
     ) -> None:
-        self._update_situation()
+        self._update_leadership_view()
         request = self.admin.on_request(client, message, self._front.situation, term)
         if isinstance(request, Revocation | KeyDrop):
             self._front.submitted.append(request)
@@ -113,7 +113,7 @@ class Control:
             self._step(request, now)
 
     def _on_ping(self, client: NodeId, message: Ping, now: int) -> None:
-        self._update_situation()
+        self._update_leadership_view()
         situation = self._front.situation
         pong = Pong(
             message.number,
@@ -131,7 +131,7 @@ class Control:
 
         def may_read() -> bool:
             return claims is None or (
-                claims.may("read") and not self._permissions.why_not(claims.name, claims)
+                claims.may("read") and not self._permissions.check_name(claims.name, claims)
             )
 
         def answer(digest: StoreDigest | None, now: int) -> None:
@@ -143,5 +143,5 @@ class Control:
 
         wanted = message.digest and may_read()
         # The digest is also omitted if too many requests are already waiting for it.
-        if not wanted or not self._front.jobs.ask(_DIGEST, answer):
+        if not wanted or not self._front.jobs.request(_DIGEST, answer):
             answer(None, now)

@@ -46,19 +46,19 @@ class Outdated:
     """Id of the server's own cluster, which it rejoins, or 0 if unknown."""
 
 
-Past: TypeAlias = Dissolved | Outdated
+ResetReason: TypeAlias = Dissolved | Outdated
 """Reason why a server archives its data and starts over."""
 
 
 @define
-class _Other:
+class _OtherCluster:
     """Another cluster with the same name that this server has seen."""
 
-    first_heard: int
-    last_heard: int
+    first_seen: int
+    last_seen: int
     nonce: int = 0
     """Nonce of the latest probe, or 0 before the first."""
-    asked_at: int = 0
+    probed_at: int = 0
 
 
 class Dissolving:
@@ -75,9 +75,9 @@ class Dissolving:
         self._timing = timing
         self._limits = limits
         self._random = context.random
-        self._tell = context.tell
-        self._others: dict[int, _Other] = {}
-        self.told: Dissolved | None = None
+        self._log = context.log
+        self._others: dict[int, _OtherCluster] = {}
+        self.reported: Dissolved | None = None
         """A report from another server that this server's cluster has been dissolved."""
         self._contradictions = Throttle(timing.alarm_us, 1)
 
@@ -87,45 +87,45 @@ class Dissolving:
         """Handle a beacon with our cluster name. Return True if its cluster has been dissolved."""
         gone = self._gone.get(beacon.cluster_id)
         if gone is not None:
-            self._show(gone, incoming, now)
+            self._send_dissolved(gone, incoming, now)
             return True
         own = self._endpoint.cluster_id
         if not beacon.cluster_id:
             for each in self.remembered:  # The sender may be waiting to join one of these.
-                self._show(each, incoming, now)
+                self._send_dissolved(each, incoming, now)
         elif own and beacon.cluster_id != own and beacon.leader:
-            self._maybe_ask(incoming, beacon, now)
+            self._maybe_probe(incoming, beacon, now)
         return False
 
     def on_seek(self, incoming: Incoming, now: int) -> None:
         """Notify a client that is still looking for a dissolved cluster."""
         gone = self._gone.get(incoming.cluster_id)
         if gone is not None:
-            self._show(gone, incoming, now)
+            self._send_dissolved(gone, incoming, now)
 
-    def _show(self, gone: Dissolved, incoming: Incoming, now: int) -> None:
+    def _send_dissolved(self, gone: Dissolved, incoming: Incoming, now: int) -> None:
         message = ClusterDissolved(self._settings.cluster_name, gone.cluster_id, gone.successor)
         self._endpoint.send_to(incoming.address, encode(message), now, incoming.seal)
 
-    def _maybe_ask(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
+    def _maybe_probe(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         """Probe the other cluster once it has been seen repeatedly; a single beacon proves
         little.
         """
         if not may_give_way(self._node):
             return
         timing, other = self._timing, self._others.pop(beacon.cluster_id, None)
-        if other is None or now - other.last_heard > 4 * timing.beacon_us:
+        if other is None or now - other.last_seen > 4 * timing.beacon_us:
             if len(self._others) >= self._limits.servers_max:
                 del self._others[next(iter(self._others))]
-            self._others[beacon.cluster_id] = _Other(now, now)
+            self._others[beacon.cluster_id] = _OtherCluster(now, now)
             return
         self._others[beacon.cluster_id] = other
-        other.last_heard = now
+        other.last_seen = now
         wait_us = timing.beacon_unjoined_us
-        if now - other.first_heard >= wait_us and now - other.asked_at >= wait_us:
-            other.nonce, other.asked_at = self._random.randrange(1, 1 << 63), now
-            question = Encounter(self._settings.cluster_name, other.nonce)
-            self._endpoint.send_to(incoming.address, encode(question), now, incoming.seal)
+        if now - other.first_seen >= wait_us and now - other.probed_at >= wait_us:
+            other.nonce, other.probed_at = self._random.randrange(1, 1 << 63), now
+            probe = Encounter(self._settings.cluster_name, other.nonce)
+            self._endpoint.send_to(incoming.address, encode(probe), now, incoming.seal)
 
     def on_encounter(self, incoming: Incoming, message: Encounter, now: int) -> None:
         """Answer a probe, but only if this cluster has a leader and is not dissolving."""
@@ -141,13 +141,15 @@ class Dissolving:
         other = self._others.get(message.cluster_id)
         if other is None or not other.nonce or other.nonce != message.nonce:
             return None
-        if now - other.asked_at > self._timing.beacon_us:
+        if now - other.probed_at > self._timing.beacon_us:
             return None
         return OtherClusterMet(message.cluster_id, message.server_name, message.touched)
 
     # --- dissolution of this cluster ----------------------------------------------------------
 
-    def on_told(self, incoming: Incoming, message: ClusterDissolved) -> ClusterGone | None:
+    def on_dissolved_report(
+        self, incoming: Incoming, message: ClusterDissolved
+    ) -> ClusterGone | None:
         """Handle a report from a non-member that a cluster has been dissolved."""
         own, node = self._endpoint.cluster_id, self._node
         named = message.cluster_name == self._settings.cluster_name and message.cluster_id
@@ -156,7 +158,7 @@ class Dissolving:
         if node.birth is not None:
             return ClusterGone(message.cluster_id)
         if message.cluster_id == own and not node.hears_leader():
-            self.told = Dissolved(own, message.successor)
+            self.reported = Dissolved(own, message.successor)
         return None
 
     def verdict(self, machine: Machine, now: int) -> Dissolved | None:
@@ -165,19 +167,19 @@ class Dissolving:
         successor = gives_way_to(self._node)
         if successor is not None:
             found = Dissolved(own, successor.cluster_id)
-        elif self.told is not None:
-            found, self.told = self.told, None  # The sender will repeat its report.
+        elif self.reported is not None:
+            found, self.reported = self.reported, None  # The sender will repeat its report.
         else:
             return None
         if machine.has_client_data:
-            self._contradict(found, now)
+            self._log_contradiction(found, now)
             return None
         return found
 
-    def _contradict(self, found: Dissolved, now: int) -> None:
+    def _log_contradiction(self, found: Dissolved, now: int) -> None:
         if not self._contradictions.allows(found.cluster_id, now):
             return
-        self._tell(
+        self._log(
             f"cluster {found.cluster_id:016x} is reported as dissolved, but this server holds "
             "client data, and only an unused cluster can dissolve. No action was taken; check "
             "the servers with `distinv status`, and keep their data directories",

@@ -35,10 +35,10 @@ NONCE_BITS = 63
 
 
 @define
-class _Place:
+class _AddressState:
     """Rate limits for an address at which our id was seen with a different boot number."""
 
-    ask_at: int
+    probe_at: int
     """Earliest time of the next probe, however often the duplicate is seen."""
     answered_until: int
     """No counter-probe is sent before this time, so that two processes do not probe each other
@@ -62,10 +62,10 @@ class DuplicateIdentity:
         random: Random,
         timing: Timing,
         limits: Limits,
-        tell: Callable[[str, str], None],
+        log: Callable[[str, str], None],
     ) -> None:
         """`since` is the time when the server began to participate, or None during the initial
-        identity check. `tell(text, level)` logs a message.
+        identity check. `log(text, level)` logs a message.
         """
         self.displaced: IdentityInUse | None = None
         """The error that stops this process, if another process has a prior claim to its id."""
@@ -76,35 +76,35 @@ class DuplicateIdentity:
         self._since = since
         self._random = random
         self._timing = timing
-        self._places_max = limits.notices_max
-        self._tell = tell
-        self._asked: OrderedDict[int, int] = OrderedDict()
+        self._max_remembered = limits.notices_max
+        self._log = log
+        self._uptime_by_nonce: OrderedDict[int, int] = OrderedDict()
         """This process's uptime when each probe was sent, by nonce, oldest first."""
-        self._places: OrderedDict[Address, _Place] = OrderedDict()
+        self._addresses: OrderedDict[Address, _AddressState] = OrderedDict()
 
     @property
     def remembered(self) -> tuple[int, int]:
         """The numbers of remembered probes and addresses."""
-        return len(self._asked), len(self._places)
+        return len(self._uptime_by_nonce), len(self._addresses)
 
-    def question(self, now: int) -> Claim:
+    def probe(self, now: int) -> Claim:
         """Return a new probe that asks whether another process uses this id."""
         nonce = self._random.getrandbits(NONCE_BITS)
-        self._asked[nonce] = self._up_us(now)
-        if len(self._asked) > self._places_max:
-            self._asked.popitem(last=False)
+        self._uptime_by_nonce[nonce] = self._up_us(now)
+        if len(self._uptime_by_nonce) > self._max_remembered:
+            self._uptime_by_nonce.popitem(last=False)
         return Claim(self._node, nonce, self._boot)
 
-    def on_heard(self, address: Address, now: int) -> Claim | None:
+    def on_own_id_seen(self, address: Address, now: int) -> Claim | None:
         """Return a rate-limited probe after seeing our id from another process or in a replay."""
-        place = self._place(address, now)
-        if now < place.ask_at:
+        state = self._state_of(address, now)
+        if now < state.probe_at:
             return None
-        return self._ask(place, now)
+        return self._probe(state, now)
 
-    def _ask(self, place: _Place, now: int) -> Claim:
-        place.ask_at = now + self._timing.notice_us
-        return self.question(now)
+    def _probe(self, state: _AddressState, now: int) -> Claim:
+        state.probe_at = now + self._timing.notice_us
+        return self.probe(now)
 
     def on_claim(self, claim: Claim, address: Address, now: int) -> list[Claim | Claimed]:
         """Return the responses to a probe for our id: a reply, and possibly a counter-probe."""
@@ -113,37 +113,37 @@ class DuplicateIdentity:
         answers: list[Claim | Claimed] = [
             Claimed(self._node, claim.nonce, self._boot, self._up_us(now))
         ]
-        place = self._place(address, now)
+        state = self._state_of(address, now)
         # Send a probe with every reply, because the first reply to arrive may stop the peer.
-        if now >= place.answered_until:
-            answers.append(self._ask(place, now))
+        if now >= state.answered_until:
+            answers.append(self._probe(state, now))
         return answers
 
     def on_claimed(self, claimed: Claimed, address: Address, now: int) -> None:
         """Handle a reply from a process with our id, and decide which of the two must stop."""
-        asked_us = self._asked.get(claimed.nonce)
+        asked_us = self._uptime_by_nonce.get(claimed.nonce)
         if asked_us is None or claimed.node != self._node or claimed.boot == self._boot:
             return
-        place = self._place(address, now)
-        place.answered_until = now + self._timing.notice_us
-        if self._is_elder(claimed, asked_us, self._up_us(now)):
+        state = self._state_of(address, now)
+        state.answered_until = now + self._timing.notice_us
+        if self._started_first(claimed, asked_us, self._up_us(now)):
             self.displaced = self.displaced or IdentityInUse(
                 f"another process at {address[0]}:{address[1]} has this server's identity "
                 f"({self._node:016x}) and started first, so this process is stopping. "
-                f"{_WAY_FORWARD}"
+                f"{_ADVICE}"
             )
             return
-        if now >= place.alarm_at:
-            place.alarm_at = now + self._timing.alarm_us
+        if now >= state.alarm_at:
+            state.alarm_at = now + self._timing.alarm_us
             self.alarms += 1
-            self._tell(
+            self._log(
                 f"another process at {address[0]}:{address[1]} has this server's identity "
                 f"({self._node:016x}); it started later and will stop, and this process keeps "
-                f"running. {_WAY_FORWARD}",
+                f"running. {_ADVICE}",
                 "error",
             )
 
-    def _is_elder(self, other: Claimed, asked_us: int, now_us: int) -> bool:
+    def _started_first(self, other: Claimed, asked_us: int, now_us: int) -> bool:
         """Return whether the other process started first.
 
         Its uptime was read at some point between our own uptimes `asked_us` and `now_us`.
@@ -155,16 +155,16 @@ class DuplicateIdentity:
     def _up_us(self, now: int) -> int:
         return 0 if self._since is None else max(1, now - self._since)
 
-    def _place(self, address: Address, now: int) -> _Place:
-        place = self._places.get(address)
-        if place is None:
-            place = self._places[address] = _Place(now, now, now)
-            if len(self._places) > self._places_max:
-                self._places.popitem(last=False)
-        return place
+    def _state_of(self, address: Address, now: int) -> _AddressState:
+        state = self._addresses.get(address)
+        if state is None:
+            state = self._addresses[address] = _AddressState(now, now, now)
+            if len(self._addresses) > self._max_remembered:
+                self._addresses.popitem(last=False)
+        return state
 
 
-_WAY_FORWARD = (
+_ADVICE = (
     "The data directory may have been copied, or the machine cloned. Keep one of the two "
     "running, and start the other with an empty data directory so that it joins as a new server"
 )

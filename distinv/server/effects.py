@@ -10,11 +10,11 @@ from attrs import define, field
 from distinv.core import events
 from distinv.entry import ClusterId, NodeId
 from distinv.server.admin import AdminRequests
-from distinv.server.agreement import AgreementProposer
+from distinv.server.agreement import SettingsProposer
 from distinv.server.applier import Applier
 from distinv.server.context import Context
 from distinv.server.front import Front
-from distinv.server.leaving import TICKET as LEAVING
+from distinv.server.leaving import LEAVE_REQUEST_ID as LEAVING
 from distinv.server.leaving import Leaving
 from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import Multicaster
@@ -33,7 +33,7 @@ class Effects:
     presence: Presence
     multicaster: Multicaster
     maintenance: Maintenance
-    proposer: AgreementProposer
+    proposer: SettingsProposer
     leaving: Leaving
     applier: Applier
     probes: list[tuple[NodeId, Address]] = field(factory=list)
@@ -90,22 +90,22 @@ class Effects:
         self.context.send(effect.to, message, now)
 
     def _read_failed(self, effect: events.ReadFailed, now: int) -> None:
-        self.context.update_situation()
+        self.context.update_leadership_view()
         self.front.reads.on_failed(effect.tickets, effect.reason)
 
     def _not_appended(self, effect: events.NotAppended, now: int) -> None:
-        self.context.update_situation()
+        self.context.update_leadership_view()
         self.front.on_not_appended(effect.commands, effect.reason)
         if names := [each.name for each in effect.commands if isinstance(each, Revocation)]:
             self.admin.on_not_appended(names, self.front.situation)
 
     def _drop_submissions(self, effect: events.DropSubmissions, now: int) -> None:
-        self.context.update_situation()
+        self.context.update_leadership_view()
         self.front.on_not_appended(self.front.take_submissions(), "no_leader")
         self.proposer.forget()
 
     def _request_answered(self, effect: events.RequestAnswered, now: int) -> None:
-        self.context.update_situation()
+        self.context.update_leadership_view()
         if effect.ticket == LEAVING and not effect.done:
             self.leaving.on_refused(effect.detail, effect.detail)
         self.admin.on_answered(effect, self.front.situation)
@@ -115,7 +115,7 @@ class Effects:
             self.probes.append((effect.peer, address))
 
     def _leader_changed(self, effect: events.LeaderChanged, now: int) -> None:
-        self.context.update_situation()
+        self.context.update_leadership_view()
         self.front.on_leadership(effect.serving)
         self.admin.on_leadership(self.front.situation)
         server_list = self.presence.server_list

@@ -28,14 +28,14 @@ from distinv.election.api import ElectionFactory
 from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
 from distinv.errors import BadDatagram
 from distinv.multicast.api import MulticastContext, MulticastFactory
-from distinv.server.agreement import AgreementProposer
+from distinv.server.agreement import SettingsProposer
 from distinv.server.applier import Applier
 from distinv.server.backend import Backend, consensus_backend
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
 from distinv.server.context import Context, Settings, Situation, plugin_random
-from distinv.server.dissolving import Dissolved, Outdated, Past
+from distinv.server.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.effects import Effects
-from distinv.server.front import CheckCommand, EarlierClients
+from distinv.server.front import CheckCommand, OlderClients
 from distinv.server.leaving import Leaving
 from distinv.server.machine import Machine, StoreDigest
 from distinv.server.maintenance import Maintenance
@@ -107,14 +107,14 @@ class Engine:
         self.self_id = self_id
         self.machine = machine
         self.endpoint = endpoint
-        self.exchanging = False
+        self.installing_snapshot = False
         """Whether the driver is installing a snapshot, during which no background job may start."""
-        self._situation_current = False
+        self._view_is_current = False
         """Whether `front.situation` is current (the node has had no event since it was set)."""
         self._had_effects = False
         """Whether the node has produced effects since the last turn ended."""
         self._lines: list[events.Tell] = []
-        self._complaints = Throttle(timing.notice_us, 1)
+        self._log_throttle = Throttle(timing.notice_us, 1)
         """Rate limit for log messages; one datagram can hold thousands of invalid messages."""
 
         group_bytes = 0 if group is None else endpoint.unordered_bytes - WRAPPING_BYTES
@@ -127,8 +127,8 @@ class Engine:
             timing=timing,
             limits=limits,
             deliver=lambda source, append, now: self._step(events.Received(source, append), now),
-            begin_links_anew=lambda now: self._router.reset_links(now),
-            tell=self._lines.append,
+            reset_links=lambda now: self._router.reset_links(now),
+            log=self._lines.append,
         )
         startup = Startup(
             self_id=self_id,
@@ -155,7 +155,7 @@ class Engine:
             limits,
             random,
             self._step,
-            self._update_situation,
+            self._update_leadership_view,
             read_log,
             self._lines,
         )
@@ -163,10 +163,10 @@ class Engine:
         self._jobs = BackgroundJobs(limits.pending_reads)
         permissions = Permissions(machine, lambda: node.time_us, endpoint.protocol_of)
         self.front = front = backend.front(machine, check_command, limits, self._jobs, permissions)
-        self._earlier_clients = EarlierClients(endpoint.protocol_of)
+        self._older_clients = OlderClients(endpoint.protocol_of)
         self._watchers = watchers = Watchers(timing, limits)
         self._maintenance = Maintenance(context, lambda: make_snapshot(self.machine), pieces)
-        self._proposer = AgreementProposer(node, limits)
+        self._proposer = SettingsProposer(node, limits)
         self._ticks = Ticks(node, timing)
         self.leaving = Leaving(node, timing)
         self.neighbours = backend.neighbours(context, front, targets, remembered, now)
@@ -205,7 +205,7 @@ class Engine:
 
     def receive(self, data: bytes, address: Address, now: int) -> None:
         """Process an untrusted datagram from the network."""
-        self._situation_current = False
+        self._view_is_current = False
         arrived = self.endpoint.receive_untrusted(data, address, now)
         if self.endpoint.events:
             # Handle a link reset before the messages of the new link.
@@ -223,13 +223,13 @@ class Engine:
                 self._on_forbidden(incoming, incoming.claims.name, now)
 
     def _on_malformed(self, incoming: Incoming, problem: BadDatagram, now: int) -> None:
-        if self._complaints.allows("", now):
-            self._context.tell(f"dropped a malformed message from {incoming.address[0]}: {problem}")
+        if self._log_throttle.allows("", now):
+            self._context.log(f"dropped a malformed message from {incoming.address[0]}: {problem}")
 
     def _on_forbidden(self, incoming: Incoming, name: str, now: int) -> None:
-        if self._complaints.allows(name, now):
+        if self._log_throttle.allows(name, now):
             host, port = incoming.address
-            self._context.tell(
+            self._context.log(
                 f"{host}:{port} sent a server-only message with the credential of {name}, but "
                 "such messages require the cluster key. If the credential was stolen, revoke it "
                 "with `distinv revoke`"
@@ -258,7 +258,7 @@ class Engine:
 
     def on_own_request(self, request: messages.AdminRequest, now: int) -> None:
         """Execute a local admin request, if this server is the leader. The reply is discarded."""
-        self._situation_current = False
+        self._view_is_current = False
         self.control.on_message(self.self_id, request, now)
 
     # --- the turn -----------------------------------------------------------------------------
@@ -280,8 +280,8 @@ class Engine:
             first = due
         if fetch.source is not None and (due := fetch.deadline()) is not None and due < first:
             first = due
-        if leaving.look_at is not None and leaving.look_at < first:
-            first = leaving.look_at
+        if leaving.next_check_at is not None and leaving.next_check_at < first:
+            first = leaving.next_check_at
         if (
             self.node.serving
             and (due_us := self.machine.due_us) is not None
@@ -311,7 +311,7 @@ class Engine:
         watchers = self._watchers.take(self.machine, now)
         if watchers and not self.node.stalled:
             # A stalled server cannot see new changes. Without a reply, watchers try another server.
-            self.front.reads.tell(watchers)
+            self.front.reads.answer_watchers(watchers)
         request = self.leaving.on_deadline(now)
         if isinstance(request, events.VoteChange):
             self._step(request, now)
@@ -321,17 +321,17 @@ class Engine:
     def end_turn(self, now: int) -> Turn:
         """Batch the submitted commands, and return the turn's write, datagrams and other output."""
         front, endpoint, send = self.front, self.endpoint, self._context.send
-        if front.submitted or front.wants_agreement:
-            needed = front.wants_agreement
+        if front.submitted or front.wants_settings:
+            needed = front.wants_settings
             commands = front.take_submissions()
             if self._proposer.settled_in != self.node.leader_ballot:
-                commands = self._proposer.before(commands, self.machine, needed=needed)
+                commands = self._proposer.prepend_settings(commands, self.machine, needed=needed)
             self._step(events.Submit(commands), now)
-        if front.reads.asked:
-            for ticket in front.reads.take_tickets():
+        if front.reads.unsubmitted:
+            for ticket in front.reads.take_request_ids():
                 self._step(events.Read(ticket), now)
         write = None
-        self._situation_current = False
+        self._view_is_current = False
         self.multicaster.failed_in_turn = False
         for effect in self.node.step(_END_TURN, now):
             if isinstance(effect, events.Write):
@@ -342,17 +342,17 @@ class Engine:
             self._presence.server_list.push(now)
         if front.outbox:
             for client, message in self._presence.histories.marked(front.take_messages()):
-                send(client, self._earlier_clients.fit(client, message, self.machine), now)
+                send(client, self._older_clients.convert(client, message, self.machine), now)
         if self._admin.outbox:
             for client, message in self._admin.take_messages():
                 send(client, message, now)
         if endpoint.events:
             self._router.process_link_events(now)
         jobs: list[BackgroundJob] = []
-        if not self.exchanging:
+        if not self.installing_snapshot:
             if self._jobs.waiting:
                 jobs += self._jobs.take(self._start_job)
-            if self._maintenance.has_work or now >= self._maintenance.look_at:
+            if self._maintenance.has_work or now >= self._maintenance.next_check_at:
                 jobs += self._maintenance.take_jobs(self.machine, now)
         received = self._maintenance.fetch.complete
         self._had_effects = False
@@ -371,7 +371,7 @@ class Engine:
         return (
             self._had_effects
             or bool(self.node.durability.records)
-            or bool(front.submitted or front.outbox or front.reads.asked)
+            or bool(front.submitted or front.outbox or front.reads.unsubmitted)
             or (isinstance(role, Leader) and role.queued)
             or self._maintenance.has_work
             or bool(self._admin.outbox)
@@ -403,7 +403,7 @@ class Engine:
         """Report that the received snapshot is invalid. Return the delay before the next
         request.
         """
-        return self._maintenance.fetch.refuse(now)
+        return self._maintenance.fetch.reject(now)
 
     # --- state --------------------------------------------------------------------------------
 
@@ -422,7 +422,7 @@ class Engine:
         """The cluster id, or 0 until this server has bootstrapped or joined a cluster."""
         return self.endpoint.cluster_id
 
-    def past(self, now: int) -> Past | None:
+    def past(self, now: int) -> ResetReason | None:
         """Return the reason why this server's data is obsolete, or None if it is not.
 
         The caller must then archive the data and start over with an uninitialized engine. If the
@@ -431,7 +431,7 @@ class Engine:
         node = self.node
         if node.outdated:
             return Outdated(self.self_id, self.cluster_id)
-        if node.log.dissolved is None and self.neighbours.dissolving.told is None:
+        if node.log.dissolved is None and self.neighbours.dissolving.reported is None:
             return None
         return self.neighbours.dissolving.verdict(self.machine, now)
 
@@ -462,11 +462,11 @@ class Engine:
 
     # --- callbacks for the components ---------------------------------------------------------
 
-    def _update_situation(self) -> None:
+    def _update_leadership_view(self) -> None:
         """Refresh `front.situation` if it is stale, so once for all requests in a datagram."""
-        if self._situation_current:
+        if self._view_is_current:
             return
-        self._situation_current = True
+        self._view_is_current = True
         node = self.node
         leader = node.leader if node.birth is None else None
         address = None
@@ -486,7 +486,7 @@ class Engine:
         )
 
     def _step(self, event: events.Event, now: int) -> None:
-        self._situation_current = False
+        self._view_is_current = False
         effects = self.node.step(event, now)
         if effects:
             # A lone `Committed` effect concerns only the applier and produces no output.

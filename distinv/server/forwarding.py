@@ -59,7 +59,7 @@ class Forwarder:
 
     def pass_on(self, client: NodeId, message: Passed) -> Passed | None:
         """Return the message to send to the leader, or None if too much is in flight."""
-        key, copy, size = _asked(message)
+        key, copy, size = _identify(message)
         self._drop(key)
         if len(self.waiting) >= self._count_max or self._bytes + size > self._bytes_max:
             return None
@@ -83,7 +83,7 @@ class Forwarder:
                 return waiter.client, Reply(*key, each.result)
         return waiter.client, NotTaken(*key, waiter.copy, "session_expired", "", 0, None)
 
-    def refused(self, message: NotTaken) -> NodeId | None:
+    def on_rejected(self, message: NotTaken) -> NodeId | None:
         """Return the client to notify that the leader rejected this attempt, if any."""
         key = (message.session, message.number)
         waiter = self.waiting.get(key)
@@ -114,7 +114,7 @@ class Forwarder:
 _ANSWERED = ("opened", "closed", "result", "expired")
 
 
-def _asked(message: Passed) -> tuple[Key, int, int]:
+def _identify(message: Passed) -> tuple[Key, int, int]:
     match message:
         case Request():
             return (message.session, message.number), message.copy, len(message.command)

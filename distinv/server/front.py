@@ -96,7 +96,7 @@ class Front:
         self.outbox: list[tuple[NodeId, Message]] = []
         """Outgoing messages, drained by `take_messages`."""
         self.submitted: list[LogCommand] = []
-        self.wants_agreement = False
+        self.wants_settings = False
         """Whether a command in this turn had to wait for the cluster settings to allow its
         protocol.
         """
@@ -116,7 +116,7 @@ class Front:
 
     def take_submissions(self) -> list[LogCommand]:
         commands, self.submitted = self.submitted, []
-        self.wants_agreement = False
+        self.wants_settings = False
         return commands
 
     def _send(self, client: NodeId, message: Message) -> None:
@@ -182,7 +182,7 @@ class Front:
         )
         self.outbox.append((client, message))
 
-    def _refusal(self) -> str | None:
+    def _rejection_reason(self) -> str | None:
         """Return the reason why commands are currently rejected, or None."""
         situation = self.situation
         if not situation.serving and situation.leader is not None:
@@ -196,7 +196,7 @@ class Front:
     def _passes_on(self, client: NodeId, message: Passed) -> bool:
         """Forward a message to the leader if the client asks for it. Return True if forwarded."""
         leader = self.situation.leader
-        if not message.pass_on or self._refusal() != "not_leader" or leader is None:
+        if not message.pass_on or self._rejection_reason() != "not_leader" or leader is None:
             return False
         claims = self.permissions.holders.get(client)
         if claims is not None:
@@ -210,7 +210,7 @@ class Front:
 
     def on_refused(self, server: NodeId, message: NotTaken) -> None:
         """Relay the leader's rejection of a forwarded attempt to the client."""
-        client = self._forwarder.refused(message) if server == self.situation.leader else None
+        client = self._forwarder.on_rejected(message) if server == self.situation.leader else None
         if client is None:
             return
         # A redirect is useless to a client that cannot reach the leader, so make it retry here.
@@ -219,13 +219,13 @@ class Front:
         self._not_taken(client, key, message.copy, reason, message.detail)
 
     def on_open(self, client: NodeId, message: OpenSession) -> None:
-        refusal = self._refusal()
+        rejection = self._rejection_reason()
         key = (0, message.nonce)
         if self.permissions.needed or message.claims:
             claims = self.permissions.claims_of(client, message.claims)
             if claims is not None:
                 message = replace(message, name=claims.name)
-            denied = self.permissions.why_not(message.name, claims)
+            denied = self.permissions.check_name(message.name, claims)
             # A follower may not know yet that a revocation was undone.
             if denied and self.situation.serving:
                 self._not_taken(client, key, message.copy, "permission_denied", denied)
@@ -236,10 +236,10 @@ class Front:
             self.outbox.append((client, SessionOpened(message.nonce, known)))
         elif self._passes_on(client, message):
             pass
-        elif refusal is not None and not (taken and self.situation.serving):
+        elif rejection is not None and not (taken and self.situation.serving):
             # An open request from an earlier leadership keeps its waiter, because it may still be
             # applied.
-            self._not_taken(client, key, message.copy, refusal)
+            self._not_taken(client, key, message.copy, rejection)
         elif taken:
             self._opening[message.nonce] = _Waiter(client, message.copy)
         elif len(message.name) > self._limits.name_chars:
@@ -254,7 +254,7 @@ class Front:
         """Close a session. Closing is idempotent, so only a permission error is ever reported."""
         if self.permissions.needed or message.claims:
             claims = self.permissions.claims_of(client, message.claims)
-            denied = self.permissions.why_not_session(message.session, claims)
+            denied = self.permissions.check_session(message.session, claims)
             if denied:
                 self._not_taken(client, (message.session, 0), 0, "permission_denied", denied)
                 return
@@ -264,7 +264,7 @@ class Front:
             return
         if message.session in self._closing:
             self._closing[message.session] = client
-        elif self._refusal() is None:
+        elif self._rejection_reason() is None:
             self._closing[message.session] = client
             self.submitted.append(CloseSession(message.session))
 
@@ -277,13 +277,13 @@ class Front:
         if message.claims:
             claims = permissions.claims_of(client, message.claims)
         if claims is not None and self._last_owner != (session, claims.name):
-            denied = permissions.why_not_session(session, claims)
+            denied = permissions.check_session(session, claims)
             if denied:
                 self._not_taken(client, key, message.copy, "permission_denied", denied)
                 return
             if permissions.is_ahead(session):
                 # The session's owner is not known yet.
-                self._not_taken(client, key, message.copy, self._refusal() or "overloaded")
+                self._not_taken(client, key, message.copy, self._rejection_reason() or "overloaded")
                 return
             self._last_owner = session, claims.name
         if message.key and message.key in self._machine.dropped_keys:
@@ -300,15 +300,15 @@ class Front:
         serving = self.situation.serving
         expires = claims is not None and claims.expires_s
         if serving and (expires or permissions.revoking or self._machine.revoked):
-            refused = permissions.why_not_request(message, claims)
-            if refused is not None:
-                self._not_taken(client, key, message.copy, *refused)
+            denial = permissions.check_request(message, claims)
+            if denial is not None:
+                self._not_taken(client, key, message.copy, *denial)
                 return
-        refusal = self._refusal()
+        rejection = self._rejection_reason()
         if not serving:
-            assert refusal is not None
+            assert rejection is not None
             if not self._passes_on(client, message):
-                self._not_taken(client, key, message.copy, refusal)
+                self._not_taken(client, key, message.copy, rejection)
             return
         if applied is None and self._may_be_opened_later(session):
             # The command might hit a gap, and a delayed duplicate of its record might still take
@@ -322,8 +322,8 @@ class Front:
         if number <= before and (applied is not None or key in self._waiting):
             waiter = self._waiting.setdefault(key, _Waiter(client, message.copy))
             waiter.client, waiter.copy = client, message.copy
-        elif refusal is not None:
-            self._not_taken(client, key, message.copy, refusal)
+        elif rejection is not None:
+            self._not_taken(client, key, message.copy, rejection)
         elif number != before + 1:
             self._not_taken(client, key, message.copy, "gap", f"expected {before + 1}")
         elif self._acceptable(client, message, claims):
@@ -359,7 +359,7 @@ class Front:
             if needed > self.situation.protocol:
                 detail = self.situation.explain_protocol("the command", needed)
             else:
-                self.wants_agreement = True
+                self.wants_settings = True
             reason = "overloaded" if detail is None else "version_mismatch"
             self._not_taken(client, key, message.copy, reason, detail or "")
             return False
@@ -459,12 +459,12 @@ PERMISSIONS_SINCE = 2
 """First protocol version in which clients understand the reason `permission_denied`."""
 
 
-class EarlierClients:
+class OlderClients:
     def __init__(self, protocol_of: Callable[[NodeId], int]) -> None:
         """`protocol_of` returns the newest protocol that both a client and this server support."""
         self._protocol_of = protocol_of
 
-    def fit(self, client: NodeId, message: Any, machine: Machine) -> Any:
+    def convert(self, client: NodeId, message: Any, machine: Machine) -> Any:
         """Return the message, converted to this client's protocol version if necessary."""
         kind = type(message)
         if kind is NotTaken and message.reason == "permission_denied":

@@ -36,19 +36,19 @@ _MARKED = (Reply, Answer, SessionOpened)
 
 class _Fork(NamedTuple):
     server: ServerInfo
-    heard_at: int
+    seen_at: int
     commit: int
-    """This server's commit index at `heard_at`."""
+    """This server's commit index at `seen_at`."""
 
 
 class Histories:
     def __init__(self, context: Context, front: Front) -> None:
         self._node = context.node
         self._send = context.send
-        self._log = context.tell
+        self._log = context.log
         self._front = front
         self._cluster_name = context.settings.cluster_name
-        self._most_forks = context.limits.servers_max
+        self._max_forks = context.limits.servers_max
         self._silence_us = 3 * context.timing.beacon_us
         self._alarms = Throttle(context.timing.alarm_us, context.limits.servers_max)
         self.forked: dict[int, _Fork] = {}
@@ -104,16 +104,19 @@ class Histories:
         return True if last >= query.answered else None
 
     def _decide(
-        self, holds: Callable[[], bool | None], client: NodeId | None, then: Callable[[bool], None]
+        self,
+        holds: Callable[[], bool | None],
+        client: NodeId | None,
+        callback: Callable[[bool], None],
     ) -> None:
-        """Call `then` with the verdict, after a barrier if needed. Notify `client` if that
+        """Call `callback` with the verdict, after a barrier if needed. Notify `client` if that
         fails.
         """
         held = holds()
         if held is None:
-            self._front.reads.after_barrier(client, 0, lambda: then(bool(holds())))
+            self._front.reads.after_barrier(client, 0, lambda: callback(bool(holds())))
         else:
-            then(held)
+            callback(held)
 
     # --- clients ------------------------------------------------------------------------------
 
@@ -153,7 +156,7 @@ class Histories:
 
     def _note_fork(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         peer, name = incoming.peer, beacon.server_name
-        if self.forked.pop(peer, None) is None and len(self.forked) >= self._most_forks:
+        if self.forked.pop(peer, None) is None and len(self.forked) >= self._max_forks:
             del self.forked[next(iter(self.forked))]
         server = ServerInfo(peer, name, incoming.address, beacon.role, beacon.log_index, False)
         self.forked[peer] = _Fork(server, now, self._node.commit)
@@ -170,4 +173,4 @@ class Histories:
     def forks(self) -> tuple[ServerInfo, ...]:
         """Return the diverged servers that were seen recently."""
         since = self._node.now - self._silence_us
-        return tuple([each.server for each in self.forked.values() if each.heard_at >= since])
+        return tuple([each.server for each in self.forked.values() if each.seen_at >= since])

@@ -29,33 +29,33 @@ class KeyUsers:
         self._seen: dict[tuple[str, str, int, bytes], int] = {}
         """Time when each credential name, host or server last used each key, most recent last."""
 
-    def look(self, now: int) -> None:
+    def update(self, now: int) -> None:
         """Record the current key users. Call this more often than idle peers expire."""
         front, keys, seen = self._front, self._endpoint.key_prints, self._seen
         if not keys:
             return
-        for peer, address, key, heard_at in self._endpoint.speakers():
-            who: tuple[str, str, int] | None = None
+        for peer, address, key, seen_at in self._endpoint.speakers():
+            user: tuple[str, str, int] | None = None
             # A credential holder keeps its identity when its address changes.
             if peer in front.holders:
-                who = front.holders[peer].name, "", 0
+                user = front.holders[peer].name, "", 0
             elif (name := self._server_name(peer)) is not None:
                 # A server that forwards commands also appears as a client, so check for servers
                 # first.
-                who = name, "", peer
+                user = name, "", peer
             elif peer in front.clients:
-                who = "", "" if address is None else address[0], 0
-            if who is not None and key in keys:
-                seen[*who, key] = max(heard_at, seen.pop((*who, key), 0))
+                user = "", "" if address is None else address[0], 0
+            if user is not None and key in keys:
+                seen[*user, key] = max(seen_at, seen.pop((*user, key), 0))
         while len(seen) > _REMEMBERED_MAX:
             del seen[next(iter(seen))]
 
-    def told(self, now: int, revoked: Container[str]) -> tuple[KeyInUse, ...]:
+    def report(self, now: int, revoked: Container[str]) -> tuple[KeyInUse, ...]:
         """Return the key users for the status, omitting `revoked` names, which need no key."""
-        self.look(now)
+        self.update(now)
         found: dict[bytes, list[KeyUser]] = {key: [] for key in self._endpoint.key_prints}
-        for (name, host, server, key), heard_at in reversed(self._seen.items()):
+        for (name, host, server, key), seen_at in reversed(self._seen.items()):
             if key in found and len(found[key]) < _NAMED_MAX and (server or name not in revoked):
-                silent_s = max(0, now - heard_at) // 1_000_000
+                silent_s = max(0, now - seen_at) // 1_000_000
                 found[key].append(KeyUser(name, host, silent_s, server))
-        return tuple([KeyInUse(key, tuple(who)) for key, who in found.items()])
+        return tuple([KeyInUse(key, tuple(user)) for key, user in found.items()])

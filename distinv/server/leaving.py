@@ -11,10 +11,10 @@ from distinv.config import Timing
 from distinv.core import events
 from distinv.core.sequencer import Sequencer
 from distinv.entry import NodeId
-from distinv.server.admin import ASK_AGAIN, UNKNOWN
+from distinv.server.admin import RETRY_REASONS, UNKNOWN
 from distinv.wire.messages import AdminRequest
 
-TICKET = -1
+LEAVE_REQUEST_ID = -1
 """Request id of the leader's own leave request; client ids start at 1."""
 
 
@@ -24,10 +24,10 @@ class Leaving:
     def __init__(self, node: Sequencer, timing: Timing) -> None:
         self._node = node
         self._timing = timing
-        self.look_at: int | None = None
-        self._asked: NodeId | None = None
-        """The leader that is handling the request. It is asked again at `_patience`."""
-        self._patience = 0
+        self.next_check_at: int | None = None
+        self._asked_leader: NodeId | None = None
+        """The leader that is handling the request. It is asked again at `_retry_at`."""
+        self._retry_at = 0
         self.asked = False
         """Whether a request was ever sent. If so, the server may lose its vote even if it
         cancels.
@@ -42,37 +42,37 @@ class Leaving:
         if self._node.birth is not None:
             self.done = True  # There is no cluster to leave.
         else:
-            self.look_at, self._asked = now, None
+            self.next_check_at, self._asked_leader = now, None
 
     def give_up(self) -> None:
         """Stop requesting to leave. A request that was already sent may still take effect."""
-        self.look_at = None
+        self.next_check_at = None
 
     def on_deadline(self, now: int) -> tuple[NodeId, AdminRequest] | events.VoteChange | None:
         """Return the request for the leader, or the event for the local core, if one is due."""
-        if self.look_at is None or now < self.look_at:
+        if self.next_check_at is None or now < self.next_check_at:
             return None
-        self.look_at = now + self._timing.heartbeat_us
+        self.next_check_at = now + self._timing.heartbeat_us
         node = self._node
-        if node.leader is None or (node.leader == self._asked and now < self._patience):
+        if node.leader is None or (node.leader == self._asked_leader and now < self._retry_at):
             return None
-        self._asked, self._patience = node.leader, now + self._timing.order_us
+        self._asked_leader, self._retry_at = node.leader, now + self._timing.order_us
         self.asked = True
         if node.leader == node.self_id:
-            return events.VoteChange(TICKET, node.self_id, False, stop=True)
+            return events.VoteChange(LEAVE_REQUEST_ID, node.self_id, False, stop=True)
         return node.leader, AdminRequest(0, "leave", node.self_id, confirmed=True)
 
     def on_dismissed(self, source: NodeId) -> None:
         if source == self._node.leader:
-            self.look_at, self.done = None, True
+            self.next_check_at, self.done = None, True
 
     def on_refused(self, reason: str, detail: str) -> None:
         """Handle a rejection. Unless it is temporary, the server stays in the cluster."""
-        if self.look_at is None:
+        if self.next_check_at is None:
             return
         # A leader that does not know this server yet will learn of it from its beacon.
-        if reason in ASK_AGAIN or reason == UNKNOWN:
+        if reason in RETRY_REASONS or reason == UNKNOWN:
             # Retry at the next check, because leadership may change again within `order_us`.
-            self._asked = None
+            self._asked_leader = None
         else:
-            self.look_at, self.refusal = None, detail
+            self.next_check_at, self.refusal = None, detail

@@ -9,7 +9,7 @@ from distinv.entry import NodeId, Position
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Context
 from distinv.server.machine import Machine
-from distinv.server.snapshot_fetch import Fetch, Pieces
+from distinv.server.snapshot_fetch import Pieces, SnapshotFetch
 from distinv.server.snapshot_sender import SnapshotSender, SnapshotSource
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
@@ -33,8 +33,8 @@ class Maintenance:
         self._step = context.step
         self._send = context.send
         self.sender = SnapshotSender(make_copy, timing, limits)
-        self.fetch = Fetch(pieces, timing, limits)
-        self.look_at = context.node.now + timing.compact_us
+        self.fetch = SnapshotFetch(pieces, timing, limits)
+        self.next_check_at = context.node.now + timing.compact_us
         """Time of the next check for whether the log can be compacted."""
         self.has_work = True
         """Whether `take_jobs` may have a job to return."""
@@ -58,8 +58,8 @@ class Maintenance:
         """Return whether the store has grown enough for a checkpoint, or the log can be
         compacted.
         """
-        if now >= self.look_at:
-            self.look_at = now + self._timing.compact_us
+        if now >= self.next_check_at:
+            self.next_check_at = now + self._timing.compact_us
             if self._node.log.dispensable_now(self._limits):
                 return True
         return machine.checkpoint_due
@@ -70,15 +70,15 @@ class Maintenance:
         index = position.index if floor is None else min(position.index, floor)
         self._step(StoreDurable(index), now)
 
-    def on_pull(self, taker: NodeId, pull: SnapshotPull, applied: int, now: int) -> None:
+    def on_pull(self, receiver: NodeId, pull: SnapshotPull, applied: int, now: int) -> None:
         """Handle another server's request for a snapshot chunk."""
         if self._node.birth is not None:
             return
         base = self._node.log.base.index
-        part = self.sender.on_pull(taker, pull, base=base, applied=applied, now=now)
+        part = self.sender.on_pull(receiver, pull, base=base, applied=applied, now=now)
         self.has_work = self.has_work or self.sender.wanted
         if part is not None:
-            self._send(taker, part, now)
+            self._send(receiver, part, now)
 
     def want(self, source: NodeId, now: int) -> None:
         """Fetch a snapshot from `source`, whose log no longer has the entries that we need."""

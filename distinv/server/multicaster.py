@@ -57,8 +57,8 @@ class Multicaster:
         timing: Timing,
         limits: Limits,
         deliver: Callable[[NodeId, Append, int], None],
-        begin_links_anew: Callable[[int], None],
-        tell: Callable[[events.Tell], None],
+        reset_links: Callable[[int], None],
+        log: Callable[[events.Tell], None],
     ) -> None:
         self.strategy: Multicast | None = None if isinstance(strategy, OnlyLinks) else strategy
         """The strategy, or None to send over the links.
@@ -68,8 +68,8 @@ class Multicaster:
         """
         self.uses_group = group is not None and getattr(strategy, "uses_group", True)
         """Whether the strategy sends to a group that receivers must join."""
-        self._keeping = strategy if isinstance(strategy, Acknowledged) else None
-        self.wants_acks = self._keeping is not None
+        self._ack_strategy = strategy if isinstance(strategy, Acknowledged) else None
+        self.wants_acks = self._ack_strategy is not None
         """Whether the strategy needs to be notified of acknowledgements."""
         self._stability = Stability()
         self._endpoint = endpoint
@@ -77,8 +77,8 @@ class Multicaster:
         self._body_bytes_max = limits.message_bytes - WRAPPING_BYTES
         self._pause_us = timing.link_ack_us
         self._deliver = deliver
-        self._begin_links_anew = begin_links_anew
-        self._tell = tell
+        self._reset_links = reset_links
+        self._log = log
         self._called_at = -1
         """Time of the last `on_deadline` call to the strategy."""
         self.failed_in_turn = False
@@ -91,27 +91,27 @@ class Multicaster:
     def send(self, peers: Sequence[NodeId], message: Append, now: int) -> None:
         body, strategy = encode(message), self.strategy
         assert strategy is not None, "without a strategy, messages are sent over the links"
-        if self._keeping is not None:
+        if self._ack_strategy is not None:
             self._stability.on_sent(message)
-        self._ask(lambda: strategy.on_send(peers, body, now), now)
+        self._call_strategy(lambda: strategy.on_send(peers, body, now), now)
 
     def receive(self, incoming: Incoming, body: bytes, now: int) -> None:
         """Handle a peer's multicast message, received over the link (`fresh`) or from the group."""
         strategy = self.strategy
         if strategy is not None:
-            self._ask(lambda: strategy.on_message(incoming.peer, body, now), now)
+            self._call_strategy(lambda: strategy.on_message(incoming.peer, body, now), now)
         elif incoming.fresh and not self.failed_in_turn:
-            self._take(incoming.peer, body, now)
+            self._deliver_body(incoming.peer, body, now)
 
     def on_ack(self, peer: NodeId, ack: AppendAck, now: int) -> None:
-        keeping = self._keeping
-        if keeping is not None and (count := self._stability.on_ack(ack)):
-            self._ask(lambda: keeping.on_acknowledged(peer, count, now), now)
+        ack_strategy = self._ack_strategy
+        if ack_strategy is not None and (count := self._stability.on_ack(ack)):
+            self._call_strategy(lambda: ack_strategy.on_acknowledged(peer, count, now), now)
 
     def on_peer_lost(self, peer: NodeId, now: int) -> None:
         strategy = self.strategy
         if strategy is not None:
-            self._ask(lambda: strategy.on_peer_lost(peer, now), now)
+            self._call_strategy(lambda: strategy.on_peer_lost(peer, now), now)
 
     def deadline(self) -> int | None:
         """Return when `on_deadline` is due. An always-due strategy cannot cause a busy loop."""
@@ -133,29 +133,29 @@ class Multicaster:
             due = strategy.deadline()
             return () if due is None or due > now else strategy.on_deadline(now)
 
-        self._ask(call, now)
+        self._call_strategy(call, now)
 
     # --- actions of the strategy ---------------------------------------------------------------
 
-    def _ask(self, call: Callable[[], Iterable[MulticastAction]], now: int) -> None:
+    def _call_strategy(self, call: Callable[[], Iterable[MulticastAction]], now: int) -> None:
         try:
             actions = [self._checked(action) for action in islice(call(), _ACTIONS_MAX)]
         except Exception as error:  # A plugin can raise anything.
-            self._give_up(error, now)
+            self._disable_strategy(error, now)
         else:
-            self._carry_out(actions, now)
+            self._execute(actions, now)
 
     def _checked(self, action: MulticastAction) -> MulticastAction:
         """Validate an action from the plugin, so that executing it cannot fail."""
         if isinstance(action, Unicast):
-            sound = isinstance(action.to, int) and self._fits(action.body)
+            valid = isinstance(action.to, int) and self._fits(action.body)
         elif isinstance(action, Deliver):
-            sound = isinstance(action.source, int) and self._fits(action.body)
+            valid = isinstance(action.source, int) and self._fits(action.body)
         elif isinstance(action, Group):
-            sound = self._fits(action.body)
+            valid = self._fits(action.body)
         else:
-            sound = isinstance(action, Tell) and action.level in _LEVELS
-        if not sound:
+            valid = isinstance(action, Tell) and action.level in _LEVELS
+        if not valid:
             raise TypeError(
                 f"the strategy returned {action!r:.200}, which is not a multicast action"
             )
@@ -164,7 +164,7 @@ class Multicaster:
     def _fits(self, body: bytes) -> bool:
         return isinstance(body, bytes | bytearray) and len(body) <= self._body_bytes_max
 
-    def _carry_out(self, actions: Sequence[MulticastAction], now: int) -> None:
+    def _execute(self, actions: Sequence[MulticastAction], now: int) -> None:
         endpoint, group = self._endpoint, self._group
         wrapped, body = None, b""
         for action in actions:
@@ -179,11 +179,11 @@ class Multicaster:
                 if group is not None:
                     endpoint.send_to(group, encode(MulticastBody(action.body)), now)
             elif isinstance(action, Deliver):
-                self._take(action.source, action.body, now)
+                self._deliver_body(action.source, action.body, now)
             else:
-                self._tell(events.Tell(action.level, action.text))
+                self._log(events.Tell(action.level, action.text))
 
-    def _take(self, source: NodeId, body: bytes, now: int) -> None:
+    def _deliver_body(self, source: NodeId, body: bytes, now: int) -> None:
         """Deliver a multicast body if it is an `Append`, the only message allowed on this path."""
         try:
             message = decode_untrusted(body)
@@ -192,18 +192,18 @@ class Multicaster:
         if isinstance(message, Append):
             self._deliver(source, message, now)
 
-    def _give_up(self, error: Exception, now: int) -> None:
+    def _disable_strategy(self, error: Exception, now: int) -> None:
         if self.strategy is None:
             return
         name = type(self.strategy).__name__
-        self.strategy = self._keeping = None
+        self.strategy = self._ack_strategy = None
         self.failed_in_turn = True
         text = (
             f"the multicast strategy {name} failed and has been disabled: {error!r}. This server "
             "will send over its links instead until it is restarted"
         )
-        self._tell(events.Tell("error", text, error))
-        self._begin_links_anew(now)
+        self._log(events.Tell("error", text, error))
+        self._reset_links(now)
 
 
 # --- stability --------------------------------------------------------------------------------
@@ -213,7 +213,7 @@ class Multicaster:
 # ballots or the log, so it is given the number of its messages that a follower has received.
 
 
-_KEPT = 1_024
+_TRACKED_MAX = 1_024
 """Number of recent messages to track. Acknowledging one of them implies all earlier ones."""
 
 
@@ -223,7 +223,7 @@ class Stability:
     def __init__(self) -> None:
         self._ballot: Ballot | None = None
         self._count = 0
-        self._last_entries: deque[tuple[int, int]] = deque(maxlen=_KEPT)
+        self._last_entries: deque[tuple[int, int]] = deque(maxlen=_TRACKED_MAX)
         """Each message's last log index and the message count at that point, both ascending."""
 
     def on_sent(self, message: Append) -> None:

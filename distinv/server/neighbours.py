@@ -28,7 +28,7 @@ from distinv.wire.messages import (
     Seek,
 )
 
-NEIGHBOUR_MESSAGES = (Beacon, Seek, Claim, Claimed, Encounter, Encountered, ClusterDissolved)
+PEER_MESSAGES = (Beacon, Seek, Claim, Claimed, Encounter, Encountered, ClusterDissolved)
 
 
 class Neighbours:
@@ -49,7 +49,7 @@ class Neighbours:
         self._step = context.step
         self.dissolving = Dissolving(context, remembered)
         self.presence = Presence(context, front, self.dissolving, targets, self._beacon_mark, now)
-        self.other_limits = OtherLimits(context.endpoint, limits, timing, context.tell)
+        self.other_limits = OtherLimits(context.endpoint, limits, timing, context.log)
         self.duplicates = DuplicateIdentity(
             node=context.node.self_id,
             boot=context.endpoint.boot,
@@ -57,11 +57,11 @@ class Neighbours:
             random=context.random,
             timing=timing,
             limits=limits,
-            tell=context.tell,
+            log=context.log,
         )
 
     def on_message(self, incoming: Incoming, message: Any, now: int) -> None:
-        """Handle one of the `NEIGHBOUR_MESSAGES`."""
+        """Handle one of the `PEER_MESSAGES`."""
         match message:
             case Beacon():
                 if self.presence.on_beacon(incoming, message, now):
@@ -85,9 +85,9 @@ class Neighbours:
             if protocol := self._endpoint.protocol_of(event.peer):
                 self._step(events.ProtocolHeard(event.peer, protocol), now)
         elif isinstance(event, DuplicateHeard):
-            question = self.duplicates.on_heard(event.address, now)
-            if question is not None:
-                self._endpoint.send_to(event.address, encode(question), now, event.seal)
+            probe = self.duplicates.on_own_id_seen(event.address, now)
+            if probe is not None:
+                self._endpoint.send_to(event.address, encode(probe), now, event.seal)
         elif isinstance(event, Notice):
             self.presence.on_notice(event, now)
 
@@ -106,7 +106,7 @@ class Neighbours:
         self._step(events.BeaconSeen(incoming.peer, message, incoming.address), now)
 
     def _on_dissolved(self, incoming: Incoming, message: ClusterDissolved, now: int) -> None:
-        if (gone := self.dissolving.on_told(incoming, message)) is not None:
+        if (gone := self.dissolving.on_dissolved_report(incoming, message)) is not None:
             self._step(gone, now)
 
     def _on_claim(self, incoming: Incoming, message: Claim | Claimed, now: int) -> None:

@@ -27,7 +27,7 @@ _UNKNOWN_CLAIMS = Claims("?", 0, 0, ())
 _LAST_S = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp())
 
 
-def _in_words(time_us: int) -> str:
+def _format_time(time_us: int) -> str:
     moment = datetime.fromtimestamp(min(time_us // SECOND_US, _LAST_S), UTC)
     return f"{moment:%Y-%m-%d at %H:%M} UTC"
 
@@ -74,7 +74,7 @@ class Permissions:
             return found
         return decode_claims(passed_on) or _UNKNOWN_CLAIMS
 
-    def why_not(self, name: str, claims: Claims | None) -> str:
+    def check_name(self, name: str, claims: Claims | None) -> str:
         """Return an error message if the name is revoked or the credential has expired, else ""."""
         if name in self.machine.revoked or name in self.revoking:
             return (
@@ -83,12 +83,12 @@ class Permissions:
         end_us = 0 if claims is None else claims.expires_s * SECOND_US
         if end_us and (now_us := self._log_time_us()) >= end_us:
             return (
-                f"the credential of {name} expired on {_in_words(end_us)} (server time is "
-                f"{_in_words(now_us)}); create a new one with `distinv credential`"
+                f"the credential of {name} expired on {_format_time(end_us)} (server time is "
+                f"{_format_time(now_us)}); create a new one with `distinv credential`"
             )
         return ""
 
-    def why_not_session(self, session: int, claims: Claims | None) -> str:
+    def check_session(self, session: int, claims: Claims | None) -> str:
         """Return an error message if the session was opened under another name, else ""."""
         owner = self.machine.session_name(session)
         if claims is None or owner in (None, claims.name):
@@ -100,7 +100,7 @@ class Permissions:
         known = self.machine.session_name(session) is not None
         return not known and opened_at(session) > self.machine.position.index
 
-    def why_not_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
+    def check_request(self, message: Request, claims: Claims | None) -> tuple[str, str] | None:
         """Return (reason, detail) if the sender of a command is revoked or expired, else None.
 
         Call this only on a serving leader, because a follower may be behind. If `claims` is given,
@@ -113,5 +113,5 @@ class Permissions:
         if not command:
             # A cancellation only fills a gap, and revoking a name closes its sessions.
             return ("session_expired", "") if name in self.machine.revoked else None
-        denied = "" if name is None else self.why_not(name, claims)
+        denied = "" if name is None else self.check_name(name, claims)
         return ("permission_denied", denied) if denied else None

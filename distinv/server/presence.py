@@ -48,7 +48,7 @@ class Presence:
         self._timing = timing
         self._limits = told(limits)
         self._random = context.random
-        self._tell = context.tell
+        self._log = context.log
         self.announce_at = now
         self.server_list = ServerList(context, front, now)
         self.histories = Histories(context, front)
@@ -58,7 +58,7 @@ class Presence:
         """Rate limit for duplicate cluster name errors, by the other cluster's id."""
         self._warnings = Throttle(timing.alarm_us, limits.notices_max)
         """Rate limit for endpoint notices, by kind and address."""
-        self._strangers = Throttle(timing.beacon_us, limits.servers_max)
+        self._foreign_beacons = Throttle(timing.beacon_us, limits.servers_max)
         """Rate limit for the beacons sent to servers of other clusters."""
 
     # --- beacons ------------------------------------------------------------------------------
@@ -81,7 +81,7 @@ class Presence:
         # can reach.
         for target in (*self._targets(), *self._node.announced_addresses()):
             self._endpoint.send_to(target, body, now)
-        self._key_users.look(now)
+        self._key_users.update(now)
         self._front.forget_silent(now - self._timing.link_idle_us)
         self.server_list.refresh(now)
 
@@ -136,29 +136,29 @@ class Presence:
             self._alarm(incoming, beacon, now)
             return False
         if own_id and beacon.cluster_id:
-            self.histories.on_beacon(incoming, beacon, now, self._answer_stranger)
+            self.histories.on_beacon(incoming, beacon, now, self._notify_foreign_server)
         if not endpoint.connected(incoming.peer):
             endpoint.connect(incoming.peer, incoming.address, now, incoming.seal)
         if self.server_list.on_beacon(incoming.peer, beacon, now):
             host, port = incoming.address
-            self._tell(f"discovered server {beacon.server_name} at {host}:{port}", "debug")
+            self._log(f"discovered server {beacon.server_name} at {host}:{port}", "debug")
         lost = beacon.cluster_id == 0 or (beacon.leader == 0 and self._node.serving)
         if lost and own_id:
             endpoint.send_to(incoming.address, encode(self._beacon(now)), now, incoming.seal)
         return True
 
-    def _answer_stranger(self, incoming: Incoming, now: int) -> None:
+    def _notify_foreign_server(self, incoming: Incoming, now: int) -> None:
         """Send a beacon to a server with a different history, which may not notice us otherwise."""
-        if self._strangers.allows(incoming.peer, now):
+        if self._foreign_beacons.allows(incoming.peer, now):
             body = encode(self._beacon(now, forked=incoming.peer))
             self._endpoint.send_to(incoming.address, body, now, incoming.seal)
 
     def _alarm(self, incoming: Incoming, beacon: Beacon, now: int) -> None:
         """Log a duplicate cluster name once a minute, and notify the other cluster."""
-        self._answer_stranger(incoming, now)
+        self._notify_foreign_server(incoming, now)
         if not self._alarms.allows(beacon.cluster_id, now):
             return
-        self._tell(
+        self._log(
             f"another cluster is also named {beacon.cluster_name!r}: server {beacon.server_name} "
             f"at {incoming.address[0]}:{incoming.address[1]} belongs to cluster "
             f"{beacon.cluster_id:016x}, and this server to {self._endpoint.cluster_id:016x}. The "
@@ -175,7 +175,7 @@ class Presence:
             return
         # Another cluster on the same network is harmless unless it has the same name.
         level = "debug" if notice.kind == "foreign_cluster" else "warning"
-        self._tell(f"{host}:{port}: {notice.detail or notice.kind}", level)
+        self._log(f"{host}:{port}: {notice.detail or notice.kind}", level)
 
     @property
     def remembered(self) -> tuple[int, int]:
@@ -212,7 +212,7 @@ class Presence:
             node.role.time_us if isinstance(node.role, Leader) else 0,
             self._limits,
             settings.put_back_us,
-            self._key_users.told(node.now, machine.revoked),
+            self._key_users.report(node.now, machine.revoked),
             node.log_status(),
             forks=self.histories.forks(),
         )

@@ -21,7 +21,7 @@ from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import Claim, Claimed
 
-CALLS = 3
+PROBES = 3
 """Number of probes to send, since datagrams can be lost."""
 
 
@@ -47,7 +47,7 @@ class RollCall:
         used for anything else. `tell(text, level)` logs a message.
         """
         self._endpoint = make_endpoint()
-        self._ear = make_endpoint()
+        self._receiver = make_endpoint()
         """Receive-only endpoint. It is never flushed, because it would answer handshakes."""
         self._duplicates = DuplicateIdentity(
             node=node,
@@ -56,12 +56,12 @@ class RollCall:
             random=random,
             timing=timing,
             limits=limits,
-            tell=tell,
+            log=tell,
         )
         self._targets = targets
-        self._interval_us = timing.roll_call_us // CALLS
+        self._interval_us = timing.roll_call_us // PROBES
         self._ends_at = now + timing.roll_call_us
-        self._call_at = now
+        self._probe_at = now
 
     @property
     def refusal(self) -> IdentityInUse | None:
@@ -74,21 +74,21 @@ class RollCall:
 
     def deadline(self) -> int:
         """Return the time of the next probe or the end of the window, whichever is first."""
-        return min(self._call_at, self._ends_at)
+        return min(self._probe_at, self._ends_at)
 
     def on_deadline(self, now: int) -> None:
         """Send a probe if one is due."""
-        if now < self._call_at or self.over(now):
+        if now < self._probe_at or self.over(now):
             return
-        self._call_at = now + self._interval_us
+        self._probe_at = now + self._interval_us
         for target in self._targets():
             for seal in self._endpoint.seals:  # The duplicate may have only one of the keys.
-                question = encode(self._duplicates.question(now))
-                self._endpoint.send_to(target, question, now, seal)
+                probe = encode(self._duplicates.probe(now))
+                self._endpoint.send_to(target, probe, now, seal)
 
     def receive(self, data: bytes, address: Address, now: int) -> None:
         """Process an untrusted datagram from the network."""
-        for incoming in self._ear.receive_untrusted(data, address, now):
+        for incoming in self._receiver.receive_untrusted(data, address, now):
             if incoming.claims is not None:
                 continue  # A credential holder cannot be a server.
             try:
@@ -100,7 +100,7 @@ class RollCall:
                     self._endpoint.send_to(address, encode(answer), now, incoming.seal)
             elif isinstance(message, Claimed):
                 self._duplicates.on_claimed(message, address, now)
-        self._ear.take_events()
+        self._receiver.take_events()
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:
         """Return the datagrams to send now."""

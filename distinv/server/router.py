@@ -19,7 +19,7 @@ from distinv.server.front import Front
 from distinv.server.leaving import Leaving
 from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import Multicaster
-from distinv.server.neighbours import NEIGHBOUR_MESSAGES, Neighbours
+from distinv.server.neighbours import PEER_MESSAGES, Neighbours
 from distinv.server.watchers import Watchers
 from distinv.wire import messages
 from distinv.wire.endpoint import Incoming, LinkReset
@@ -54,7 +54,7 @@ class Router:
         if kind in CONTROL_MESSAGES:
             self.control.on_message(client, message, now)
             return
-        self.context.update_situation()
+        self.context.update_leadership_view()
         if kind is messages.Request:
             if message.pass_on and incoming.seal:
                 message = replace(message, key=incoming.seal.key_print)
@@ -72,7 +72,7 @@ class Router:
         if claims is not None and reads.denies_query(client, query):
             return
         if not (query.patience_us and self.watchers.add(client, query, now, claims)):
-            self.context.update_situation()
+            self.context.update_leadership_view()
             reads.on_query(client, query)
 
     def on_goodbye(self, incoming: Incoming, message: messages.Goodbye, now: int) -> None:
@@ -85,7 +85,7 @@ class Router:
         """Pass a message to the node. Most messages between servers take this route."""
         if not incoming.fresh or incoming.peer in self.neighbours.other_limits.servers:
             return
-        if self.context.node.birth is None or self._takes_part(incoming, type(message)):
+        if self.context.node.birth is None or self._participates(incoming, type(message)):
             self.context.step(events.Received(incoming.peer, message), now)
             if self.multicaster.wants_acks and type(message) is messages.AppendAck:
                 self.multicaster.on_ack(incoming.peer, message, now)
@@ -97,7 +97,7 @@ class Router:
 
     def on_multicast(self, incoming: Incoming, message: messages.MulticastBody, now: int) -> None:
         excluded = incoming.peer in self.neighbours.other_limits.servers
-        if incoming.known and not excluded and self._takes_part(incoming, type(message)):
+        if incoming.known and not excluded and self._participates(incoming, type(message)):
             self.multicaster.receive(incoming, message.body, now)
 
     def on_server_message(self, incoming: Incoming, message: Any, now: int) -> None:
@@ -113,7 +113,7 @@ class Router:
             case messages.Servers():
                 self.neighbours.presence.server_list.on_servers(peer, message)
             case messages.NotTaken():
-                self.context.update_situation()
+                self.context.update_leadership_view()
                 self.front.on_refused(peer, message)
             case messages.QueryFailed():
                 self.leaving.on_refused(message.reason, message.detail)
@@ -124,10 +124,10 @@ class Router:
             case _:
                 self.on_core_message(incoming, message, now)
 
-    def on_neighbour_message(self, incoming: Incoming, message: Any, now: int) -> None:
+    def on_peer_message(self, incoming: Incoming, message: Any, now: int) -> None:
         self.neighbours.on_message(incoming, message, now)
 
-    def _takes_part(self, incoming: Incoming, kind: type) -> bool:
+    def _participates(self, incoming: Incoming, kind: type) -> bool:
         """Return whether to process a message, given this server's bootstrap state.
 
         An uninitialized server participates only in the cluster that it has accepted or wants to
@@ -177,7 +177,7 @@ WITH_CREDENTIAL = {*_FROM_CLIENTS, messages.Seek, messages.Goodbye} - {messages.
 
 ROUTES: dict[type, Callable[[Router, Incoming, Any, int], None]] = {
     **dict.fromkeys(_FROM_CLIENTS, Router.on_client_message),
-    **dict.fromkeys(NEIGHBOUR_MESSAGES, Router.on_neighbour_message),
+    **dict.fromkeys(PEER_MESSAGES, Router.on_peer_message),
     messages.Goodbye: Router.on_goodbye,
     messages.Heartbeat: Router.on_heartbeat,
     messages.MulticastBody: Router.on_multicast,

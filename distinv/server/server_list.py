@@ -23,7 +23,7 @@ from distinv.wire.messages import Beacon, ServerInfo, Servers
 
 
 @frozen
-class _Heard:
+class _BeaconInfo:
     """Data from a server's latest beacon."""
 
     name: str
@@ -44,16 +44,16 @@ class ServerList:
         self._limits = context.limits
         self.forked: Container[int] = ()
         """Servers that are still named in a copied log but belong to a different history."""
-        self._heard: dict[NodeId, _Heard] = {}
+        self._beacons: dict[NodeId, _BeaconInfo] = {}
         """The most recently seen servers."""
-        self._told: Servers | None = None
+        self._leader_list: Servers | None = None
         """The latest list received from a leader."""
         self.is_changed = False
         """Whether the list may have changed since it was last sent."""
-        self._shown: Servers | None = None
+        self._sent_to_clients: Servers | None = None
         self._newcomers: list[NodeId] = []
         """Clients that have not received a list yet."""
-        self._given: dict[NodeId, Servers] = {}
+        self._sent_to_peers: dict[NodeId, Servers] = {}
         """While leading, the list that each peer was sent over its current link."""
         self._refresh_at = now
 
@@ -61,16 +61,16 @@ class ServerList:
 
     def on_beacon(self, source: NodeId, beacon: Beacon, now: int) -> bool:
         """Record a beacon. Return True if its sender was not known before."""
-        new = self._heard.pop(source, None) is None
-        if len(self._heard) >= self._limits.servers_max:
-            del self._heard[next(iter(self._heard))]
-        self._heard[source] = _Heard(beacon.server_name, beacon.no_quorum_us, now)
+        new = self._beacons.pop(source, None) is None
+        if len(self._beacons) >= self._limits.servers_max:
+            del self._beacons[next(iter(self._beacons))]
+        self._beacons[source] = _BeaconInfo(beacon.server_name, beacon.no_quorum_us, now)
         return new
 
     def name_of(self, server: NodeId) -> str | None:
         """Return another server's name, or None if it has not been seen."""
-        heard = self._heard.get(server)
-        return None if heard is None else heard.name
+        beacon = self._beacons.get(server)
+        return None if beacon is None else beacon.name
 
     def on_servers(self, source: NodeId, message: Servers) -> None:
         """Store a leader's list, unless its ballot is lower than the current leader's."""
@@ -78,23 +78,25 @@ class ServerList:
             return
         if message.ballot >= self._node.leader_ballot:
             infos = message.servers[: self._limits.servers_max]
-            self._told = replace(message, servers=infos)
+            self._leader_list = replace(message, servers=infos)
             self.is_changed = True
 
     def on_link_lost(self, peer: NodeId) -> None:
         """Schedule a resend, because the last list sent to `peer` may have been lost."""
-        if self._given.pop(peer, None) is not None:
+        if self._sent_to_peers.pop(peer, None) is not None:
             self.is_changed = True
 
     @property
     def remembered(self) -> int:
         """The number of servers whose beacons are remembered."""
-        return len(self._heard)
+        return len(self._beacons)
 
     @property
     def told(self) -> int:
         """The size of the leader's list plus the number of peers that were sent our list."""
-        return (len(self._told.servers) if self._told is not None else 0) + len(self._given)
+        return (len(self._leader_list.servers) if self._leader_list is not None else 0) + len(
+            self._sent_to_peers
+        )
 
     # --- distribution -------------------------------------------------------------------------
 
@@ -114,12 +116,12 @@ class ServerList:
         if now >= self._refresh_at:
             self._refresh_at = now + self._timing.beacon_us
             self.is_changed = True
-            shown = self._shown
+            shown = self._sent_to_clients
             if shown is not None and _without_index(shown.servers) != _without_index(
                 self.servers()
             ):
-                self._shown = None
-                self._given.clear()
+                self._sent_to_clients = None
+                self._sent_to_peers.clear()
 
     def push(self, now: int) -> None:
         """Send the list to clients and peers whose copy is outdated. Called at the end of a
@@ -136,22 +138,26 @@ class ServerList:
         leads = isinstance(role, Leader)
         leader = 0 if leads and not node.serving else node.leader or 0
         servers = Servers(leader, node.leader_ballot, infos)
-        if self._shown is None or _essence(servers) != _essence(self._shown):
-            self._shown = servers
+        if self._sent_to_clients is None or _stable_fields(servers) != _stable_fields(
+            self._sent_to_clients
+        ):
+            self._sent_to_clients = servers
             newcomers = [*self._front.clients]
         self._front.push(servers, newcomers)
         if isinstance(role, Leader):
-            self._give(role.peers, replace(servers, leader=node.self_id), now)
+            self._send_to_peers(role.peers, replace(servers, leader=node.self_id), now)
         else:
-            self._given.clear()
+            self._sent_to_peers.clear()
 
-    def _give(self, peers: tuple[NodeId, ...], servers: Servers, now: int) -> None:
-        essence, body = _essence(servers), encode(servers)
+    def _send_to_peers(self, peers: tuple[NodeId, ...], servers: Servers, now: int) -> None:
+        stable, body = _stable_fields(servers), encode(servers)
         for peer in peers:
-            if self._endpoint.connected(peer) and self._given.get(peer) != essence:
-                self._given[peer] = essence
+            if self._endpoint.connected(peer) and self._sent_to_peers.get(peer) != stable:
+                self._sent_to_peers[peer] = stable
                 self._endpoint.send(peer, body, now)
-        self._given = {peer: each for peer, each in self._given.items() if peer in peers}
+        self._sent_to_peers = {
+            peer: each for peer, each in self._sent_to_peers.items() if peer in peers
+        }
 
     # --- the list -----------------------------------------------------------------------------
 
@@ -164,7 +170,7 @@ class ServerList:
     def servers(self) -> tuple[ServerInfo, ...]:
         """Return all known servers of the cluster, sorted by id."""
         node = self._node
-        found = self._as_leader(node.role) if isinstance(node.role, Leader) else self._as_told()
+        found = self._as_leader(node.role) if isinstance(node.role, Leader) else self._as_follower()
         announced = node.announced(self._endpoint.address_of)
         found |= {info.node: info for info in announced if info.node not in self.forked}
         found[self._node.self_id] = self._own()
@@ -177,7 +183,7 @@ class ServerList:
 
     def _own(self) -> ServerInfo:
         node = self._node
-        told = self._told_of(node.self_id)
+        from_leader = self._leader_info_of(node.self_id)
         return ServerInfo(
             node.self_id,
             self._settings.server_name,
@@ -185,13 +191,17 @@ class ServerList:
             self.role(),
             node.durability.durable_index,
             node.self_id in self._voters(),
-            0 if isinstance(node.role, Leader) else told.lag if told is not None else None,
+            0
+            if isinstance(node.role, Leader)
+            else from_leader.lag
+            if from_leader is not None
+            else None,
             self.leaderless.lasts_us(self._node.now),
         )
 
-    def _told_of(self, server: int) -> ServerInfo | None:
-        told = self._told.servers if self._told is not None else ()
-        return next((info for info in told if info.node == server), None)
+    def _leader_info_of(self, server: int) -> ServerInfo | None:
+        from_leader = self._leader_list.servers if self._leader_list is not None else ()
+        return next((info for info in from_leader if info.node == server), None)
 
     def _as_leader(self, role: Leader) -> dict[int, ServerInfo]:
         """Build the list from the followers' acknowledgements."""
@@ -219,15 +229,15 @@ class ServerList:
 
         A server that was already a voter does not send its name when it starts receiving the log.
         """
-        heard = self._heard.get(peer)
+        beacon = self._beacons.get(peer)
         unnamed = name == f"{peer:016x}"
-        return heard.name if unnamed and heard is not None and heard.name else name
+        return beacon.name if unnamed and beacon is not None and beacon.name else name
 
-    def _as_told(self) -> dict[int, ServerInfo]:
+    def _as_follower(self) -> dict[int, ServerInfo]:
         """Build the list from the last leader's list and, without a leader, from recent contact."""
         node, voters = self._node, self._voters()
-        told = self._told.servers if self._told is not None else ()
-        found = {info.node: info for info in told}
+        from_leader = self._leader_list.servers if self._leader_list is not None else ()
+        found = {info.node: info for info in from_leader}
         for voter, name in voters.items():
             found.setdefault(voter, ServerInfo(voter, name, None, "follower", 0, True))
         return {
@@ -251,31 +261,35 @@ class ServerList:
         node = self._node
         if info.node == node.leader:
             return "leader"
-        gone = info.role == "unreachable" if node.leader is not None else not self._hears(info.node)
+        gone = (
+            info.role == "unreachable"
+            if node.leader is not None
+            else not self._seen_recently(info.node)
+        )
         return "unreachable" if gone else "follower" if votes else "learner"
 
-    def _hears(self, server: int) -> bool:
+    def _seen_recently(self, server: int) -> bool:
         """Return whether `server` recently sent a voter message or a beacon. Used without a
         leader.
         """
-        node, beacon = self._node, self._heard.get(NodeId(server))
+        node, beacon = self._node, self._beacons.get(NodeId(server))
         since = self._node.now - self._timing.suspect_ceiling_us
         spoke_at = node.voters_heard.get(NodeId(server), since)
         return spoke_at > since or (beacon is not None and beacon.at > since)
 
     def _no_quorum_us(self, server: NodeId) -> int | None:
         """Return how long `server` has had no quorum, or None if its last beacon is too old."""
-        said = self._heard.get(server)
-        if said is None or self._node.now - said.at > 2 * self._timing.beacon_us:
+        beacon = self._beacons.get(server)
+        if beacon is None or self._node.now - beacon.at > 2 * self._timing.beacon_us:
             return None
-        return said.no_quorum_us + (self._node.now - said.at) if said.no_quorum_us else 0
+        return beacon.no_quorum_us + (self._node.now - beacon.at) if beacon.no_quorum_us else 0
 
 
 def _without_index(servers: tuple[ServerInfo, ...]) -> tuple[ServerInfo, ...]:
     return tuple([replace(info, index=0) for info in servers])
 
 
-def _essence(servers: Servers) -> Servers:
+def _stable_fields(servers: Servers) -> Servers:
     """Strip the fields that change constantly. Any other change is sent immediately."""
     infos = [replace(info, index=0, lag=None, no_quorum_us=None) for info in servers.servers]
     return replace(servers, servers=tuple(infos))

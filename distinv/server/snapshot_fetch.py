@@ -29,11 +29,11 @@ class Pieces(Protocol):
         ...
 
 
-class Fetch:
+class SnapshotFetch:
     """Fetches one snapshot at a time, from one server at a time."""
 
     def __init__(self, pieces: Pieces, timing: Timing, limits: Limits) -> None:
-        self._pieces = pieces
+        self._sink = pieces
         self._timing = timing
         self._limits = limits
         self.source: NodeId | None = None
@@ -41,11 +41,11 @@ class Fetch:
         self._offset = 0
         self._wanted_from = 0
         """A snapshot is useful only if it extends beyond this index."""
-        self._ask_at = 0
-        self._asked = False
+        self._request_at = 0
+        self._awaiting_response = False
         self._give_up_at = 0
-        self._rest_us = timing.snapshot_rest_us
-        self._rest_until = 0
+        self._backoff_us = timing.snapshot_rest_us
+        self._backoff_until = 0
         self.complete: SnapshotHead | None = None
         """Head of a fully received snapshot that is waiting to be verified and installed."""
 
@@ -57,29 +57,29 @@ class Fetch:
         if self.source == source:
             return
         if self.source is None:
-            begun = self._pieces.resume()
+            begun = self._sink.resume()
             if begun is not None and begun[0].position.index > above:
                 self._head, self._offset = begun
         self.source = source
-        self._ask_at, self._asked = max(now, self._rest_until), False
-        self._give_up_at = self._ask_at + self._timing.link_idle_us
+        self._request_at, self._awaiting_response = max(now, self._backoff_until), False
+        self._give_up_at = self._request_at + self._timing.link_idle_us
 
-    def refuse(self, now: int) -> int:
+    def reject(self, now: int) -> int:
         """Reject the received snapshot, and return the delay before the next attempt.
 
         The delay grows exponentially, because the next snapshot may be unusable too, for example if
         it has a newer format.
         """
         self.stop()
-        rest_us, self._rest_us = self._rest_us, self._rest_us * 2
-        self._rest_us = min(self._rest_us, self._timing.snapshot_rest_ceiling_us)
-        self._rest_until = now + rest_us
-        return rest_us
+        backoff_us, self._backoff_us = self._backoff_us, self._backoff_us * 2
+        self._backoff_us = min(self._backoff_us, self._timing.snapshot_rest_ceiling_us)
+        self._backoff_until = now + backoff_us
+        return backoff_us
 
     def installed(self) -> None:
         """Finish the fetch and reset the backoff after the snapshot has been installed."""
         self.stop()
-        self._rest_us = self._timing.snapshot_rest_us
+        self._backoff_us = self._timing.snapshot_rest_us
 
     def stop(self) -> None:
         """Stop fetching. The chunks received so far are kept, so the fetch can be resumed."""
@@ -87,18 +87,18 @@ class Fetch:
         self._offset = 0
 
     def deadline(self) -> int | None:
-        return self._ask_at if self.source is not None and self.complete is None else None
+        return self._request_at if self.source is not None and self.complete is None else None
 
     def on_deadline(self, commit: int, now: int) -> tuple[NodeId, SnapshotPull] | None:
         """Return the next chunk request if one is due. `commit` is the local commit index."""
-        if self.source is None or self.complete is not None or now < self._ask_at:
+        if self.source is None or self.complete is not None or now < self._request_at:
             return None
         # If the commit index has advanced, entries are arriving again and no snapshot is needed.
         if now >= self._give_up_at or commit > self._wanted_from:
             self.stop()
             return None
-        self._asked = True
-        self._ask_at = now + self._timing.client_answer_us  # unless it answers
+        self._awaiting_response = True
+        self._request_at = now + self._timing.client_answer_us  # unless it answers
         digest = b"" if self._head is None else self._head.digest
         return self.source, SnapshotPull(digest, self._offset, self._wanted_from)
 
@@ -107,20 +107,20 @@ class Fetch:
 
         Return an error message if the snapshot is rejected, else "". Raises StorageError.
         """
-        if source != self.source or not self._asked or self.complete is not None:
+        if source != self.source or not self._awaiting_response or self.complete is not None:
             return ""
         # Accept one response per request, so that a flood causes neither writes nor delays.
-        self._asked = False
+        self._awaiting_response = False
         head = part.head
         if head is None:
-            self._ask_at = now + self._timing.retry_us
+            self._request_at = now + self._timing.retry_us
             self._give_up_at = now + self._timing.link_idle_us
             return ""
         if head.position.index <= self._wanted_from:
-            self._ask_at = now + self._timing.retry_us
+            self._request_at = now + self._timing.retry_us
             return ""
         if not 0 < head.size_bytes <= self._limits.snapshot_bytes_max:
-            self.refuse(now)
+            self.reject(now)
             most = self._limits.snapshot_bytes_max
             return (
                 f"offered a snapshot of {head.size_bytes} bytes, which exceeds the limit of {most}"
@@ -130,14 +130,14 @@ class Fetch:
 
     def _take(self, head: SnapshotHead, part: SnapshotPart, now: int) -> None:
         if self._head != head:
-            self._pieces.begin(head)
+            self._sink.begin(head)
             self._head, self._offset = head, 0
         if part.offset == self._offset and part.data:
-            piece = part.data[: head.size_bytes - self._offset]
-            self._pieces.write(self._offset, piece)
-            self._offset += len(piece)
+            chunk = part.data[: head.size_bytes - self._offset]
+            self._sink.write(self._offset, chunk)
+            self._offset += len(chunk)
             self._give_up_at = now + self._timing.link_idle_us
         if self._offset == head.size_bytes:
             self.complete = head
         else:
-            self._ask_at = now + self._timing.snapshot_pace_us
+            self._request_at = now + self._timing.snapshot_pace_us

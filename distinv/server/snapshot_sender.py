@@ -40,30 +40,30 @@ class SnapshotSender:
         self._timing = timing
         self._limits = limits
         self._snapshot: SnapshotSource | None = None
-        self._asked_at = 0
+        self._requested_at = 0
         self._making = False
         self._made_from = 0
         self.wanted = False
         """Whether a snapshot has been requested and its creation has not started yet."""
-        self._rested_at = 0
+        self._next_snapshot_at = 0
         """Earliest time at which another snapshot may be started."""
-        self._given: dict[NodeId, int] = {}
+        self._served_at: dict[NodeId, int] = {}
         """Recently served receivers, each with the time of its last response."""
 
     def on_pull(
-        self, taker: NodeId, pull: SnapshotPull, *, base: int, applied: int, now: int
+        self, receiver: NodeId, pull: SnapshotPull, *, base: int, applied: int, now: int
     ) -> SnapshotPart | None:
         """Return the response to a chunk request, or None if it is rate-limited and must be
         retried.
 
         `base` is the index at which this server's log begins, and `applied` is the store's index.
         """
-        if not self._may_take(taker, now):
+        if not self._may_serve(receiver, now):
             return None
-        self._asked_at = now
+        self._requested_at = now
         snapshot = self._snapshot
         if snapshot is not None and not self._serves(snapshot, pull, base):
-            if pull.above < applied and now >= self._rested_at:
+            if pull.above < applied and now >= self._next_snapshot_at:
                 self._drop()
             snapshot = None
         if snapshot is None:
@@ -74,19 +74,19 @@ class SnapshotSender:
         size = min(self._limits.snapshot_piece_bytes, head.size_bytes - offset)
         return SnapshotPart(head, offset, snapshot.read(offset, size))
 
-    def _may_take(self, taker: NodeId, now: int) -> bool:
+    def _may_serve(self, receiver: NodeId, now: int) -> bool:
         # The receivers' clocks may run faster than ours.
         pace_us = self._timing.snapshot_pace_us // 2
-        self._given = {each: at for each, at in self._given.items() if now - at < pace_us}
-        if taker in self._given or len(self._given) >= self._limits.snapshot_takers:
+        self._served_at = {each: at for each, at in self._served_at.items() if now - at < pace_us}
+        if receiver in self._served_at or len(self._served_at) >= self._limits.snapshot_takers:
             return False
-        self._given[taker] = now
+        self._served_at[receiver] = now
         return True
 
     @property
     def takers(self) -> int:
         """The number of recently served receivers."""
-        return len(self._given)
+        return len(self._served_at)
 
     def _serves(self, snapshot: SnapshotSource, pull: SnapshotPull, base: int) -> bool:
         index = snapshot.head.position.index
@@ -113,16 +113,16 @@ class SnapshotSender:
         """
         if not self.wanted or self._making or self._snapshot is not None:
             return None
-        if now < self._rested_at:
+        if now < self._next_snapshot_at:
             return None
         self.wanted, self._making, self._made_from = False, True, applied
-        self._rested_at = now + self._timing.snapshot_rest_us
+        self._next_snapshot_at = now + self._timing.snapshot_rest_us
         return self._make()
 
     def made(self, snapshot: SnapshotSource, now: int) -> None:
         self._making = False
         self._snapshot = snapshot
-        self._asked_at = now
+        self._requested_at = now
 
     def failed(self) -> None:
         self._making = False
@@ -130,7 +130,7 @@ class SnapshotSender:
     def deadline(self) -> int | None:
         if self._snapshot is None:
             return None
-        return self._asked_at + self._timing.link_idle_us
+        return self._requested_at + self._timing.link_idle_us
 
     def on_deadline(self, now: int) -> None:
         """Discard the snapshot once it is no longer being requested."""

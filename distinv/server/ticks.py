@@ -16,8 +16,8 @@ class Ticks:
     def __init__(self, node: Sequencer, timing: Timing) -> None:
         self._node = node
         self._retry_us = timing.retry_us
-        self._asked_us = 0
-        self._rests_until = 0
+        self._ticked_due_us = 0
+        self._retry_at = 0
         """Earliest time to retry a tick that had no effect.
 
         That happens if the leader's clock is suspect or the leader is not allowed to write.
@@ -31,11 +31,11 @@ class Ticks:
         if node.log.last_time_us >= due_us and node.applied < node.log.last_index:
             return None  # An entry with a late enough timestamp is already waiting to be applied.
         at = min(due_us - node.clocks.own_offset_us, node.log_time.when(due_us))
-        return max(self._rests_until, at) if due_us == self._asked_us else at
+        return max(self._retry_at, at) if due_us == self._ticked_due_us else at
 
     def on_deadline(self, due_us: int | None, now: int) -> Tick | None:
         at = self.deadline(due_us)
         if due_us is None or at is None or at > now:
             return None
-        self._asked_us, self._rests_until = due_us, now + self._retry_us
+        self._ticked_due_us, self._retry_at = due_us, now + self._retry_us
         return Tick(due_us)

@@ -36,52 +36,52 @@ class _Watcher:
 class Watchers:
     def __init__(self, timing: Timing, limits: Limits) -> None:
         self._timing = timing
-        self._most = limits.pending_reads
+        self._max_watchers = limits.pending_reads
         self.waiting: dict[tuple[NodeId, int], _Watcher] = {}
         self._until = 0
         """The earliest timeout of any watcher."""
-        self._has_news = False
+        self._has_changes = False
         """Whether the state may have changed since the watchers were last checked."""
-        self._rests_until = 0
+        self._next_send_at = 0
         """Earliest time at which changes are sent again."""
 
     def add(self, client: NodeId, query: Query, now: int, claims: Claims | None = None) -> bool:
         """Hold a query. Return False if too many are waiting and it must be answered
         immediately.
         """
-        if len(self.waiting) >= self._most:
+        if len(self.waiting) >= self._max_watchers:
             return False
         until = now + min(query.patience_us, self._timing.watch_patience_us)
         self._until = min(self._until, until) if self.waiting else until
         self.waiting[client, query.number] = _Watcher(client, query, claims, until)
-        self._has_news = True
+        self._has_changes = True
         return True
 
     def on_applied(self) -> None:
         """Record that an entry was applied."""
-        self._has_news = True
+        self._has_changes = True
 
     def deadline(self) -> int | None:
         if not self.waiting:
             return None
-        return min(self._rests_until, self._until) if self._has_news else self._until
+        return min(self._next_send_at, self._until) if self._has_changes else self._until
 
     def take(self, machine: Machine, now: int) -> list[tuple[NodeId, Query, Claims | None]]:
         """Remove and return the watchers that should be answered now."""
         at = self.deadline()
         if at is None or at > now:
             return []
-        looks = self._has_news and now >= self._rests_until
+        checks = self._has_changes and now >= self._next_send_at
         ready = [
             watcher
             for watcher in self.waiting.values()
-            if watcher.until <= now or (looks and not machine.has_nothing_new(watcher.query.query))
+            if watcher.until <= now or (checks and not machine.has_nothing_new(watcher.query.query))
         ]
-        if looks:
-            self._has_news = False
+        if checks:
+            self._has_changes = False
             if ready:
                 crowd = max(1, len(self.waiting) // AT_FULL_PACE)
-                self._rests_until = now + crowd * self._timing.watch_pace_us
+                self._next_send_at = now + crowd * self._timing.watch_pace_us
         for watcher in ready:
             del self.waiting[watcher.client, watcher.query.number]
         self._until = min([watcher.until for watcher in self.waiting.values()], default=0)

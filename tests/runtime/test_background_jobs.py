@@ -22,11 +22,11 @@ def test_requests_during_a_job_share_the_next_run() -> None:
         return lambda: len(started)
 
     assert jobs.take(start) == []
-    jobs.ask(b"digest", noting(answers, "first"))
-    jobs.ask(b"digest", noting(answers, "second"))
-    jobs.ask(b"other", noting(answers, "third"))
+    jobs.request(b"digest", noting(answers, "first"))
+    jobs.request(b"digest", noting(answers, "second"))
+    jobs.request(b"other", noting(answers, "third"))
     digest, other = jobs.take(start)
-    jobs.ask(b"digest", noting(answers, "late"))
+    jobs.request(b"digest", noting(answers, "late"))
     assert jobs.take(start) == []
     digest.finish(digest.run(), 100)
     assert answers == [("first", 2, 100), ("second", 2, 100)]
@@ -40,10 +40,10 @@ def test_requests_during_a_job_share_the_next_run() -> None:
 def test_failed_job_calls_no_callback_and_can_be_retried() -> None:
     jobs = BackgroundJobs(limit=1)
     answers: list[tuple[str, Any, int]] = []
-    jobs.ask(b"digest", noting(answers, "first"))
+    jobs.request(b"digest", noting(answers, "first"))
     (job,) = jobs.take(lambda kind: lambda: None)
     job.fail()
-    assert jobs.ask(b"digest", noting(answers, "again"))
+    assert jobs.request(b"digest", noting(answers, "again"))
     (job,) = jobs.take(lambda kind: lambda: None)
     job.finish(7, 1)
     assert answers == [("again", 7, 1)]
@@ -51,8 +51,8 @@ def test_failed_job_calls_no_callback_and_can_be_retried() -> None:
 
 def test_job_requests_over_the_limit_are_rejected() -> None:
     jobs = BackgroundJobs(limit=1)
-    assert jobs.ask(b"digest", lambda result, now: None)
-    assert not jobs.ask(b"digest", lambda result, now: None)
+    assert jobs.request(b"digest", lambda result, now: None)
+    assert not jobs.request(b"digest", lambda result, now: None)
     (job,) = jobs.take(lambda kind: lambda: None)
     job.finish(job.run(), 1)
-    assert jobs.ask(b"digest", lambda result, now: None)
+    assert jobs.request(b"digest", lambda result, now: None)

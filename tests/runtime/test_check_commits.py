@@ -53,7 +53,7 @@ async def test_check_commits_on_older_server_fails_only_if_an_entry_is_stuck(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(control.Control, "_on_admin_request", control.Control._decide_admin_request)
-    monkeypatch.setattr(admin, "_NEED_NO_RIGHT", ("whoami",))
+    monkeypatch.setattr(admin, "_UNRESTRICTED_REQUESTS", ("whoami",))
     async with MemoryCluster(key=KEY) as shop:
         for key in (KEY, READER):
             async with shop.client("monitor", key=key) as client:

@@ -60,7 +60,7 @@ class LoopbackCluster:
         return InventoryClient("shop", name=name, **{**self._common, **settings})
 
 
-async def sell_until_refused(inventory: InventoryClient, callers: int) -> list[int]:
+async def sell_until_sold_out(inventory: InventoryClient, callers: int) -> list[int]:
     """Let `callers` tasks buy until the stock is gone, and return the seqs of the purchases."""
     sold: list[int] = []
 
@@ -87,7 +87,7 @@ async def test_encrypted_cluster_survives_loss_of_leader(tmp_path: Path, multica
             await inventory.put_item("a")
             await inventory.receive({"a": 10})
             await leader_of(servers).stop()
-            sold = await sell_until_refused(inventory, callers=4)
+            sold = await sell_until_sold_out(inventory, callers=4)
             assert len(sold) == len(set(sold)) == 10
             assert (await inventory.level("a")).on_hand == 0
         assert len({server.leader for server in servers} - {None}) == 1
@@ -116,7 +116,7 @@ async def test_static_servers_work_over_a_lossy_network(tmp_path: Path, multicas
         async with shop.client() as inventory:
             await inventory.put_item("a")
             await inventory.receive({"a": 10})
-            assert len(await sell_until_refused(inventory, callers=3)) == 10
+            assert len(await sell_until_sold_out(inventory, callers=3)) == 10
 
 
 @on_asyncio

@@ -22,7 +22,7 @@ def committed() -> Iterator[CommitSignal]:
     committed.close()
 
 
-async def rings(committed: CommitSignal) -> bool:
+async def wakes_loop(committed: CommitSignal) -> bool:
     with committed.reader() as reader, anyio.move_on_after(0.05):
         await reader.next()
         return True
@@ -34,7 +34,7 @@ async def test_fast_commit_is_awaited_without_a_wakeup(committed: CommitSignal) 
     committed.put(1)
     assert committed.wait()
     assert list(committed.outcomes) == [1]
-    assert not await rings(committed)
+    assert not await wakes_loop(committed)
 
 
 async def test_slow_commit_switches_to_socket_wakeups(
@@ -43,11 +43,11 @@ async def test_slow_commit_switches_to_socket_wakeups(
     committed.expect()
     assert not committed.wait()
     committed.put(1)
-    assert await rings(committed)
+    assert await wakes_loop(committed)
     committed.outcomes.clear()
     committed.expect()
     committed.put(2)
-    assert await rings(committed), "the loop is not blocking, so it must be woken"
+    assert await wakes_loop(committed), "the loop is not blocking, so it must be woken"
     assert committed.wait(), "a finished commit is still reported"
 
 
@@ -55,7 +55,7 @@ async def test_commit_after_forget_wakes_the_loop(committed: CommitSignal) -> No
     committed.expect()
     committed.forget()
     committed.put(1)
-    assert await rings(committed)
+    assert await wakes_loop(committed)
 
 
 async def test_no_commit_is_lost_between_wait_and_wakeup(committed: CommitSignal) -> None:

@@ -42,10 +42,10 @@ def contents(directory: Path) -> dict[str, bytes]:
     return {file.name: file.read_bytes() for file in sorted(journal.iterdir())}
 
 
-async def refusal_of(copy: Cluster) -> str:
-    with anyio.fail_after(DEADLINE_S), pytest.raises(IdentityInUse) as refusal:
+async def startup_error(copy: Cluster) -> str:
+    with anyio.fail_after(DEADLINE_S), pytest.raises(IdentityInUse) as error:
         await copy.__aenter__()
-    text = str(refusal.value)
+    text = str(error.value)
     assert "\n" not in text
     return text
 
@@ -65,7 +65,7 @@ async def test_copy_of_a_running_server_does_not_start(
         await inventory.receive({"a": 5})
         before = contents(tmp_path / "node-9")
         with caplog.at_level(logging.ERROR, "distinv"):
-            text = await refusal_of(shop.server(9, config=patient(quick())))
+            text = await startup_error(shop.server(9, config=patient(quick())))
         host, port = servers[1].address
         assert f"another process at {host}:{port} has this server's identity" in text
         assert f"({servers[1].node_id:016x})" in text
@@ -83,7 +83,7 @@ async def test_rejected_copy_joins_after_its_directory_is_emptied(tmp_path: Path
     shop = MemoryCluster(tmp_path, expect=1)
     async with running(shop.server(0)) as (first,):
         shutil.copytree(tmp_path / "node-0", tmp_path / "node-1")
-        await refusal_of(shop.server(1, config=patient(quick())))
+        await startup_error(shop.server(1, config=patient(quick())))
         shutil.rmtree(tmp_path / "node-1")
         listens = with_timing(quick(), discovery_window_us=int(DEADLINE_S * 1_000_000))
         async with running(shop.server(1, config=listens)) as (second,):
@@ -114,7 +114,7 @@ async def test_identity_check_works_on_real_sockets(tmp_path: Path) -> None:
 
     async with running(server("first")):
         shutil.copytree(tmp_path / "first", tmp_path / "second")
-        assert "another process at 127.0.0.1:" in await refusal_of(server("second"))
+        assert "another process at 127.0.0.1:" in await startup_error(server("second"))
 
 
 @both_loops

@@ -39,7 +39,7 @@ def brisk() -> Config:
     )
 
 
-class Town:
+class SplitNetwork:
     """Two groups of servers that are partitioned from each other until `let_meet` is called."""
 
     def __init__(self, directory: Path, **settings: Any) -> None:
@@ -82,12 +82,12 @@ class Town:
 
 
 @asynccontextmanager
-async def two_clusters(town: Town) -> AsyncIterator[tuple[list[Cluster], list[Cluster]]]:
+async def two_clusters(split: SplitNetwork) -> AsyncIterator[tuple[list[Cluster], list[Cluster]]]:
     """Start both clusters, and wait until each has a leader."""
     async with AsyncExitStack() as stack:
         groups = []
         for addresses in (NORTH, SOUTH):
-            groups.append([town.server(address) for address in addresses])
+            groups.append([split.server(address) for address in addresses])
             for server in groups[-1]:
                 await stack.enter_async_context(server)
         with anyio.fail_after(DEADLINE_S):
@@ -123,13 +123,13 @@ def alarmed(caplog: pytest.LogCaptureFixture) -> set[str]:
 
 @pytest.mark.parametrize("storage", ["journal", "memory"])
 async def test_unused_cluster_dissolves_into_the_used_one(tmp_path: Path, storage: str) -> None:
-    town = Town(tmp_path, storage=storage)
-    async with two_clusters(town) as (north, south), town.client() as inventory:
+    split = SplitNetwork(tmp_path, storage=storage)
+    async with two_clusters(split) as (north, south), split.client() as inventory:
         await inventory.put_item("MUG")
         await inventory.receive({"MUG": 3})
         stays, goes = cluster_of(north[0]), cluster_of(south[0])
         old = {server.node_id for server in south}
-        town.let_meet()
+        split.let_meet()
         everybody = [*north, *south]
         await eventually(lambda: are_one(everybody, stays))
         assert old.isdisjoint({server.node_id for server in south})
@@ -140,67 +140,67 @@ async def test_unused_cluster_dissolves_into_the_used_one(tmp_path: Path, storag
 
 
 async def test_lower_cluster_id_survives_when_both_are_unused(tmp_path: Path) -> None:
-    town = Town(tmp_path)
-    async with two_clusters(town) as (north, south):
+    split = SplitNetwork(tmp_path)
+    async with two_clusters(split) as (north, south):
         stays = min(cluster_of(north[0]), cluster_of(south[0]))
-        town.let_meet()
+        split.let_meet()
         await eventually(lambda: are_one([*north, *south], stays))
 
 
 async def test_two_used_clusters_stay_separate_and_log_an_error(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    town = Town(tmp_path)
-    async with two_clusters(town) as (north, south):
+    split = SplitNetwork(tmp_path)
+    async with two_clusters(split) as (north, south):
         for part, others in ((SOUTH, 1), (NORTH, 2)):
-            town.separate(*part)
-            async with town.client() as inventory:
+            split.separate(*part)
+            async with split.client() as inventory:
                 await inventory.put_item("MUG")
                 await inventory.receive({"MUG": others})
         ids = {server.server_name: cluster_of(server) for server in (*north, *south)}
-        town.let_meet()
+        split.let_meet()
         await eventually(lambda: alarmed(caplog) == set(ids))
         for part, units in ((NORTH, 1), (SOUTH, 2)):
-            async with town.client(servers=part) as inventory:
+            async with split.client(servers=part) as inventory:
                 assert await inventory.available("MUG") == units
         assert {server.server_name: cluster_of(server) for server in (*north, *south)} == ids
     assert not [line for line in caplog.messages if "dissol" in line]
 
 
 @asynccontextmanager
-async def at_work(town: Town, *addresses: Address) -> AsyncIterator[list[Cluster]]:
+async def started(split: SplitNetwork, *addresses: Address) -> AsyncIterator[list[Cluster]]:
     """Start servers from their existing data directories."""
     async with AsyncExitStack() as stack:
-        yield [await stack.enter_async_context(town.server(each)) for each in addresses]
+        yield [await stack.enter_async_context(split.server(each)) for each in addresses]
 
 
 async def test_returning_straggler_learns_of_the_dissolution(tmp_path: Path) -> None:
     """The other servers remember the dissolved cluster even though they have all restarted."""
-    town = Town(tmp_path)
-    async with two_clusters(town) as (north, south), town.client() as inventory:
+    split = SplitNetwork(tmp_path)
+    async with two_clusters(split) as (north, south), split.client() as inventory:
         await inventory.put_item("MUG")
         stays, goes = cluster_of(north[0]), cluster_of(south[0])
         away, old = SOUTH[0], south[0].node_id
-    town.let_meet()
+    split.let_meet()
     others = (*NORTH, *SOUTH[1:])
-    async with at_work(town, *others) as servers:
+    async with started(split, *others) as servers:
         await eventually(lambda: are_one(servers, stays))
-    async with at_work(town, *others) as servers, town.server(away) as back:
+    async with started(split, *others) as servers, split.server(away) as back:
         assert (cluster_of(back), back.node_id) == (goes, old)
         await eventually(lambda: are_one([*servers, back], stays))
         assert back.node_id != old
-    assert (town.directory_of(away) / f"dissolved-{goes:016x}" / "store.sqlite3").exists()
-    async with at_work(town, *NORTH, *SOUTH) as servers:
+    assert (split.directory_of(away) / f"dissolved-{goes:016x}" / "store.sqlite3").exists()
+    async with started(split, *NORTH, *SOUTH) as servers:
         await eventually(lambda: are_one(servers, stays))
 
 
 async def test_single_server_cluster_dissolves(tmp_path: Path) -> None:
-    town = Town(tmp_path, expect=1)
-    async with at_work(town, NORTH[0], SOUTH[0]) as servers, town.client() as inventory:
+    split = SplitNetwork(tmp_path, expect=1)
+    async with started(split, NORTH[0], SOUTH[0]) as servers, split.client() as inventory:
         await eventually(lambda: all(server.is_leader for server in servers))
         await inventory.put_item("MUG")
         stays = cluster_of(servers[0])
-        town.let_meet()
+        split.let_meet()
         await eventually(lambda: are_one(servers, stays))
 
 
@@ -209,9 +209,9 @@ async def test_ready_and_serve_keep_working_across_a_dissolution(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The `Cluster` object stays the same, and the dissolution is logged."""
-    town = Town(tmp_path)
-    async with two_clusters(town) as (north, south), anyio.create_task_group() as group:
-        async with town.client() as inventory:
+    split = SplitNetwork(tmp_path)
+    async with two_clusters(split) as (north, south), anyio.create_task_group() as group:
+        async with split.client() as inventory:
             await inventory.put_item("MUG")
         ended: list[str] = []
 
@@ -223,7 +223,7 @@ async def test_ready_and_serve_keep_working_across_a_dissolution(
             group.start_soon(serve, server)
         stays = cluster_of(north[0])
         with caplog.at_level(logging.INFO, "distinv"):
-            town.let_meet()
+            split.let_meet()
             await eventually(lambda: are_one([*north, *south], stays))
         with anyio.fail_after(DEADLINE_S):
             for server in south:
@@ -237,16 +237,16 @@ async def test_ready_and_serve_keep_working_across_a_dissolution(
 
 async def test_read_only_client_follows_to_the_surviving_cluster(tmp_path: Path) -> None:
     """Reads leave no client data, so the cluster dissolves, and the client detects that."""
-    town = Town(tmp_path)
-    async with two_clusters(town) as (north, south):
-        async with town.client() as inventory:
+    split = SplitNetwork(tmp_path)
+    async with two_clusters(split) as (north, south):
+        async with split.client() as inventory:
             await inventory.put_item("MUG")
             await inventory.receive({"MUG": 3})
-        town.separate(*NORTH)
-        async with town.client(servers=SOUTH) as looking:
+        split.separate(*NORTH)
+        async with split.client(servers=SOUTH) as looking:
             assert (await looking.digest()).seq == 0
             stays = cluster_of(north[0])
-            town.let_meet()
+            split.let_meet()
             await eventually(lambda: are_one([*north, *south], stays))
             with anyio.fail_after(DEADLINE_S):
                 assert await looking.available("MUG") == 3
@@ -255,17 +255,17 @@ async def test_read_only_client_follows_to_the_surviving_cluster(tmp_path: Path)
 
 async def test_write_during_dissolution_goes_to_the_surviving_cluster(tmp_path: Path) -> None:
     """The dissolving cluster rejects the command, and the client waits for the other cluster."""
-    town = Town(tmp_path)
-    async with two_clusters(town) as (north, south):
-        async with town.client() as inventory:
+    split = SplitNetwork(tmp_path)
+    async with two_clusters(split) as (north, south):
+        async with split.client() as inventory:
             await inventory.put_item("MUG")
-        town.separate(*NORTH)
-        async with town.client(servers=SOUTH) as looking:
+        split.separate(*NORTH)
+        async with split.client(servers=SOUTH) as looking:
             assert (await looking.digest()).seq == 0
             stays = cluster_of(north[0])
             leader = next(server for server in south if server.is_leader)
             dissolving = leader._engine.node.log
-            town.let_meet()
+            split.let_meet()
             await eventually(lambda: dissolving.dissolved is not None)
             await looking.receive({"MUG": 5}, timeout=DEADLINE_S)
             await eventually(lambda: are_one([*north, *south], stays))
@@ -275,15 +275,15 @@ async def test_write_during_dissolution_goes_to_the_surviving_cluster(tmp_path: 
 async def test_testing_memory_cluster_can_dissolve() -> None:
     network = CutNetwork()
     network.cut(*[(f"127.0.0.{number}", PORT) for number in (4, 5, 6)])
-    town = MemoryCluster(6, network=network, expect=3, config=brisk())
-    async with town, town.client() as inventory:
+    split = MemoryCluster(6, network=network, expect=3, config=brisk())
+    async with split, split.client() as inventory:
         await inventory.put_item("MUG")
         network.heal()
-        servers = [server.cluster for server in town.servers]
+        servers = [server.cluster for server in split.servers]
         stays = cluster_of(servers[0])
         await eventually(lambda: are_one(servers, stays))
-        moved = town.servers[5]
+        moved = split.servers[5]
         node = moved.cluster.node_id
-        await town.restart(moved)
+        await split.restart(moved)
         assert moved.cluster.node_id == node
-        await eventually(lambda: are_one([each.cluster for each in town.servers], stays))
+        await eventually(lambda: are_one([each.cluster for each in split.servers], stays))

@@ -79,7 +79,7 @@ class StubEngine:
         self.notes: list[Any] = []
         self.gone: Dissolved | None = None
         self.due = monotonic_us() + FAR_US
-        self.exchanging = False
+        self.installing_snapshot = False
         self.has_output = True
         self.to_apply = 0
         self.is_idle_follower = False

@@ -292,7 +292,7 @@ class TestSharedLog:
             assert (await client.cluster()).forks == ()
 
 
-class TestOwnLog:
+class TestBuiltInLog:
     @pytest.fixture
     def anyio_backend(self, virtual_time):
         return virtual_time

@@ -29,7 +29,7 @@ about_files = pytest.mark.parametrize("anyio_backend", ["asyncio"])
 """Use only one event loop, for tests that concern only the files on disk."""
 
 
-async def refusal_of(server: Cluster) -> DistinvError:
+async def startup_error(server: Cluster) -> DistinvError:
     with anyio.fail_after(DEADLINE_S), pytest.raises(DistinvError) as refusal:
         await server.__aenter__()
     text = str(refusal.value)
@@ -78,14 +78,14 @@ def test_two_plugins_with_the_same_name_are_rejected(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "192.0.2.1"])
 async def test_server_without_a_key_binds_only_to_loopback(host: str, tmp_path: Path) -> None:
-    refusal = await refusal_of(on_loopback(tmp_path, bind=f"{host}:0"))
+    refusal = await startup_error(on_loopback(tmp_path, bind=f"{host}:0"))
     assert isinstance(refusal, ConfigError)
     assert "there is no cluster key" in str(refusal)
     assert "distinv keygen" in str(refusal)
 
 
 async def test_remote_servers_are_rejected_without_a_key(tmp_path: Path) -> None:
-    refusal = await refusal_of(on_loopback(tmp_path, servers=["192.0.2.1:4747"]))
+    refusal = await startup_error(on_loopback(tmp_path, servers=["192.0.2.1:4747"]))
     assert "the server 192.0.2.1:4747 is on another machine" in str(refusal)
 
 
@@ -103,7 +103,7 @@ async def test_error_names_the_port_in_use(tmp_path: Path) -> None:
     async with on_loopback(tmp_path, bind="127.0.0.1:0") as first:
         port = first.address[1]
         second = on_loopback(tmp_path, data_dir=tmp_path / "other", bind=f"127.0.0.1:{port}")
-        assert f"port {port}/udp of 127.0.0.1 is in use" in str(await refusal_of(second))
+        assert f"port {port}/udp of 127.0.0.1 is in use" in str(await startup_error(second))
 
 
 async def test_busy_default_port_falls_back_to_a_free_one(tmp_path: Path) -> None:
@@ -118,7 +118,7 @@ async def test_busy_default_port_falls_back_to_a_free_one(tmp_path: Path) -> Non
 
 async def test_locked_directory_error_names_the_holder(tmp_path: Path) -> None:
     async with on_loopback(tmp_path):
-        refusal = await refusal_of(on_loopback(tmp_path))
+        refusal = await startup_error(on_loopback(tmp_path))
     assert isinstance(refusal, StorageError)
     assert "is in use by a running server (pid " in str(refusal)
 
@@ -129,7 +129,7 @@ async def test_directory_of_another_cluster_error_names_both_clusters(tmp_path: 
     async with running(shop.server(0)):
         pass
     other = Cluster("warehouse", data_dir=tmp_path / "node-0", config=config_of_its_own())
-    refusal = await refusal_of(other)
+    refusal = await startup_error(other)
     assert isinstance(refusal, StorageError)
     assert "belongs to the cluster 'shop', not to 'warehouse'" in str(refusal)
     async with running(shop.server(0)):
@@ -151,7 +151,7 @@ async def test_corrupt_journal_entry_prevents_startup(tmp_path: Path) -> None:
     middle = content.find(b"shop") + 1
     content[middle] ^= 1
     segment.write_bytes(content)
-    refusal = await refusal_of(shop.server(0))
+    refusal = await startup_error(shop.server(0))
     assert isinstance(refusal, CorruptLog)
     assert str(segment) in str(refusal)
 
@@ -161,7 +161,7 @@ async def test_store_without_its_journal_is_rejected(tmp_path: Path) -> None:
     shop = MemoryCluster(tmp_path, expect=1)
     await make_some_history(shop)
     shutil.rmtree(tmp_path / "node-0" / "journal")
-    refusal = await refusal_of(shop.server(0))
+    refusal = await startup_error(shop.server(0))
     assert isinstance(refusal, StorageError)
     assert "but the journal ends at 0, so part of the journal is missing" in str(refusal)
 
@@ -172,7 +172,7 @@ async def test_store_of_another_server_is_rejected(tmp_path: Path) -> None:
         await make_some_history(MemoryCluster(tmp_path / name, expect=1))
     store = "node-0/store.sqlite3"
     shutil.copy(tmp_path / "there" / store, tmp_path / "here" / store)
-    refusal = await refusal_of(MemoryCluster(tmp_path / "here", expect=1).server(0))
+    refusal = await startup_error(MemoryCluster(tmp_path / "here", expect=1).server(0))
     assert "differ at log entry" in str(refusal)
 
 
@@ -200,7 +200,7 @@ async def test_memory_storage_writes_no_files(tmp_path: Path) -> None:
 async def test_failed_start_releases_its_resources(tmp_path: Path) -> None:
     async with on_loopback(tmp_path, data_dir=tmp_path / "first", bind="127.0.0.1:0") as first:
         port = first.address[1]
-        await refusal_of(on_loopback(tmp_path, bind=f"127.0.0.1:{port}"))
+        await startup_error(on_loopback(tmp_path, bind=f"127.0.0.1:{port}"))
     async with on_loopback(tmp_path, bind=f"127.0.0.1:{port}") as second:
         assert second.address == ("127.0.0.1", port)
 
@@ -211,7 +211,7 @@ def fail(context: object) -> Any:
 
 @pytest.mark.parametrize("kind", ["election", "multicast", "transport", "discovery", "storage"])
 async def test_error_names_the_plugin_that_failed_to_start(kind: str, tmp_path: Path) -> None:
-    refusal = await refusal_of(on_loopback(tmp_path, **{kind: fail}))
+    refusal = await startup_error(on_loopback(tmp_path, **{kind: fail}))
     assert isinstance(refusal, PluginError)
     assert f"the {kind} plugin failed to start: KeyError: 'no such" in str(refusal)
 

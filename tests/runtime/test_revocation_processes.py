@@ -28,9 +28,9 @@ pytestmark = pytest.mark.anyio
 TILL = "till-7"
 
 
-def story_of_the_till(data_dir: Path) -> list[str]:
+def logged_events(data_dir: Path) -> list[str]:
     """Return the client's events in a server's log, in order: "opens", "sells", "is revoked"."""
-    story: list[str] = []
+    events: list[str] = []
     sessions: set[int] = set()
     with closing(Journal(data_dir)) as journal:
         batches = [each for each in journal.recover().entries if each.kind == EntryKind.COMMANDS]
@@ -38,12 +38,12 @@ def story_of_the_till(data_dir: Path) -> list[str]:
         for offset, each in enumerate(decode_batch(entry.payload)):
             if isinstance(each, OpenCommand) and each.name == TILL:
                 sessions.add(unique_session_id(entry.index, entry.hash, offset))
-                story.append("opens")
+                events.append("opens")
             elif isinstance(each, SessionCommand) and each.session in sessions and each.command:
-                story.append("sells")
+                events.append("sells")
             elif isinstance(each, Revocation):
-                story.append("is revoked")
-    return story
+                events.append("is revoked")
+    return events
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
@@ -97,6 +97,6 @@ async def test_no_command_of_a_client_is_logged_after_its_revocation(tmp_path: P
         assert len({each.state_digest for each in await servers.wait_converged()}) == 1
         survivors = servers.running
     for server in survivors:
-        story = story_of_the_till(server.data_dir)
-        assert "sells" in story
-        assert story[story.index("is revoked") :] == ["is revoked"]
+        events = logged_events(server.data_dir)
+        assert "sells" in events
+        assert events[events.index("is revoked") :] == ["is revoked"]

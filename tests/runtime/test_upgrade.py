@@ -47,9 +47,9 @@ async def test_entry_from_a_newer_release_prevents_startup(tmp_path: Path) -> No
     node = tmp_path / "node-0"
     index = await add_to_journal(shop, node, LATER, b"from the future")
     before = stored(node)
-    with anyio.fail_after(DEADLINE_S), pytest.raises(UpgradeNeeded) as refusal:
+    with anyio.fail_after(DEADLINE_S), pytest.raises(UpgradeNeeded) as error:
         await shop.server(0).__aenter__()
-    assert str(refusal.value) == (
+    assert str(error.value) == (
         f"entry {index} is of a kind that this release does not know: the cluster runs a later "
         "one; upgrade this server"
     )
@@ -63,14 +63,14 @@ async def test_committed_command_from_a_newer_release_stops_the_server(
     batch = msgspec.msgpack.encode([[LATER, 1]])
     index = await add_to_journal(shop, tmp_path / "node-0", EntryKind.COMMANDS, batch)
     told: list[str] = []
-    with anyio.fail_after(DEADLINE_S), pytest.raises(UpgradeNeeded) as refusal:
+    with anyio.fail_after(DEADLINE_S), pytest.raises(UpgradeNeeded) as error:
         async with shop.server(0) as server:
             await server.ready()
-    told.append(str(refusal.value))
-    with anyio.fail_after(DEADLINE_S), pytest.raises(UpgradeNeeded) as refusal:
+    told.append(str(error.value))
+    with anyio.fail_after(DEADLINE_S), pytest.raises(UpgradeNeeded) as error:
         async with shop.server(0) as server:
             await server.ready()
-    told.append(str(refusal.value))
+    told.append(str(error.value))
     assert set(told) == {
         f"entry {index} contains a command from a later release; upgrade this server"
     }, "the entry must fail on every start and never be skipped"

@@ -31,7 +31,7 @@ def admin() -> AdminRequests:
 
 
 @pytest.mark.parametrize(
-    ("what", "wish"),
+    ("what", "event"),
     [
         ("promote", events.VoteChange(1, SERVER, True, confirmed=False)),
         ("remove", events.VoteChange(1, SERVER, False, confirmed=False)),
@@ -40,9 +40,9 @@ def admin() -> AdminRequests:
     ],
 )
 def test_leader_passes_admin_request_to_core(
-    admin: AdminRequests, what: str, wish: events.Event
+    admin: AdminRequests, what: str, event: events.Event
 ) -> None:
-    assert admin.on_request(ANNE, AdminRequest(7, what, SERVER), LEADS) == wish
+    assert admin.on_request(ANNE, AdminRequest(7, what, SERVER), LEADS) == event
     assert admin.take_messages() == []
     admin.on_answered(events.RequestAnswered(1, True, ""), LEADS)
     assert admin.take_messages() == [(ANNE, Answer(7, b""))]

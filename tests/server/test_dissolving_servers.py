@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from test_front import Desk
+from test_front import HandlerHarness
 from virtual_cluster import log_of, new_network, start
 
 from distinv.entry import NO_BALLOT, NodeId
@@ -50,7 +50,7 @@ def verdict(server: Server) -> Dissolved | None:
     return server.engine.past(server.network.now)
 
 
-def gave_way(server: Server) -> bool:
+def has_dissolved(server: Server) -> bool:
     return server.engine.node.log.dissolved is not None
 
 
@@ -98,7 +98,7 @@ def test_unused_cluster_dissolves_when_it_meets_another(
     assert network.run(MINUTE_US, lambda: verdict(servers[goes]) is not None)
     assert verdict(servers[goes]) == Dissolved(goes, stays)
     network.run(MINUTE_US)
-    assert not gave_way(servers[stays])
+    assert not has_dissolved(servers[stays])
     assert all(server.logged(ALARM) for server in servers.values())
 
 
@@ -112,8 +112,8 @@ def test_two_clusters_with_client_data_never_dissolve(network: VirtualNetwork) -
     beacons = 2 * MINUTE_US // one.config.timing.beacon_us
     assert len(network.recorded) < 3 * beacons, "they must not keep answering each other"
     network.run(4 * MINUTE_US)
-    assert not gave_way(one)
-    assert not gave_way(other)
+    assert not has_dissolved(one)
+    assert not has_dissolved(other)
     assert [5 <= len(server.logged(ALARM)) <= 6 for server in (one, other)] == [True, True]
 
 
@@ -142,14 +142,14 @@ def alone(network: VirtualNetwork) -> Server:
     return server
 
 
-def questions(heard: list[Any]) -> list[Encounter]:
+def probes(heard: list[Any]) -> list[Encounter]:
     return [message for message in heard if isinstance(message, Encounter)]
 
 
-def question(server: Server, other: Outsider) -> int:
+def await_probe(server: Server, other: Outsider) -> int:
     """Send the other cluster's beacons until the server probes it, and return the nonce."""
     for _ in range(100):
-        asked = questions(other.say(server, other.beacon()))
+        asked = probes(other.say(server, other.beacon()))
         if asked:
             return asked[0].nonce
         server.network.run(SECOND_US // 10)
@@ -162,31 +162,31 @@ def test_beacons_alone_do_not_dissolve_a_cluster(network: VirtualNetwork) -> Non
     for _ in range(300):
         past.say(server, past.beacon())
         network.run(SECOND_US)
-    assert not gave_way(server)
+    assert not has_dissolved(server)
 
 
 def test_first_beacon_of_another_cluster_triggers_no_probe(network: VirtualNetwork) -> None:
     server = alone(network)
     other = Outsider(77)
-    assert questions(other.say(server, other.beacon(), other.beacon())) == []
+    assert probes(other.say(server, other.beacon(), other.beacon())) == []
     network.run(SECOND_US)
-    assert len(questions(other.say(server, other.beacon(), other.beacon()))) == 1
+    assert len(probes(other.say(server, other.beacon(), other.beacon()))) == 1
 
 
 def test_long_silent_cluster_is_treated_as_newly_seen(network: VirtualNetwork) -> None:
     server = alone(network)
     other = Outsider(77)
-    question(server, other)
+    await_probe(server, other)
     network.run(MINUTE_US)
-    assert questions(other.say(server, other.beacon())) == []
+    assert probes(other.say(server, other.beacon())) == []
 
 
 def test_only_reply_to_latest_cluster_probe_counts(network: VirtualNetwork) -> None:
     server = alone(network)
     other, third = Outsider(77), Outsider(66, 98)
-    first = question(server, other)
+    first = await_probe(server, other)
     network.run(SECOND_US)
-    second = question(server, other)
+    second = await_probe(server, other)
     assert first != second
     for answer in (
         Encountered(first, 77, "s99", True),
@@ -194,9 +194,9 @@ def test_only_reply_to_latest_cluster_probe_counts(network: VirtualNetwork) -> N
         Encountered(second, 66, "s99", True),
     ):
         third.say(server, answer)
-    assert not gave_way(server)
+    assert not has_dissolved(server)
     other.say(server, Encountered(second, 77, "s99", True))
-    assert gave_way(server)
+    assert has_dissolved(server)
     assert verdict(server) == Dissolved(88, 77)
 
 
@@ -205,17 +205,17 @@ def test_unsolicited_cluster_probe_reply_is_ignored(network: VirtualNetwork) -> 
     other = Outsider(77)
     other.say(server, other.beacon(), Encountered(0, 77, "s99", True))
     assert network.now < server.config.timing.beacon_us
-    assert not gave_way(server)
+    assert not has_dissolved(server)
 
 
 def test_late_cluster_probe_reply_is_ignored(network: VirtualNetwork) -> None:
     server = alone(network)
     other = Outsider(77)
-    nonce = question(server, other)
+    nonce = await_probe(server, other)
     network.run(server.config.timing.beacon_us + SECOND_US)
     other.say(server, Encountered(nonce, 77, "s99", True))
     network.run(SECOND_US)
-    assert not gave_way(server)
+    assert not has_dissolved(server)
 
 
 @pytest.mark.parametrize("case", ["leaderless", "other name", "has_client_data", "not leading"])
@@ -230,7 +230,7 @@ def test_no_cluster_probe_when_dissolving_is_impossible(network: VirtualNetwork,
     other = Outsider(77)
     leader, name = 0 if case == "leaderless" else 9, "barn" if case == "other name" else "shop"
     for _ in range(30):
-        assert questions(other.say(server, other.beacon(leader, name))) == []
+        assert probes(other.say(server, other.beacon(leader, name))) == []
         network.run(SECOND_US)
 
 
@@ -242,7 +242,7 @@ def test_number_of_tracked_clusters_is_bounded(network: VirtualNetwork) -> None:
         other.say(server, other.beacon())
         network.run(10_000)
     assert len(server.engine.neighbours.dissolving._others) == bound
-    question(server, Outsider(77))
+    await_probe(server, Outsider(77))
 
 
 def test_only_cluster_with_leader_answers_a_probe(network: VirtualNetwork) -> None:
@@ -262,7 +262,7 @@ def test_dissolving_cluster_announces_no_leader(network: VirtualNetwork) -> None
     """Uninitialized servers must not join it, and no other cluster may dissolve in its favor."""
     server = alone(network)
     other, blank = Outsider(77), Outsider(0)
-    nonce = question(server, other)
+    nonce = await_probe(server, other)
     assert blank.say(server, blank.beacon(0))[0].leader == 1
     other.say(server, Encountered(nonce, 77, "s99", True))
     assert blank.say(server, blank.beacon(0))[0].leader == 0
@@ -270,10 +270,10 @@ def test_dissolving_cluster_announces_no_leader(network: VirtualNetwork) -> None
 
 
 def test_dissolving_cluster_explains_rejection_to_client() -> None:
-    desk = Desk()
-    desk.front.situation = Situation(True, False, True, NodeId(1), None, True)
-    desk.ask(1)
-    (answer,) = desk.said()
+    harness = HandlerHarness()
+    harness.front.situation = Situation(True, False, True, NodeId(1), None, True)
+    harness.ask(1)
+    (answer,) = harness.replies()
     assert isinstance(answer, NotTaken)
     assert (answer.reason, answer.detail) == (
         "no_leader",

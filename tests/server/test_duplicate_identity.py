@@ -28,7 +28,7 @@ class Process:
     boot: int
     since: int | None
     limits: Limits = LIMITS
-    told: list[tuple[str, str]] = field(factory=list)
+    logged: list[tuple[str, str]] = field(factory=list)
     duplicates: DuplicateIdentity = field(init=False)
 
     def __attrs_post_init__(self) -> None:
@@ -39,13 +39,13 @@ class Process:
             random=Random(self.boot),
             timing=Timing(),
             limits=self.limits,
-            tell=lambda text, level: self.told.append((text, level)),
+            log=lambda text, level: self.logged.append((text, level)),
         )
 
     def asks(self, other: Process, now: int, travel_us: int = 100) -> None:
         """Probe `other` and process its reply."""
-        question = self.duplicates.question(now)
-        (answer, *_) = other.duplicates.on_claim(question, HERE, now + travel_us)
+        probe = self.duplicates.probe(now)
+        (answer, *_) = other.duplicates.on_claim(probe, HERE, now + travel_us)
         assert isinstance(answer, Claimed)
         self.duplicates.on_claimed(answer, THERE, now + 2 * travel_us)
 
@@ -73,11 +73,11 @@ def test_newer_duplicate_stops_and_older_logs_an_error(boots: tuple[int, int]) -
     )
     assert "empty data directory" in str(refusal)
     assert "\n" not in str(refusal)
-    ((text, level),) = elder.told
+    ((text, level),) = elder.logged
     assert text.startswith("another process at 10.0.0.2:4747 has this server's identity")
     assert "it started later and will stop, and this process keeps running" in text
     assert level == "error"
-    assert not younger.told
+    assert not younger.logged
 
 
 @pytest.mark.parametrize("boots", [(1, 2), (2, 1)])
@@ -125,16 +125,16 @@ def test_network_delay_does_not_distort_uptime_comparison() -> None:
 
 def test_reply_with_unknown_nonce_is_ignored() -> None:
     process = Process(1, since=50 * SECOND)
-    process.duplicates.question(60 * SECOND)
+    process.duplicates.probe(60 * SECOND)
     for nonce in range(100):
         process.duplicates.on_claimed(Claimed(NODE, nonce, 2, 100 * SECOND), THERE, 61 * SECOND)
     assert not process.stops
-    assert not process.told
+    assert not process.logged
 
 
 def test_reply_about_another_id_is_ignored() -> None:
     process = Process(1, since=50 * SECOND)
-    nonce = process.duplicates.question(60 * SECOND).nonce
+    nonce = process.duplicates.probe(60 * SECOND).nonce
     process.duplicates.on_claimed(Claimed(NODE + 1, nonce, 2, 100 * SECOND), THERE, 61 * SECOND)
     assert not process.stops
 
@@ -142,11 +142,11 @@ def test_reply_about_another_id_is_ignored() -> None:
 def test_process_ignores_its_own_probes_and_replies() -> None:
     """Its messages can come back through a broadcast or a replay."""
     process = Process(1, since=50 * SECOND)
-    question = process.duplicates.question(60 * SECOND)
-    assert process.duplicates.on_claim(question, HERE, 60 * SECOND) == []
-    process.duplicates.on_claimed(Claimed(NODE, question.nonce, 1, 100 * SECOND), HERE, 60 * SECOND)
+    probe = process.duplicates.probe(60 * SECOND)
+    assert process.duplicates.on_claim(probe, HERE, 60 * SECOND) == []
+    process.duplicates.on_claimed(Claimed(NODE, probe.nonce, 1, 100 * SECOND), HERE, 60 * SECOND)
     assert not process.stops
-    assert not process.told
+    assert not process.logged
 
 
 def test_probe_for_another_id_is_ignored() -> None:
@@ -157,20 +157,20 @@ def test_probe_for_another_id_is_ignored() -> None:
 def test_probe_gets_a_reply_and_a_counter_probe() -> None:
     """The counter-probe lets both processes detect the duplicate."""
     process = Process(1, since=SECOND)
-    answer, question = process.duplicates.on_claim(Claim(NODE, 7, 2), THERE, 3 * SECOND)
+    answer, probe = process.duplicates.on_claim(Claim(NODE, 7, 2), THERE, 3 * SECOND)
     assert answer == Claimed(NODE, 7, 1, 2 * SECOND)
-    assert isinstance(question, Claim)
-    assert (question.node, question.boot) == (NODE, 1)
-    assert question.nonce != 7
+    assert isinstance(probe, Claim)
+    assert (probe.node, probe.boot) == (NODE, 1)
+    assert probe.nonce != 7
 
 
 def test_probes_are_rate_limited_per_address() -> None:
     process, pause_us = Process(1, since=0), Timing().notice_us
-    assert process.duplicates.on_heard(THERE, SECOND) is not None
-    assert process.duplicates.on_heard(THERE, SECOND) is None
-    assert process.duplicates.on_heard(HERE, SECOND) is not None
-    assert process.duplicates.on_heard(THERE, SECOND + pause_us - 1) is None
-    assert process.duplicates.on_heard(THERE, SECOND + pause_us) is not None
+    assert process.duplicates.on_own_id_seen(THERE, SECOND) is not None
+    assert process.duplicates.on_own_id_seen(THERE, SECOND) is None
+    assert process.duplicates.on_own_id_seen(HERE, SECOND) is not None
+    assert process.duplicates.on_own_id_seen(THERE, SECOND + pause_us - 1) is None
+    assert process.duplicates.on_own_id_seen(THERE, SECOND + pause_us) is not None
 
 
 def test_every_reply_includes_a_probe_until_one_is_answered() -> None:
@@ -178,24 +178,22 @@ def test_every_reply_includes_a_probe_until_one_is_answered() -> None:
     elder, younger = Process(1, since=0), Process(2, since=None)
     now, pause_us = SECOND, Timing().notice_us
     for _ in range(2):
-        _, question = elder.duplicates.on_claim(younger.duplicates.question(now), THERE, now)
-        assert isinstance(question, Claim)
-    answer, *_ = younger.duplicates.on_claim(question, HERE, now)
+        _, probe = elder.duplicates.on_claim(younger.duplicates.probe(now), THERE, now)
+        assert isinstance(probe, Claim)
+    answer, *_ = younger.duplicates.on_claim(probe, HERE, now)
     assert isinstance(answer, Claimed)
     elder.duplicates.on_claimed(answer, THERE, now)
     assert (
-        len(elder.duplicates.on_claim(younger.duplicates.question(now), THERE, now + pause_us - 1))
+        len(elder.duplicates.on_claim(younger.duplicates.probe(now), THERE, now + pause_us - 1))
         == 1
     )
-    assert (
-        len(elder.duplicates.on_claim(younger.duplicates.question(now), THERE, now + pause_us)) == 2
-    )
+    assert len(elder.duplicates.on_claim(younger.duplicates.probe(now), THERE, now + pause_us)) == 2
 
 
 def test_mutual_probing_terminates() -> None:
     one, other = Process(1, since=0), Process(2, since=50 * SECOND)
     sides = [(one, THERE), (other, HERE)]
-    messages: list[Claim | Claimed] = [one.duplicates.question(60 * SECOND)]
+    messages: list[Claim | Claimed] = [one.duplicates.probe(60 * SECOND)]
     for exchange in range(10):
         hearer, source = sides[(exchange + 1) % 2]
         answers: list[Claim | Claimed] = []
@@ -207,16 +205,16 @@ def test_mutual_probing_terminates() -> None:
         messages = answers
     assert messages == []
     assert other.stops
-    assert len(one.told) == 1
+    assert len(one.logged) == 1
 
 
 def test_duplicate_error_is_logged_once_a_minute_per_address() -> None:
     elder, younger = Process(1, since=0), Process(2, since=50 * SECOND)
     elder.asks(younger, 60 * SECOND)
     elder.asks(younger, 60 * SECOND + Timing().alarm_us - 1_000)
-    assert len(elder.told) == 1
+    assert len(elder.logged) == 1
     elder.asks(younger, 60 * SECOND + Timing().alarm_us)
-    assert len(elder.told) == 2
+    assert len(elder.logged) == 2
 
 
 def test_error_names_the_first_duplicate_found() -> None:
@@ -230,6 +228,6 @@ def test_error_names_the_first_duplicate_found() -> None:
 def test_remembered_probes_and_addresses_are_bounded() -> None:
     process = Process(1, since=0, limits=Limits(notices_max=8))
     for port in range(1, 100):
-        assert process.duplicates.on_heard(("10.0.0.3", port), SECOND) is not None
+        assert process.duplicates.on_own_id_seen(("10.0.0.3", port), SECOND) is not None
         assert max(process.duplicates.remembered) <= 8
     assert process.duplicates.remembered == (8, 8)

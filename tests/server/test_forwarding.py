@@ -68,13 +68,13 @@ def test_rejected_attempt_leaves_later_attempt_pending() -> None:
     forwarder = Forwarder(Limits())
     forwarder.pass_on(TILL, request(1))
     forwarder.pass_on(TILL, request(1, copy=2))
-    assert forwarder.refused(NotTaken(5, 1, 1, "overloaded", "", 0, None)) == TILL
+    assert forwarder.on_rejected(NotTaken(5, 1, 1, "overloaded", "", 0, None)) == TILL
     assert forwarder.decided(DECIDED) == (TILL, Reply(5, 1, b"done"))
     forwarder.pass_on(TILL, request(2, copy=3))
-    refusal = NotTaken(5, 2, 3, "overloaded", "", 0, None)
-    assert forwarder.refused(refusal) == TILL
+    rejection = NotTaken(5, 2, 3, "overloaded", "", 0, None)
+    assert forwarder.on_rejected(rejection) == TILL
     assert len(forwarder.waiting) == 0
-    assert forwarder.refused(refusal) is None, "no client is waiting"
+    assert forwarder.on_rejected(rejection) is None, "no client is waiting"
 
 
 def test_forwarded_commands_are_bounded_by_count_and_bytes() -> None:

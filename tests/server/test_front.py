@@ -132,7 +132,7 @@ def check(data: bytes) -> Checked:
     return Checked(2 if data == b"new" else 1)
 
 
-class Desk:
+class HandlerHarness:
     """A client handler with one open session, by default on a serving leader."""
 
     def __init__(self, limits: Limits | None = None, situation: Situation = SERVING) -> None:
@@ -154,7 +154,7 @@ class Desk:
     def apply(self, *commands: LogCommand) -> None:
         self.front.on_applied(self.machine.apply(*commands))
 
-    def said(self) -> list[Any]:
+    def replies(self) -> list[Any]:
         return [message for _, message in self.front.take_messages()]
 
     def submitted(self) -> list[Any]:
@@ -176,63 +176,65 @@ class Desk:
 
 
 def test_commands_enter_the_log_once_and_in_order() -> None:
-    desk = Desk()
+    harness = HandlerHarness()
     for number in (1, 2, 2, 1, 3):
-        desk.ask(number)
-    assert desk.numbers() == [1, 2, 3]
-    assert desk.said() == []
+        harness.ask(number)
+    assert harness.numbers() == [1, 2, 3]
+    assert harness.replies() == []
 
 
 def test_command_after_a_gap_is_rejected() -> None:
-    desk = Desk()
-    desk.ask(1)
-    desk.ask(3)
-    assert desk.numbers() == [1]
-    assert desk.said() == [desk.not_taken(3, 1, "gap", "expected 2")]
+    harness = HandlerHarness()
+    harness.ask(1)
+    harness.ask(3)
+    assert harness.numbers() == [1]
+    assert harness.replies() == [harness.not_taken(3, 1, "gap", "expected 2")]
 
 
 def test_reply_is_sent_once_to_the_latest_attempt() -> None:
-    desk = Desk()
-    desk.ask(1)
-    desk.front.on_request(OTHER, Request(desk.session, 1, 2, 1, b"1"))
-    desk.apply(*desk.submitted())
-    assert desk.front.take_messages() == [(OTHER, Reply(desk.session, 1, b"1 done"))]
+    harness = HandlerHarness()
+    harness.ask(1)
+    harness.front.on_request(OTHER, Request(harness.session, 1, 2, 1, b"1"))
+    harness.apply(*harness.submitted())
+    assert harness.front.take_messages() == [(OTHER, Reply(harness.session, 1, b"1 done"))]
 
 
 @pytest.mark.parametrize("situation", [SERVING, FOLLOWING, LEADERLESS])
 def test_any_server_replies_to_an_applied_command(situation: Situation) -> None:
-    desk = Desk(situation=situation)
-    desk.apply(SessionCommand(desk.session, 1, 1, b"1"))
-    desk.ask(1, copy=5)
-    assert desk.said() == [Reply(desk.session, 1, b"1 done")]
-    assert desk.submitted() == []
+    harness = HandlerHarness(situation=situation)
+    harness.apply(SessionCommand(harness.session, 1, 1, b"1"))
+    harness.ask(1, copy=5)
+    assert harness.replies() == [Reply(harness.session, 1, b"1 done")]
+    assert harness.submitted() == []
 
 
 def test_retry_of_a_discarded_result_gets_no_reply() -> None:
-    desk = Desk()
-    desk.apply(SessionCommand(desk.session, 1, 1, b"1"), SessionCommand(desk.session, 2, 2, b"2"))
-    desk.ask(1)
-    assert desk.said() == []
-    assert desk.submitted() == []
+    harness = HandlerHarness()
+    harness.apply(
+        SessionCommand(harness.session, 1, 1, b"1"), SessionCommand(harness.session, 2, 2, b"2")
+    )
+    harness.ask(1)
+    assert harness.replies() == []
+    assert harness.submitted() == []
 
 
 def test_invalid_command_is_rejected_and_its_number_stays_free() -> None:
-    desk = Desk()
-    desk.ask(1, body=b"nonsense")
-    desk.ask(2)
-    assert desk.said() == [
-        desk.not_taken(1, 1, "invalid_request", "that is nonsense"),
-        desk.not_taken(2, 1, "gap", "expected 1"),
+    harness = HandlerHarness()
+    harness.ask(1, body=b"nonsense")
+    harness.ask(2)
+    assert harness.replies() == [
+        harness.not_taken(1, 1, "invalid_request", "that is nonsense"),
+        harness.not_taken(2, 1, "gap", "expected 1"),
     ]
-    desk.ask(1, copy=2, body=b"")
-    assert desk.numbers() == [1], "a cancellation can use the number"
+    harness.ask(1, copy=2, body=b"")
+    assert harness.numbers() == [1], "a cancellation can use the number"
 
 
 def test_command_unsupported_by_one_server_is_rejected() -> None:
-    desk = Desk()
-    desk.ask(1, body=b"new")
-    assert desk.said() == [
-        desk.not_taken(
+    harness = HandlerHarness()
+    harness.ask(1, body=b"new")
+    assert harness.replies() == [
+        harness.not_taken(
             1,
             1,
             "version_mismatch",
@@ -240,28 +242,30 @@ def test_command_unsupported_by_one_server_is_rejected() -> None:
             "servers first",
         )
     ]
-    assert desk.numbers() == []
-    desk.front.situation = msgspec.structs.replace(SERVING, protocol=2)
-    desk.ask(1, copy=2, body=b"new")
-    assert desk.said() == [desk.not_taken(1, 2, "overloaded")], "the settings are not applied yet"
-    assert desk.numbers() == []
+    assert harness.numbers() == []
+    harness.front.situation = msgspec.structs.replace(SERVING, protocol=2)
+    harness.ask(1, copy=2, body=b"new")
+    assert harness.replies() == [harness.not_taken(1, 2, "overloaded")], (
+        "the settings are not applied yet"
+    )
+    assert harness.numbers() == []
 
 
 def test_command_of_agreed_protocol_is_accepted_while_a_server_is_silent() -> None:
-    desk = Desk()
-    desk.machine.agreement = Agreement(2)
-    desk.ask(1, body=b"new")
-    assert desk.numbers() == [1]
+    harness = HandlerHarness()
+    harness.machine.agreement = Agreement(2)
+    harness.ask(1, body=b"new")
+    assert harness.numbers() == [1]
 
 
 def test_forwarded_command_under_dropped_key_is_denied() -> None:
     """The follower that forwarded the command may not have applied the drop yet."""
-    desk = Desk()
-    desk.machine.dropped_keys = (b"gone",)
+    harness = HandlerHarness()
+    harness.machine.dropped_keys = (b"gone",)
     for copy, key in enumerate((b"gone", b"kept"), 1):
-        desk.front.on_request(LEADER, Request(desk.session, 1, copy, 1, b"sale", key=key))
-    assert [each.reason for _, each in desk.front.take_messages()] == ["permission_denied"]
-    assert desk.numbers() == [1]
+        harness.front.on_request(LEADER, Request(harness.session, 1, copy, 1, b"sale", key=key))
+    assert [each.reason for _, each in harness.front.take_messages()] == ["permission_denied"]
+    assert harness.numbers() == [1]
 
 
 # --- rejections -------------------------------------------------------------------------------
@@ -277,29 +281,31 @@ def test_forwarded_command_under_dropped_key_is_denied() -> None:
     ],
 )
 def test_rejection_includes_reason_and_current_leader(situation: Situation, reason: str) -> None:
-    desk = Desk(situation=situation)
-    desk.ask(1)
-    desk.front.on_open(TILL, OpenSession(8, "till", 3))
-    first, second = desk.said()
-    assert first == desk.not_taken(1, 1, reason)
+    harness = HandlerHarness(situation=situation)
+    harness.ask(1)
+    harness.front.on_open(TILL, OpenSession(8, "till", 3))
+    first, second = harness.replies()
+    assert first == harness.not_taken(1, 1, reason)
     assert (second.session, second.number, second.copy, second.reason) == (0, 8, 3, reason)
-    assert desk.submitted() == []
+    assert harness.submitted() == []
 
 
 def test_follower_forwards_commands_and_replies_after_applying() -> None:
-    desk = Desk(situation=FOLLOWING)
-    sent = Request(desk.session, 1, 1, 1, b"ship", True)
-    desk.front.on_request(TILL, sent)
-    desk.front.on_open(OTHER, OpenSession(8, "till", 1, True))
-    desk.front.on_end(OTHER, EndSession(99, True))
-    passed = desk.front.take_messages()
+    harness = HandlerHarness(situation=FOLLOWING)
+    sent = Request(harness.session, 1, 1, 1, b"ship", True)
+    harness.front.on_request(TILL, sent)
+    harness.front.on_open(OTHER, OpenSession(8, "till", 1, True))
+    harness.front.on_end(OTHER, EndSession(99, True))
+    passed = harness.front.take_messages()
     assert [client for client, _ in passed] == [LEADER] * 3
     assert not any(message.pass_on for _, message in passed)  # type: ignore[union-attr]
-    assert desk.front.pending == 3, "pending commands make the applier produce results"
-    applied = desk.machine.apply(SessionCommand(desk.session, 1, 1, b"ship"), OpenCommand(8, "x"))
-    desk.front.on_applied(applied)
-    (reply, opened) = desk.front.take_messages()
-    assert reply == (TILL, Reply(desk.session, 1, b"ship done"))
+    assert harness.front.pending == 3, "pending commands make the applier produce results"
+    applied = harness.machine.apply(
+        SessionCommand(harness.session, 1, 1, b"ship"), OpenCommand(8, "x")
+    )
+    harness.front.on_applied(applied)
+    (reply, opened) = harness.front.take_messages()
+    assert reply == (TILL, Reply(harness.session, 1, b"ship done"))
     assert opened[0] == OTHER
 
 
@@ -308,15 +314,15 @@ def test_follower_forwards_commands_and_replies_after_applying() -> None:
     [("overloaded", "overloaded"), ("gap", "gap"), ("not_leader", "no_leader")],
 )
 def test_follower_relays_the_leaders_rejection(reason: str, heard: str) -> None:
-    desk = Desk(situation=FOLLOWING)
-    desk.front.on_request(TILL, Request(desk.session, 1, 1, 1, b"ship", True))
-    desk.front.on_request(TILL, Request(desk.session, 1, 2, 1, b"ship", True))
-    desk.front.take_messages()
-    refusal = NotTaken(desk.session, 1, 1, reason, "why", 0, None)
-    desk.front.on_refused(OTHER, refusal)
-    assert desk.front.take_messages() == [], "the sender is not the leader"
-    desk.front.on_refused(LEADER, refusal)
-    ((client, message),) = desk.front.take_messages()
+    harness = HandlerHarness(situation=FOLLOWING)
+    harness.front.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
+    harness.front.on_request(TILL, Request(harness.session, 1, 2, 1, b"ship", True))
+    harness.front.take_messages()
+    rejection = NotTaken(harness.session, 1, 1, reason, "why", 0, None)
+    harness.front.on_refused(OTHER, rejection)
+    assert harness.front.take_messages() == [], "the sender is not the leader"
+    harness.front.on_refused(LEADER, rejection)
+    ((client, message),) = harness.front.take_messages()
     assert client == TILL
     assert isinstance(message, NotTaken)
     assert (message.number, message.reason, message.detail) == (1, heard, "why")
@@ -326,155 +332,155 @@ def test_follower_relays_the_leaders_rejection(reason: str, heard: str) -> None:
 
 @pytest.mark.parametrize("situation", [LEADERLESS, ALONE])
 def test_nothing_is_forwarded_without_a_leader(situation: Situation) -> None:
-    desk = Desk(situation=situation)
-    desk.front.on_request(TILL, Request(desk.session, 1, 1, 1, b"ship", True))
-    ((client, message),) = desk.front.take_messages()
+    harness = HandlerHarness(situation=situation)
+    harness.front.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
+    ((client, message),) = harness.front.take_messages()
     assert client == TILL
     assert isinstance(message, NotTaken)
 
 
 def test_new_leader_does_not_reject_an_attempt_it_forwarded() -> None:
     """The attempt may still reach the former leader, which could be elected again."""
-    desk = Desk(situation=FOLLOWING)
-    desk.front.on_request(TILL, Request(desk.session, 1, 1, 1, b"ship", True))
-    desk.front.take_messages()
-    desk.front.situation = SERVING
-    desk.front.on_leadership(True)
-    assert desk.front.take_messages() == []
-    assert desk.front.pending == 0
+    harness = HandlerHarness(situation=FOLLOWING)
+    harness.front.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
+    harness.front.take_messages()
+    harness.front.situation = SERVING
+    harness.front.on_leadership(True)
+    assert harness.front.take_messages() == []
+    assert harness.front.pending == 0
 
 
 def test_command_over_pending_limit_is_rejected() -> None:
-    desk = Desk(Limits(pending_commands=2))
+    harness = HandlerHarness(Limits(pending_commands=2))
     for number in (1, 2, 3):
-        desk.ask(number)
-    assert desk.numbers() == [1, 2]
-    assert desk.said() == [desk.not_taken(3, 1, "overloaded")]
-    desk.ask(2, copy=2)
-    assert desk.said() == [], "command 2 is already in flight"
+        harness.ask(number)
+    assert harness.numbers() == [1, 2]
+    assert harness.replies() == [harness.not_taken(3, 1, "overloaded")]
+    harness.ask(2, copy=2)
+    assert harness.replies() == [], "command 2 is already in flight"
 
 
 def test_submitted_but_not_appended_command_is_rejected() -> None:
-    desk = Desk()
-    desk.ask(1)
-    desk.ask(2)
-    desk.front.on_open(TILL, OpenSession(8, "till", 1))
-    commands = desk.submitted()
-    desk.become(FOLLOWING)
-    desk.front.on_not_appended(commands, "no_leader")
-    assert [message.reason for message in desk.said()] == ["no_leader"] * 3
-    desk.front.on_not_appended(commands, "no_leader")
-    assert desk.said() == [], "once"
+    harness = HandlerHarness()
+    harness.ask(1)
+    harness.ask(2)
+    harness.front.on_open(TILL, OpenSession(8, "till", 1))
+    commands = harness.submitted()
+    harness.become(FOLLOWING)
+    harness.front.on_not_appended(commands, "no_leader")
+    assert [message.reason for message in harness.replies()] == ["no_leader"] * 3
+    harness.front.on_not_appended(commands, "no_leader")
+    assert harness.replies() == [], "once"
 
 
 def test_command_appended_by_deposed_leader_may_still_commit() -> None:
     """`NotTaken` would be wrong here, because the next leader may have the entry."""
-    desk = Desk()
-    desk.ask(1)
-    commands = desk.submitted()
-    desk.become(LEADERLESS)
-    desk.become(FOLLOWING)
-    assert desk.said() == []
-    desk.apply(*commands)
-    assert desk.said() == [Reply(desk.session, 1, b"1 done")]
+    harness = HandlerHarness()
+    harness.ask(1)
+    commands = harness.submitted()
+    harness.become(LEADERLESS)
+    harness.become(FOLLOWING)
+    assert harness.replies() == []
+    harness.apply(*commands)
+    assert harness.replies() == [Reply(harness.session, 1, b"1 done")]
 
 
 def test_retry_is_redirected_while_first_attempt_is_in_doubt() -> None:
-    desk = Desk()
-    desk.ask(1)
-    commands = desk.submitted()
-    desk.become(FOLLOWING)
-    desk.ask(1, copy=2)
-    assert desk.said() == [desk.not_taken(1, 2, "not_leader")]
-    desk.apply(*commands)
-    assert desk.said() == [Reply(desk.session, 1, b"1 done")]
+    harness = HandlerHarness()
+    harness.ask(1)
+    commands = harness.submitted()
+    harness.become(FOLLOWING)
+    harness.ask(1, copy=2)
+    assert harness.replies() == [harness.not_taken(1, 2, "not_leader")]
+    harness.apply(*commands)
+    assert harness.replies() == [Reply(harness.session, 1, b"1 done")]
 
 
 def test_reelected_leader_rejects_commands_that_did_not_survive() -> None:
-    desk = Desk()
-    desk.ask(1)
-    desk.front.on_open(TILL, OpenSession(8, "till", 1))
-    desk.submitted()
-    desk.become(LEADERLESS)
-    desk.become(SERVING)
-    assert [message.reason for message in desk.said()] == ["no_leader"] * 2
-    desk.ask(1, copy=2)
-    assert desk.numbers() == [1], "the command can be sent again"
+    harness = HandlerHarness()
+    harness.ask(1)
+    harness.front.on_open(TILL, OpenSession(8, "till", 1))
+    harness.submitted()
+    harness.become(LEADERLESS)
+    harness.become(SERVING)
+    assert [message.reason for message in harness.replies()] == ["no_leader"] * 2
+    harness.ask(1, copy=2)
+    assert harness.numbers() == [1], "the command can be sent again"
 
 
 # --- unknown sessions -------------------------------------------------------------------------
 
 
 def test_only_the_log_declares_a_session_expired() -> None:
-    desk = Desk()
-    desk.session = 12345
-    desk.ask(7)
-    (submitted,) = desk.submitted()
-    assert desk.said() == []
-    desk.apply(submitted)
-    assert desk.said() == [desk.not_taken(7, 1, "session_expired")]
+    harness = HandlerHarness()
+    harness.session = 12345
+    harness.ask(7)
+    (submitted,) = harness.submitted()
+    assert harness.replies() == []
+    harness.apply(submitted)
+    assert harness.replies() == [harness.not_taken(7, 1, "session_expired")]
 
 
 def test_missing_command_of_unknown_session_is_accepted_after_gap() -> None:
     """If the handler assumed that the number was already logged, the session would stall
     forever.
     """
-    desk = Desk()
+    harness = HandlerHarness()
     # The entry that opens this session is not applied yet.
-    desk.session = session_id(desk.machine.position.index + 1, 0)
-    desk.ask(2)
-    late = desk.submitted()
-    desk.apply(OpenCommand(9, "till"))
-    desk.apply(*late)
-    assert desk.said() == [desk.not_taken(2, 1, "gap")]
-    desk.ask(1, copy=2)
-    assert desk.numbers() == [1]
+    harness.session = session_id(harness.machine.position.index + 1, 0)
+    harness.ask(2)
+    late = harness.submitted()
+    harness.apply(OpenCommand(9, "till"))
+    harness.apply(*late)
+    assert harness.replies() == [harness.not_taken(2, 1, "gap")]
+    harness.ask(1, copy=2)
+    assert harness.numbers() == [1]
 
 
 def test_session_is_opened_once_per_nonce() -> None:
-    desk = Desk()
+    harness = HandlerHarness()
     for copy in (1, 2):
-        desk.front.on_open(TILL, OpenSession(8, "till", copy))
-    (command,) = desk.submitted()
-    desk.apply(command)
-    (opened,) = desk.said()
-    assert opened == SessionOpened(8, desk.machine.session_of_nonce(8))
-    desk.front.on_open(OTHER, OpenSession(8, "till", 3))
-    assert desk.said() == [opened]
-    assert desk.submitted() == []
+        harness.front.on_open(TILL, OpenSession(8, "till", copy))
+    (command,) = harness.submitted()
+    harness.apply(command)
+    (opened,) = harness.replies()
+    assert opened == SessionOpened(8, harness.machine.session_of_nonce(8))
+    harness.front.on_open(OTHER, OpenSession(8, "till", 3))
+    assert harness.replies() == [opened]
+    assert harness.submitted() == []
 
 
 def test_deposed_leader_redirects_retry_of_session_open() -> None:
     """Without a response, the client would wait until its timeout."""
-    desk = Desk()
-    desk.front.on_open(TILL, OpenSession(8, "till", 1))
-    (command,) = desk.submitted()
-    desk.become(FOLLOWING)
-    desk.front.on_open(TILL, OpenSession(8, "till", 2))
-    (said,) = desk.said()
+    harness = HandlerHarness()
+    harness.front.on_open(TILL, OpenSession(8, "till", 1))
+    (command,) = harness.submitted()
+    harness.become(FOLLOWING)
+    harness.front.on_open(TILL, OpenSession(8, "till", 2))
+    (said,) = harness.replies()
     assert (said.number, said.copy, said.reason) == (8, 2, "not_leader")
-    desk.apply(command)
-    assert desk.said() == [SessionOpened(8, desk.machine.session_of_nonce(8))]
+    harness.apply(command)
+    assert harness.replies() == [SessionOpened(8, harness.machine.session_of_nonce(8))]
 
 
 def test_session_with_overlong_name_is_rejected() -> None:
-    desk = Desk()
-    desk.front.on_open(TILL, OpenSession(8, "x" * 300, 1))
-    (refused,) = desk.said()
+    harness = HandlerHarness()
+    harness.front.on_open(TILL, OpenSession(8, "x" * 300, 1))
+    (refused,) = harness.replies()
     assert refused.reason == "invalid_request"
 
 
 def test_session_is_closed_through_the_log() -> None:
-    desk = Desk()
-    desk.front.on_end(TILL, EndSession(desk.session))
-    commands = desk.submitted()
-    assert commands == [CloseSession(desk.session)]
-    assert desk.said() == []
-    desk.apply(*commands)
-    assert desk.said() == [SessionEnded(desk.session)]
-    desk.ask(1)
-    desk.apply(*desk.submitted())
-    assert desk.said() == [desk.not_taken(1, 1, "session_expired")]
+    harness = HandlerHarness()
+    harness.front.on_end(TILL, EndSession(harness.session))
+    commands = harness.submitted()
+    assert commands == [CloseSession(harness.session)]
+    assert harness.replies() == []
+    harness.apply(*commands)
+    assert harness.replies() == [SessionEnded(harness.session)]
+    harness.ask(1)
+    harness.apply(*harness.submitted())
+    assert harness.replies() == [harness.not_taken(1, 1, "session_expired")]
 
 
 # --- reads ------------------------------------------------------------------------------------
@@ -485,61 +491,61 @@ def query(number: int, *, linearizable: bool = True, min_seq: int = 0) -> Query:
 
 
 def test_linearizable_read_waits_for_its_index_to_be_applied() -> None:
-    desk = Desk()
-    desk.front.reads.on_query(TILL, query(1))
-    (ticket,) = desk.front.reads.take_tickets()
-    desk.front.reads.serve()
-    assert desk.said() == []
-    desk.front.reads.on_ready([ticket], 2)
-    assert desk.said() == [], "confirmed, but not applied"
-    desk.apply()
-    desk.front.reads.serve()
-    assert desk.said() == [Answer(1, b"how many at 2")]
-    assert not desk.front.reads.waiting
+    harness = HandlerHarness()
+    harness.front.reads.on_query(TILL, query(1))
+    (ticket,) = harness.front.reads.take_request_ids()
+    harness.front.reads.serve()
+    assert harness.replies() == []
+    harness.front.reads.on_ready([ticket], 2)
+    assert harness.replies() == [], "confirmed, but not applied"
+    harness.apply()
+    harness.front.reads.serve()
+    assert harness.replies() == [Answer(1, b"how many at 2")]
+    assert not harness.front.reads.waiting
 
 
 def test_failed_read_reports_its_reason() -> None:
-    desk = Desk(situation=FOLLOWING)
-    desk.front.reads.on_query(TILL, query(1))
-    desk.front.reads.on_failed(desk.front.reads.take_tickets(), "no_leader")
-    assert desk.said() == [QueryFailed(1, "no_leader", "", LEADER, THERE)]
-    desk.front.reads.on_failed([1, -1, 99], "no_leader")
-    assert desk.said() == []
+    harness = HandlerHarness(situation=FOLLOWING)
+    harness.front.reads.on_query(TILL, query(1))
+    harness.front.reads.on_failed(harness.front.reads.take_request_ids(), "no_leader")
+    assert harness.replies() == [QueryFailed(1, "no_leader", "", LEADER, THERE)]
+    harness.front.reads.on_failed([1, -1, 99], "no_leader")
+    assert harness.replies() == []
 
 
 def test_read_without_quorum_fails_with_no_quorum() -> None:
     """Otherwise clients would stay connected to a server that has no quorum."""
-    desk = Desk(situation=ALONE)
-    desk.front.reads.on_query(TILL, query(1))
-    desk.front.reads.on_failed(desk.front.reads.take_tickets(), "no_leader")
-    (failed,) = desk.said()
+    harness = HandlerHarness(situation=ALONE)
+    harness.front.reads.on_query(TILL, query(1))
+    harness.front.reads.on_failed(harness.front.reads.take_request_ids(), "no_leader")
+    (failed,) = harness.replies()
     assert failed.reason == "no_quorum"
 
 
 def test_local_read_waits_only_for_its_min_seq() -> None:
-    desk = Desk(situation=ALONE)
-    desk.front.reads.on_query(TILL, query(1, linearizable=False))
-    assert desk.said() == [Answer(1, b"how many at 1")]
-    desk.front.reads.on_query(TILL, query(2, linearizable=False, min_seq=1))
-    assert desk.said() == []
-    desk.apply(SessionCommand(desk.session, 1, 1, b"1"))
-    desk.front.reads.serve()
-    assert desk.said() == [Answer(2, b"how many at 2")]
+    harness = HandlerHarness(situation=ALONE)
+    harness.front.reads.on_query(TILL, query(1, linearizable=False))
+    assert harness.replies() == [Answer(1, b"how many at 1")]
+    harness.front.reads.on_query(TILL, query(2, linearizable=False, min_seq=1))
+    assert harness.replies() == []
+    harness.apply(SessionCommand(harness.session, 1, 1, b"1"))
+    harness.front.reads.serve()
+    assert harness.replies() == [Answer(2, b"how many at 2")]
 
 
 def test_pending_reads_are_bounded() -> None:
-    desk = Desk(Limits(pending_reads=2))
+    harness = HandlerHarness(Limits(pending_reads=2))
     for number in range(4):
-        desk.front.reads.on_query(TILL, query(number))
-    assert [message.reason for message in desk.said()] == ["overloaded"] * 2
-    assert len(desk.front.reads.take_tickets()) == 2
+        harness.front.reads.on_query(TILL, query(number))
+    assert [message.reason for message in harness.replies()] == ["overloaded"] * 2
+    assert len(harness.front.reads.take_request_ids()) == 2
 
 
 # --- clients ----------------------------------------------------------------------------------
 
 
 def test_client_table_is_bounded_and_drops_idle_clients() -> None:
-    front = Desk(Limits(peers_max=2)).front
+    front = HandlerHarness(Limits(peers_max=2)).front
     spoke = [(1, 10), (1, 20), (2, 15), (3, 30)]
     assert [front.heard(NodeId(client), now) for client, now in spoke] == [True, False, True, True]
     assert front.clients == {1: 20, 3: 30}, "a new client evicts the longest-idle client"

@@ -23,7 +23,7 @@ def test_offline_key_user_is_remembered() -> None:
         speakers[:] = [(peer, (host, 4000), key, now * SECOND)]
         front.clients = {} if peer == 8 else {peer: now * SECOND}
         front.holders = {peer: make_claims(name, "till")} if name else {}
-        users.look(now * SECOND)
+        users.update(now * SECOND)
 
     hear(1, "till-1", "10.0.0.1", OLD, 10)
     hear(2, "till-2", "10.0.0.2", OLD, 11)
@@ -34,7 +34,7 @@ def test_offline_key_user_is_remembered() -> None:
     hear(8, "", "10.0.0.4", OLD, 50)
     hear(9, "", "10.0.0.4", OLD, 51)
     speakers.clear()
-    assert users.told(100 * SECOND, {"lost"}) == (
+    assert users.report(100 * SECOND, {"lost"}) == (
         KeyInUse(
             OLD,
             (
@@ -56,8 +56,8 @@ def test_remembered_key_users_are_bounded(monkeypatch: Any) -> None:
     speakers = [(peer, (f"10.0.0.{peer}", 1), OLD, at) for peer, at in clients.items()]
     endpoint: Any = SimpleNamespace(key_prints=(OLD,), speakers=lambda: speakers)
     users = KeyUsers(front, endpoint, lambda server: None)
-    users.look(5 * SECOND)
+    users.update(5 * SECOND)
     clients.clear()
-    (key,) = users.told(5 * SECOND, ())
+    (key,) = users.report(5 * SECOND, ())
     assert [user.host for user in key.users] == ["10.0.0.5", "10.0.0.4"]
     assert len(users._seen) == 3

@@ -50,15 +50,15 @@ class Script:
         return self._say("deadline")
 
 
-class Stage:
+class Harness:
     """A `Multicaster` with a fake engine and endpoint."""
 
     def __init__(self, act: Callable[[], Any], due: Callable[[], Any] = lambda: None) -> None:
         self.script = Script(act, due)
         self.sent: list[tuple[Any, Any]] = []
         self.delivered: list[tuple[NodeId, int]] = []
-        self.told: list[events.Tell] = []
-        self.anew = 0
+        self.logged: list[events.Tell] = []
+        self.link_resets = 0
         """Number of times that the links were reset."""
         self.multicaster = Multicaster(
             self.script,
@@ -67,8 +67,8 @@ class Stage:
             timing=Timing(),
             limits=Limits(),
             deliver=self._deliver,
-            begin_links_anew=self._begin_links_anew,
-            tell=self.told.append,
+            reset_links=self._reset_links,
+            log=self.logged.append,
         )
 
     def send(self, to: NodeId, body: bytes, now: int) -> None:
@@ -79,8 +79,8 @@ class Stage:
     def _deliver(self, source: NodeId, message: Append, now: int) -> None:
         self.delivered.append((source, message.ballot.term))
 
-    def _begin_links_anew(self, now: int) -> None:
-        self.anew += 1
+    def _reset_links(self, now: int) -> None:
+        self.link_resets += 1
 
     def hear(self, body: bytes, *, fresh: bool = True) -> None:
         incoming = Incoming(PEER, WHERE, body, fresh, False, 7, True)
@@ -96,12 +96,12 @@ def test_multicast_actions_are_executed_in_order() -> None:
         Deliver(OTHER, b"nonsense"),
         Tell("the network carries it", "info"),
     ]
-    stage = Stage(lambda: actions)
-    stage.multicaster.send(PEERS, append(5), 0)
+    harness = Harness(lambda: actions)
+    harness.multicaster.send(PEERS, append(5), 0)
     group = ("239.255.0.1", 4745)
-    assert stage.sent == [(PEER, MulticastBody(b"x")), (group, MulticastBody(b"y"))]
-    assert stage.delivered == [(OTHER, 1)]
-    assert stage.told == [events.Tell("info", "the network carries it")]
+    assert harness.sent == [(PEER, MulticastBody(b"x")), (group, MulticastBody(b"y"))]
+    assert harness.delivered == [(OTHER, 1)]
+    assert harness.logged == [events.Tell("info", "the network carries it")]
 
 
 FAILURES: list[Callable[[], Any]] = [
@@ -121,38 +121,38 @@ FAILURES: list[Callable[[], Any]] = [
 @pytest.mark.parametrize("call", ["send", "message", "lost", "deadline"])
 def test_failed_strategy_is_disabled(act: Callable[[], Any], call: str) -> None:
     """The server keeps running, and none of the returned actions is executed."""
-    stage = Stage(act, lambda: 0)
-    multicaster = stage.multicaster
+    harness = Harness(act, lambda: 0)
+    multicaster = harness.multicaster
     calls: dict[str, Callable[[], None]] = {
         "send": lambda: multicaster.send(PEERS, append(5), 0),
-        "message": lambda: stage.hear(b""),
+        "message": lambda: harness.hear(b""),
         "lost": lambda: multicaster.on_peer_lost(PEER, 0),
         "deadline": lambda: multicaster.on_deadline(0),
     }
     calls[call]()
-    assert stage.sent == []
-    (line,) = stage.told
+    assert harness.sent == []
+    (line,) = harness.logged
     assert line.level == "error"
     assert line.error is not None, "the log message must have a traceback"
-    assert stage.anew == 1, "peers must learn that messages may have been lost"
+    assert harness.link_resets == 1, "peers must learn that messages may have been lost"
     assert multicaster.strategy is None, "the engine must stop calling the strategy"
     del calls["send"]
     for again in calls.values():
         again()
-    assert stage.script.asked == [call]
-    assert stage.anew == 1
+    assert harness.script.asked == [call]
+    assert harness.link_resets == 1
     assert multicaster.deadline() is None
 
 
 def test_messages_are_received_over_links_after_strategy_fails() -> None:
-    stage = Stage(lambda: 1 / 0)
-    stage.hear(encode(append(1)))
-    stage.hear(encode(append(2)))  # This follows a lost message in the same datagram.
-    stage.multicaster.failed_in_turn = False
-    stage.hear(encode(append(3)))
-    stage.hear(encode(append(4)), fresh=False)  # Group datagrams can be duplicated or reordered.
-    stage.hear(b"\xc1 only the plugin knows what this is")
-    assert stage.delivered == [(PEER, 3)]
+    harness = Harness(lambda: 1 / 0)
+    harness.hear(encode(append(1)))
+    harness.hear(encode(append(2)))  # This follows a lost message in the same datagram.
+    harness.multicaster.failed_in_turn = False
+    harness.hear(encode(append(3)))
+    harness.hear(encode(append(4)), fresh=False)  # Group datagrams can be duplicated or reordered.
+    harness.hear(b"\xc1 only the plugin knows what this is")
+    assert harness.delivered == [(PEER, 3)]
 
 
 def test_actions_after_a_strategy_failure_are_skipped() -> None:
@@ -161,31 +161,31 @@ def test_actions_after_a_strategy_failure_are_skipped() -> None:
         [Deliver(PEER, encode(append(1))), Unicast(PEER, b"later")],
         None,
     ]
-    stage = Stage(lambda: answers.pop(0))
-    stage.multicaster._deliver = lambda source, message, now: stage.multicaster.send(
+    harness = Harness(lambda: answers.pop(0))
+    harness.multicaster._deliver = lambda source, message, now: harness.multicaster.send(
         PEERS, message, now
     )
-    stage.hear(b"")
-    assert stage.sent == []
-    assert stage.anew == 1
+    harness.hear(b"")
+    assert harness.sent == []
+    assert harness.link_resets == 1
 
 
 @pytest.mark.parametrize("due", [lambda: 1 / 0, lambda: "soon"])
 def test_invalid_deadline_disables_the_strategy(due: Callable[[], Any]) -> None:
-    stage = Stage(lambda: (), due)
-    at = stage.multicaster.deadline()
+    harness = Harness(lambda: (), due)
+    at = harness.multicaster.deadline()
     assert at is not None
     assert at <= 0, "the failure must be handled immediately"
-    stage.multicaster.on_deadline(0)
-    assert stage.script.asked == []
-    assert stage.anew == 1
+    harness.multicaster.on_deadline(0)
+    assert harness.script.asked == []
+    assert harness.link_resets == 1
 
 
 def test_always_due_strategy_causes_no_busy_loop() -> None:
-    stage = Stage(lambda: (), lambda: 0)
+    harness = Harness(lambda: (), lambda: 0)
     for _ in range(100):
-        stage.multicaster.on_deadline(1_000)
-    assert stage.script.asked == ["deadline"]
-    again = stage.multicaster.deadline()
+        harness.multicaster.on_deadline(1_000)
+    assert harness.script.asked == ["deadline"]
+    again = harness.multicaster.deadline()
     assert again is not None
     assert 1_000 < again <= 1_000 + Timing().heartbeat_us

@@ -12,7 +12,7 @@ from virtual_cluster import log_of
 from distinv import config
 from distinv.credentials import make_claims
 from distinv.entry import NodeId
-from distinv.server.roll_call import CALLS, RollCall
+from distinv.server.roll_call import PROBES, RollCall
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import BROADCAST, Host, VirtualNetwork
 from distinv.transport.api import Address
@@ -38,14 +38,14 @@ def sent(network: VirtualNetwork, source: Host) -> list[bytes]:
     return [data for address, _, data in network.recorded if address == source.address]
 
 
-class Asker(Host):
+class CheckingProcess(Host):
     """A process at 10.0.0.<number> that runs the identity check for the server `node`."""
 
     def __init__(self, network: VirtualNetwork, number: int, boot: int, node: int = VOTER) -> None:
         super().__init__(network, (f"10.0.0.{number}", 4747))
         self.boot = boot
-        self.told: list[str] = []
-        self.roll = RollCall(
+        self.logged: list[str] = []
+        self.check = RollCall(
             node=NodeId(node),
             boot=boot,
             make_endpoint=lambda: network.endpoint(STRANGER, boot=1_000 + boot),
@@ -53,19 +53,19 @@ class Asker(Host):
             timing=network.config.timing,
             limits=network.config.limits,
             random=Random(number),
-            tell=lambda text, level: self.told.append(text),
+            tell=lambda text, level: self.logged.append(text),
             now=network.now,
         )
         self.wake()
 
     def receive(self, data: bytes, source: Address) -> None:
-        self.roll.receive(data, source, self.network.now)
+        self.check.receive(data, source, self.network.now)
 
     def turn(self) -> None:
         """Keep running turns after the check is over, to show that nothing more is sent."""
         now = self.network.now
-        self.roll.on_deadline(now)
-        self.finish_turn(self.roll.flush(now), now + 1_000)
+        self.check.on_deadline(now)
+        self.finish_turn(self.check.flush(now), now + 1_000)
 
 
 def voter(network: VirtualNetwork, number: int, boot: int, node: int = VOTER) -> Server:
@@ -77,49 +77,49 @@ def voter(network: VirtualNetwork, number: int, boot: int, node: int = VOTER) ->
 
 
 def test_identity_check_passes_without_a_reply(network: VirtualNetwork) -> None:
-    asker = Asker(network, 1, boot=1)
+    process = CheckingProcess(network, 1, boot=1)
     network.run(WINDOW_US - 1)
-    assert not asker.roll.over(WINDOW_US - 1)
-    assert asker.roll.over(WINDOW_US)
-    assert asker.roll.refusal is None
+    assert not process.check.over(WINDOW_US - 1)
+    assert process.check.over(WINDOW_US)
+    assert process.check.refusal is None
 
 
 def test_identity_check_sends_exactly_three_probes(network: VirtualNetwork) -> None:
-    asker = Asker(network, 1, boot=1)
-    Asker(network, 2, boot=9, node=2)
+    process = CheckingProcess(network, 1, boot=1)
+    CheckingProcess(network, 2, boot=9, node=2)
     network.run(3 * WINDOW_US)
-    assert len(sent(network, asker)) == CALLS
+    assert len(sent(network, process)) == PROBES
 
 
 def test_identity_check_spaces_probes_evenly(network: VirtualNetwork) -> None:
-    roll, now, times = Asker(network, 1, boot=1).roll, 0, []
-    while not roll.over(now):
-        now = roll.deadline()
+    check, now, times = CheckingProcess(network, 1, boot=1).check, 0, []
+    while not check.over(now):
+        now = check.deadline()
         times.append(now)
-        roll.on_deadline(now)
+        check.on_deadline(now)
     assert times == [0, WINDOW_US // 3, 2 * WINDOW_US // 3, WINDOW_US]
 
 
 def test_running_server_prevents_its_copy_from_starting(network: VirtualNetwork) -> None:
     elder = voter(network, 1, boot=5)
     network.run(1_000_000)
-    copy = Asker(network, 2, boot=3)  # A lower boot number does not help the copy.
+    copy = CheckingProcess(network, 2, boot=3)  # A lower boot number does not help the copy.
     network.run(5_000)
-    assert copy.roll.over(network.now)
-    assert "another process at 10.0.0.1:4747 has this server's identity" in str(copy.roll.refusal)
+    assert copy.check.over(network.now)
+    assert "another process at 10.0.0.1:4747 has this server's identity" in str(copy.check.refusal)
     (alarm,) = elder.logged("identity")
     assert "another process at 10.0.0.2:4747 has this server's identity" in alarm
     assert elder.engine.neighbours.duplicates.displaced is None
 
 
-@pytest.mark.parametrize("lost", range(CALLS))
+@pytest.mark.parametrize("lost", range(PROBES))
 def test_any_one_of_three_probes_detects_the_duplicate(network: VirtualNetwork, lost: int) -> None:
     voter(network, 1, boot=5)
     network.run(10_000)
-    copy, calls = Asker(network, 2, boot=3), count()
+    copy, calls = CheckingProcess(network, 2, boot=3), count()
     network.intercept = lambda source, *_: source != copy.address or next(calls) >= lost
     network.run(WINDOW_US)
-    assert copy.roll.refusal is not None
+    assert copy.check.refusal is not None
 
 
 def test_other_servers_ignore_the_identity_check(network: VirtualNetwork) -> None:
@@ -128,9 +128,9 @@ def test_other_servers_ignore_the_identity_check(network: VirtualNetwork) -> Non
     network.run(2_000_000)
     known = servers[1].engine.endpoint
     assert known.connected(NodeId(1))
-    copy = Asker(network, 4, boot=3)
+    copy = CheckingProcess(network, 4, boot=3)
     network.run(WINDOW_US)
-    assert copy.roll.refusal is not None
+    assert copy.check.refusal is not None
     assert known.address_of(NodeId(1)) == servers[0].address
     assert not known.connected(STRANGER)
     answered = {source for source, to, _ in network.recorded if to == copy.address}
@@ -143,19 +143,19 @@ def test_identity_check_sends_nothing_under_the_real_id(network: VirtualNetwork)
     voter(network, 1, boot=5)
     network.run(2_000_000)
     assert neighbour.engine.endpoint.connected(NodeId(1))
-    asker = Asker(network, 1, boot=7)
+    process = CheckingProcess(network, 1, boot=7)
     neighbour.engine.endpoint.send(NodeId(1), b"to the earlier run", network.now)
-    neighbour.engine.endpoint.send_to(asker.address, b"no message at all", network.now)
+    neighbour.engine.endpoint.send_to(process.address, b"no message at all", network.now)
     neighbour.wake()
     network.recorded = []
     network.run(WINDOW_US)
-    said = [parse_header_untrusted(data) for data in sent(network, asker)]
-    assert len(said) == CALLS
+    said = [parse_header_untrusted(data) for data in sent(network, process)]
+    assert len(said) == PROBES
     assert {(each.sender, each.sender_boot, each.receiver_boot) for each in said} == {
         (STRANGER, 1_007, 0)
     }
-    assert any(to == asker.address for _, to, _ in network.recorded)
-    assert asker.roll.refusal is None
+    assert any(to == process.address for _, to, _ in network.recorded)
+    assert process.check.refusal is None
 
 
 @pytest.mark.parametrize("difference_us", [0, 1_000, 7_000, WINDOW_US // 3, WINDOW_US // 2])
@@ -163,42 +163,42 @@ def test_identity_check_sends_nothing_under_the_real_id(network: VirtualNetwork)
 def test_only_one_of_two_simultaneous_copies_starts(
     network: VirtualNetwork, difference_us: int, boots: tuple[int, int]
 ) -> None:
-    one = Asker(network, 1, boot=boots[0])
+    one = CheckingProcess(network, 1, boot=boots[0])
     if difference_us:
         network.run(difference_us)
-    other = Asker(network, 2, boot=boots[1])
+    other = CheckingProcess(network, 2, boot=boots[1])
     network.run(2 * WINDOW_US)
     low, high = sorted((one, other), key=lambda each: each.boot)
-    assert low.roll.refusal is None
-    assert high.roll.refusal is not None
-    assert len(low.told) == 1
+    assert low.check.refusal is None
+    assert high.check.refusal is not None
+    assert len(low.logged) == 1
 
 
 def test_later_copy_yields_regardless_of_boot_number(
     network: VirtualNetwork,
 ) -> None:
-    first = Asker(network, 1, boot=9)
+    first = CheckingProcess(network, 1, boot=9)
     network.run(WINDOW_US)
     voter(network, 1, boot=9)
-    second = Asker(network, 2, boot=1)
+    second = CheckingProcess(network, 2, boot=1)
     network.run(WINDOW_US)
-    assert first.roll.refusal is None
-    assert second.roll.refusal is not None
+    assert first.check.refusal is None
+    assert second.check.refusal is not None
 
 
 def test_different_servers_can_check_identity_concurrently(network: VirtualNetwork) -> None:
-    one, other = Asker(network, 1, boot=1), Asker(network, 2, boot=2, node=2)
+    one, other = CheckingProcess(network, 1, boot=1), CheckingProcess(network, 2, boot=2, node=2)
     network.run(WINDOW_US)
-    assert one.roll.refusal is None
-    assert other.roll.refusal is None
+    assert one.check.refusal is None
+    assert other.check.refusal is None
 
 
 def test_zero_window_disables_identity_check() -> None:
     settings = evolve(SETTINGS, timing=evolve(SETTINGS.timing, roll_call_us=0))
-    roll = Asker(VirtualNetwork(config=settings, now=5), 1, boot=1).roll
-    assert roll.over(5)
-    roll.on_deadline(5)
-    assert roll.flush(5) == []
+    check = CheckingProcess(VirtualNetwork(config=settings, now=5), 1, boot=1).check
+    assert check.over(5)
+    check.on_deadline(5)
+    assert check.flush(5) == []
 
 
 # --- duplicates missed at startup -----------------------------------------------------------------
@@ -236,12 +236,12 @@ def test_replay_of_earlier_run_does_not_stop_a_server(network: VirtualNetwork) -
 
 def test_credential_holder_cannot_block_server_startup(network: VirtualNetwork) -> None:
     """The client claims the server's id."""
-    asker = Asker(network, 1, boot=7)
-    roll = asker.roll
+    process = CheckingProcess(network, 1, boot=7)
+    check = process.check
     till = network.endpoint(9, seal=seal_for(make_credential(KEY, make_claims("till-7", "read"))))
-    roll.on_deadline(0)
-    till.send_to(asker.address, encode(Claim(1, 5, 99)), 0)
+    check.on_deadline(0)
+    till.send_to(process.address, encode(Claim(1, 5, 99)), 0)
     ((_, data),) = till.flush(0)
-    asked = len(roll.flush(0))
-    roll.receive(data, ("10.0.0.9", 5_000), 1_000)
-    assert (asked, roll.flush(1_000)) == (1, []), "the client must get neither a reply nor a probe"
+    asked = len(check.flush(0))
+    check.receive(data, ("10.0.0.9", 5_000), 1_000)
+    assert (asked, check.flush(1_000)) == (1, []), "the client must get neither a reply nor a probe"

@@ -7,7 +7,7 @@ from attrs import define, evolve, field
 
 from distinv import config
 from distinv.entry import Ballot, NodeId, Position, SnapshotHead, Voter, VoterSet
-from distinv.server.snapshot_fetch import Fetch
+from distinv.server.snapshot_fetch import SnapshotFetch
 from distinv.server.snapshot_sender import SnapshotSender
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
@@ -48,7 +48,7 @@ class Copy:
 
 
 @define
-class Desk:
+class SenderHarness:
     """A `SnapshotSender` and its snapshots, each ten entries longer than the last."""
 
     made: list[Copy] = field(factory=list)
@@ -70,21 +70,21 @@ class Desk:
         return work is not None
 
     def pull(
-        self, now: int, pull: SnapshotPull = ANY, taker: NodeId = ANNE, applied: int = 1_000
+        self, now: int, pull: SnapshotPull = ANY, receiver: NodeId = ANNE, applied: int = 1_000
     ) -> SnapshotPart | None:
-        return self.sender.on_pull(taker, pull, base=self.base, applied=applied, now=now)
+        return self.sender.on_pull(receiver, pull, base=self.base, applied=applied, now=now)
 
 
 @pytest.fixture
-def sender() -> Desk:
+def sender() -> SenderHarness:
     """A sender that has a snapshot up to entry 10."""
-    found = Desk()
+    found = SenderHarness()
     assert found.pull(0) == SnapshotPart(None, 0, b"")
     assert found.work(0)
     return found
 
 
-def test_snapshot_is_sent_in_chunks(sender: Desk) -> None:
+def test_snapshot_is_sent_in_chunks(sender: SenderHarness) -> None:
     (copy,) = sender.made
     taken = b""
     for turn in range(1, 4):
@@ -95,38 +95,40 @@ def test_snapshot_is_sent_in_chunks(sender: Desk) -> None:
     assert taken == bytes(range(250))
 
 
-def test_request_for_another_snapshot_restarts_at_offset_zero(sender: Desk) -> None:
+def test_request_for_another_snapshot_restarts_at_offset_zero(sender: SenderHarness) -> None:
     part = sender.pull(LATER, SnapshotPull(b"another", 200, 5))
     assert part is not None
     assert (part.offset, part.data) == (0, bytes(range(100)))
 
 
 @pytest.mark.parametrize("offset", [250, 251, 10**12, 2**63 - 1])
-def test_offset_past_the_end_gets_an_empty_chunk(sender: Desk, offset: int) -> None:
+def test_offset_past_the_end_gets_an_empty_chunk(sender: SenderHarness, offset: int) -> None:
     part = sender.pull(LATER, SnapshotPull(b"d" * 16, offset, 5))
     assert part is not None
     assert (part.head, part.data) == (sender.made[0].head, b"")
 
 
-def test_chunk_requests_are_rate_limited(sender: Desk) -> None:
+def test_chunk_requests_are_rate_limited(sender: SenderHarness) -> None:
     parts = [sender.pull(LATER) for _ in range(1_000)]
     assert [part is not None for part in parts] == [True] + 999 * [False]
     assert sender.pull(LATER + TIMING.snapshot_pace_us) is not None
 
 
-def test_concurrent_snapshot_receivers_are_bounded(sender: Desk) -> None:
+def test_concurrent_snapshot_receivers_are_bounded(sender: SenderHarness) -> None:
     strangers = [NodeId(100 + number) for number in range(1_000)]
-    given = [taker for taker in strangers if sender.pull(LATER, taker=taker) is not None]
+    given = [
+        receiver for receiver in strangers if sender.pull(LATER, receiver=receiver) is not None
+    ]
     assert given == strangers[:2]
     assert sender.sender.takers == 2
-    assert sender.pull(LATER + TIMING.snapshot_pace_us, taker=CARL) is not None
+    assert sender.pull(LATER + TIMING.snapshot_pace_us, receiver=CARL) is not None
     assert sender.sender.takers == 1
 
 
 def test_concurrent_requests_create_one_snapshot() -> None:
-    sender = Desk()
-    for taker in (ANNE, BERT):
-        assert sender.pull(0, taker=taker) == SnapshotPart(None, 0, b"")
+    sender = SenderHarness()
+    for receiver in (ANNE, BERT):
+        assert sender.pull(0, receiver=receiver) == SnapshotPart(None, 0, b"")
     work = sender.sender.take_work(7, 0)
     assert work is not None
     assert sender.pull(LATER) == SnapshotPart(None, 0, b"")
@@ -135,7 +137,7 @@ def test_concurrent_requests_create_one_snapshot() -> None:
 
 def test_log_after_snapshot_is_retained_while_it_is_created() -> None:
     """Otherwise compaction during the copy could remove entries that the receiver needs."""
-    sender = Desk()
+    sender = SenderHarness()
     sender.pull(0)
     assert sender.sender.floor() is None
     work = sender.sender.take_work(7, 0)
@@ -145,7 +147,7 @@ def test_log_after_snapshot_is_retained_while_it_is_created() -> None:
     assert sender.sender.floor() == 10
 
 
-def test_snapshot_creation_is_rate_limited(sender: Desk) -> None:
+def test_snapshot_creation_is_rate_limited(sender: SenderHarness) -> None:
     """The receiver claims each time that it needs a newer snapshot."""
     for turn in range(1, 100):
         above = sender.made[-1].head.position.index
@@ -156,14 +158,14 @@ def test_snapshot_creation_is_rate_limited(sender: Desk) -> None:
     assert [copy.closed for copy in sender.made] == [True] * (len(sender.made) - 1) + [False]
 
 
-def test_request_for_newer_snapshot_does_not_evict_one_in_use(sender: Desk) -> None:
+def test_request_for_newer_snapshot_does_not_evict_one_in_use(sender: SenderHarness) -> None:
     assert sender.pull(LATER, SnapshotPull(b"", 0, 10), BERT) == SnapshotPart(None, 0, b"")
-    part = sender.pull(LATER, taker=ANNE)
+    part = sender.pull(LATER, receiver=ANNE)
     assert part is not None
     assert part.head == sender.made[0].head
 
 
-def test_receiver_ahead_of_the_store_triggers_no_snapshot(sender: Desk) -> None:
+def test_receiver_ahead_of_the_store_triggers_no_snapshot(sender: SenderHarness) -> None:
     rested = TIMING.snapshot_rest_us
     for above in (1_000, 1_001, 2**63 - 1):
         rested += LATER
@@ -173,7 +175,7 @@ def test_receiver_ahead_of_the_store_triggers_no_snapshot(sender: Desk) -> None:
 
 
 def test_failed_snapshot_is_retried_after_a_delay() -> None:
-    sender = Desk()
+    sender = SenderHarness()
     sender.pull(0)
     assert sender.sender.take_work(7, 0) is not None
     sender.sender.failed()
@@ -186,7 +188,7 @@ def test_failed_snapshot_is_retried_after_a_delay() -> None:
     assert tries == 99 * LATER // TIMING.snapshot_rest_us
 
 
-def test_snapshot_older_than_the_log_base_is_replaced(sender: Desk) -> None:
+def test_snapshot_older_than_the_log_base_is_replaced(sender: SenderHarness) -> None:
     sender.base = 11  # This server has installed a snapshot itself.
     at = TIMING.snapshot_rest_us
     assert sender.pull(at) == SnapshotPart(None, 0, b"")
@@ -197,7 +199,7 @@ def test_snapshot_older_than_the_log_base_is_replaced(sender: Desk) -> None:
     assert part.head == sender.made[1].head
 
 
-def test_idle_snapshot_is_discarded(sender: Desk) -> None:
+def test_idle_snapshot_is_discarded(sender: SenderHarness) -> None:
     sender.pull(LATER)
     assert sender.sender.floor() == 10
     due = sender.sender.deadline()
@@ -213,7 +215,7 @@ def test_idle_snapshot_is_discarded(sender: Desk) -> None:
 
 
 @define
-class Shelf:
+class MemorySink:
     """In-memory chunk storage that records every transfer that was started."""
 
     begun: list[SnapshotHead] = field(factory=list)
@@ -234,24 +236,24 @@ class Shelf:
 
 
 @pytest.fixture
-def shelf() -> Shelf:
-    return Shelf()
+def sink() -> MemorySink:
+    return MemorySink()
 
 
 @pytest.fixture
-def fetch(shelf: Shelf) -> Fetch:
-    found = Fetch(shelf, TIMING, LIMITS)
+def fetch(sink: MemorySink) -> SnapshotFetch:
+    found = SnapshotFetch(sink, TIMING, LIMITS)
     found.want(ANNE, 5, 0)
     return found
 
 
-def ask(fetch: Fetch, now: int) -> SnapshotPull:
+def ask(fetch: SnapshotFetch, now: int) -> SnapshotPull:
     asked = fetch.on_deadline(5, now)
     assert asked is not None
     return asked[1]
 
 
-def test_snapshot_fetch_completes(fetch: Fetch, shelf: Shelf) -> None:
+def test_snapshot_fetch_completes(fetch: SnapshotFetch, sink: MemorySink) -> None:
     whole, now = head(10), 0
     while fetch.complete is None:
         pull = ask(fetch, now)
@@ -259,12 +261,14 @@ def test_snapshot_fetch_completes(fetch: Fetch, shelf: Shelf) -> None:
         fetch.on_part(ANNE, SnapshotPart(whole, pull.offset, data), now)
         now += TIMING.snapshot_pace_us
     assert fetch.complete == whole
-    assert shelf.data == bytes(range(250))
+    assert sink.data == bytes(range(250))
     assert (fetch.deadline(), fetch.on_deadline(5, now)) == (None, None)
 
 
 @pytest.mark.parametrize("size", [0, LIMITS.snapshot_bytes_max + 1, 2**63 - 1])
-def test_snapshot_with_invalid_size_is_rejected(fetch: Fetch, shelf: Shelf, size: int) -> None:
+def test_snapshot_with_invalid_size_is_rejected(
+    fetch: SnapshotFetch, sink: MemorySink, size: int
+) -> None:
     """The problem is reported, and the next request is delayed."""
     ask(fetch, 0)
     problem = fetch.on_part(ANNE, SnapshotPart(head(10, size), 0, b"x" * 100), 0)
@@ -273,30 +277,34 @@ def test_snapshot_with_invalid_size_is_rejected(fetch: Fetch, shelf: Shelf, size
         f"{LIMITS.snapshot_bytes_max}"
     )
     assert fetch.source is None
-    assert shelf.begun == []
+    assert sink.begun == []
     fetch.want(BERT, 5, 0)
     assert fetch.deadline() == TIMING.snapshot_rest_us
 
 
-def test_bytes_beyond_the_declared_size_are_discarded(fetch: Fetch, shelf: Shelf) -> None:
+def test_bytes_beyond_the_declared_size_are_discarded(
+    fetch: SnapshotFetch, sink: MemorySink
+) -> None:
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10, 30), 0, b"x" * 100), 0)
-    assert (fetch.complete, shelf.data) == (head(10, 30), b"x" * 30)
+    assert (fetch.complete, sink.data) == (head(10, 30), b"x" * 30)
 
 
 @pytest.mark.parametrize("offset", [1, 99, 250, 2**63 - 1])
-def test_chunk_at_wrong_offset_is_discarded(fetch: Fetch, shelf: Shelf, offset: int) -> None:
+def test_chunk_at_wrong_offset_is_discarded(
+    fetch: SnapshotFetch, sink: MemorySink, offset: int
+) -> None:
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10), offset, b"x" * 100), 0)
-    assert (shelf.data, fetch.complete) == (b"", None)
+    assert (sink.data, fetch.complete) == (b"", None)
     assert ask(fetch, LATER).offset == 0
 
 
-def test_unsolicited_chunk_is_ignored(fetch: Fetch, shelf: Shelf) -> None:
+def test_unsolicited_chunk_is_ignored(fetch: SnapshotFetch, sink: MemorySink) -> None:
     fetch.on_part(ANNE, SnapshotPart(head(10), 0, b"x" * 100), 0)  # No request was sent yet.
     ask(fetch, 0)
     fetch.on_part(BERT, SnapshotPart(head(10), 0, b"x" * 100), 0)
-    assert shelf.begun == []
+    assert sink.begun == []
 
 
 @pytest.mark.parametrize(
@@ -304,7 +312,7 @@ def test_unsolicited_chunk_is_ignored(fetch: Fetch, shelf: Shelf) -> None:
     [SnapshotPart(None, 0, b""), SnapshotPart(head(5), 0, b"x"), SnapshotPart(head(10), 0, b"x")],
 )
 def test_only_one_response_per_chunk_request_is_processed(
-    fetch: Fetch, shelf: Shelf, answer: SnapshotPart
+    fetch: SnapshotFetch, sink: MemorySink, answer: SnapshotPart
 ) -> None:
     """Otherwise a flood of responses could delay the next request forever or force writes."""
     ask(fetch, 0)
@@ -314,23 +322,23 @@ def test_only_one_response_per_chunk_request_is_processed(
         fetch.on_part(ANNE, answer, turn)
         fetch.on_part(ANNE, SnapshotPart(head(11 + turn), 0, b"x"), turn)
     assert fetch.deadline() == due
-    assert len(shelf.begun) <= 1
+    assert len(sink.begun) <= 1
 
 
-def test_fetch_restarts_when_the_snapshot_changes(fetch: Fetch, shelf: Shelf) -> None:
+def test_fetch_restarts_when_the_snapshot_changes(fetch: SnapshotFetch, sink: MemorySink) -> None:
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10), 0, b"x" * 100), 0)
     assert ask(fetch, LATER).offset == 100
     other = head(20, digest=b"e" * 16)
     fetch.on_part(ANNE, SnapshotPart(other, 0, b"y" * 100), LATER)
-    assert (shelf.begun, shelf.data) == ([head(10), other], b"y" * 100)
+    assert (sink.begun, sink.data) == ([head(10), other], b"y" * 100)
     assert ask(fetch, 2 * LATER) == SnapshotPull(b"e" * 16, 100, 5)
 
 
-def test_fetch_backs_off_after_a_rejected_snapshot(fetch: Fetch) -> None:
+def test_fetch_backs_off_after_a_rejected_snapshot(fetch: SnapshotFetch) -> None:
     """Otherwise a snapshot in a newer format would be refetched at full link speed."""
     now = LATER
-    fetch.refuse(now)
+    fetch.reject(now)
     rested = now + TIMING.snapshot_rest_us
     for source in (ANNE, BERT):
         fetch.want(source, 5, now)
@@ -340,11 +348,11 @@ def test_fetch_backs_off_after_a_rejected_snapshot(fetch: Fetch) -> None:
     assert fetch.on_deadline(5, rested) == (BERT, SnapshotPull(b"", 0, 5))
 
 
-def test_fetch_backoff_grows_until_a_snapshot_is_installed(fetch: Fetch) -> None:
+def test_fetch_backoff_grows_until_a_snapshot_is_installed(fetch: SnapshotFetch) -> None:
     """With a fixed delay, an unusable snapshot would be refetched six times a minute forever."""
     now, rests = 0, []
     for _ in range(8):
-        fetch.refuse(now)
+        fetch.reject(now)
         fetch.want(ANNE, 5, now)
         due = fetch.deadline()
         assert due is not None
@@ -354,43 +362,43 @@ def test_fetch_backoff_grows_until_a_snapshot_is_installed(fetch: Fetch) -> None
     assert rests == [min(first * 2**turn, most) for turn in range(8)]
     assert rests[-1] == most
     fetch.installed()
-    fetch.refuse(now)
+    fetch.reject(now)
     fetch.want(ANNE, 5, now)
     assert fetch.deadline() == now + first
 
 
-def test_fetch_without_progress_is_abandoned(fetch: Fetch, shelf: Shelf) -> None:
+def test_fetch_without_progress_is_abandoned(fetch: SnapshotFetch, sink: MemorySink) -> None:
     now = 0
     while fetch.source is not None:
         if fetch.on_deadline(5, now) is not None:
             fetch.on_part(ANNE, SnapshotPart(head(10), 7, b"x"), now)
         assert now <= TIMING.link_idle_us
         now = fetch.deadline() or now
-    assert shelf.data == b""
+    assert sink.data == b""
 
 
-def test_snapshot_fetch_resumes_after_restart(shelf: Shelf) -> None:
-    shelf.resumed = head(10), 200
-    fetch = Fetch(shelf, TIMING, LIMITS)
+def test_snapshot_fetch_resumes_after_restart(sink: MemorySink) -> None:
+    sink.resumed = head(10), 200
+    fetch = SnapshotFetch(sink, TIMING, LIMITS)
     fetch.want(ANNE, 5, 0)
     assert ask(fetch, 0) == SnapshotPull(b"d" * 16, 200, 5)
 
 
-def test_obsolete_partial_snapshot_is_not_resumed(shelf: Shelf) -> None:
-    shelf.resumed = head(10), 200
-    fetch = Fetch(shelf, TIMING, LIMITS)
+def test_obsolete_partial_snapshot_is_not_resumed(sink: MemorySink) -> None:
+    sink.resumed = head(10), 200
+    fetch = SnapshotFetch(sink, TIMING, LIMITS)
     fetch.want(ANNE, 10, 0)
     assert fetch.on_deadline(10, 0) == (ANNE, SnapshotPull(b"", 0, 10))
 
 
-def test_snapshot_fetch_resumes_from_another_server(fetch: Fetch) -> None:
+def test_snapshot_fetch_resumes_from_another_server(fetch: SnapshotFetch) -> None:
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10), 0, b"x" * 100), 0)
     fetch.want(BERT, 5, LATER)
     assert fetch.on_deadline(5, LATER) == (BERT, SnapshotPull(b"d" * 16, 100, 5))
 
 
-def test_snapshot_fetch_stops_when_entries_arrive(fetch: Fetch) -> None:
+def test_snapshot_fetch_stops_when_entries_arrive(fetch: SnapshotFetch) -> None:
     """A new leader may still have the entries that the previous leader had compacted."""
     ask(fetch, 0)
     fetch.on_part(ANNE, SnapshotPart(head(10), 0, b"x" * 100), 0)

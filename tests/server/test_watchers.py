@@ -110,7 +110,7 @@ def test_installed_snapshot_wakes_watchers() -> None:
 # --- in a complete cluster ------------------------------------------------------------------------
 
 
-class Onlooker:
+class Watcher:
     """A watch that runs on the cluster's client."""
 
     def __init__(self, cluster: VirtualCluster) -> None:
@@ -139,12 +139,12 @@ def test_watch_fails_over_when_its_server_crashes() -> None:
     cluster = VirtualCluster(3)
     cluster.settle()
     cluster.put_mugs()
-    onlooker = Onlooker(cluster)
-    assert onlooker.until(2) == [(1, "put_item"), (2, "receive")]
+    watcher = Watcher(cluster)
+    assert watcher.until(2) == [(1, "put_item"), (2, "receive")]
     home = cluster.server_of(cluster.till.session.home)
     home.crash()
     write = cluster.till.submit(calls.ship({"mug": 1}))
-    assert onlooker.until(3) == [(3, "ship")]
+    assert watcher.until(3) == [(3, "ship")]
     assert cluster.ends(write).error is None
     assert cluster.till.session.home != home.id
 
@@ -155,16 +155,16 @@ def test_watch_fails_over_when_its_servers_disk_stalls() -> None:
     cluster.settle()
     cluster.put_mugs()
     cluster.partition([cluster.till], [cluster.leader])
-    onlooker = Onlooker(cluster)
+    watcher = Watcher(cluster)
     cluster.ends(cluster.till.submit(calls.reserve({"mug": 1}, ttl=5)))
-    onlooker.until(3)
+    watcher.until(3)
     home = cluster.server_of(cluster.till.session.home)
     assert home is not cluster.leader
     home.sync_us = 1 << 60
     expired: list[Change | Progress] = []
     while not expired:
-        assert onlooker.answers < 60, "the stalled server keeps reporting no changes"
-        expired = [each for each in onlooker.next() if isinstance(each, Change)]
+        assert watcher.answers < 60, "the stalled server keeps reporting no changes"
+        expired = [each for each in watcher.next() if isinstance(each, Change)]
     assert cluster.till.session.home not in (home.id, cluster.leader.id)
 
 
@@ -172,10 +172,10 @@ def test_idle_watcher_causes_few_responses() -> None:
     cluster = VirtualCluster(3)
     cluster.settle()
     cluster.put_mugs()
-    onlooker = Onlooker(cluster)
-    onlooker.until(2)
-    began_at, onlooker.answers = cluster.now, 0
+    watcher = Watcher(cluster)
+    watcher.until(2)
+    began_at, watcher.answers = cluster.now, 0
     while cluster.now < began_at + 5 * PATIENCE:
-        (progress,) = onlooker.next()
+        (progress,) = watcher.next()
         assert isinstance(progress, Progress)
-    assert onlooker.answers <= 6
+    assert watcher.answers <= 6

@@ -23,7 +23,7 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.server.admin import AdminRequests
 from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.context import Situation
-from distinv.server.front import EarlierClients, Front
+from distinv.server.front import Front, OlderClients
 from distinv.server.permissions import SECOND_US, Permissions
 from distinv.wire.batch import (
     Agreement,
@@ -53,7 +53,7 @@ SHIP = calls.ship({"MUG": 1}).encode()
 RECEIVE = calls.receive({"MUG": 1}).encode()
 
 
-class Counter:
+class LeaderHarness:
     """A serving leader's client handler, with a real state machine."""
 
     def __init__(self, limits: Limits | None = None, protocol: int = 2) -> None:
@@ -92,33 +92,33 @@ class Counter:
     def open(self, client: NodeId, nonce: int, name: str = "whoever") -> int:
         self.front.on_open(client, OpenSession(nonce, name, 1))
         self.pass_through()
-        (opened,) = self.said()
+        (opened,) = self.replies()
         assert isinstance(opened, SessionOpened)
         return opened.session
 
     def ask(self, client: NodeId, session: int, number: int, command: bytes, **more: Any) -> Any:
         """Send a request. Return the reply or, if there is none, the submitted commands."""
         self.front.on_request(client, Request(session, number, 1, 1, command, **more))
-        said = self.said()
+        said = self.replies()
         return said[0] if said else self.front.take_submissions()
 
     def admin_request(self, client: NodeId, what: str, name: str = "") -> Any:
-        wish = self.admin.on_request(client, AdminRequest(5, what, 0, name=name), SERVING)
+        event = self.admin.on_request(client, AdminRequest(5, what, 0, name=name), SERVING)
         answers = [message for _, message in self.admin.take_messages()]
-        return answers[0] if answers else wish
+        return answers[0] if answers else event
 
-    def said(self) -> list[Any]:
+    def replies(self) -> list[Any]:
         return [message for _, message in self.front.take_messages()]
 
 
 def test_session_takes_the_credentials_name() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     session = shop.open(TILL, 2, "boss")
     assert shop.machine.session_name(session) == "till-7"
 
 
 def test_forbidden_command_does_not_reach_the_log() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     session = shop.open(TILL, 2)
     denied = shop.ask(TILL, session, 1, RECEIVE)
     assert isinstance(denied, NotTaken)
@@ -130,7 +130,7 @@ def test_forbidden_command_does_not_reach_the_log() -> None:
 
 def test_only_the_owner_can_use_a_session() -> None:
     """Another client cannot send commands, read results, fill a gap or close the session."""
-    shop = Counter()
+    shop = LeaderHarness()
     assert shop.boss is not None
     shop.apply(SessionCommand(shop.boss, 1, 1, SHIP))
     for number, command in ((1, SHIP), (2, SHIP), (2, b"")):
@@ -139,7 +139,7 @@ def test_only_the_owner_can_use_a_session() -> None:
         assert denied.detail == f"session {shop.boss} does not belong to till-7"
     shop.front.on_end(TILL, EndSession(shop.boss))
     assert shop.front.take_submissions() == []
-    (denied,) = shop.said()
+    (denied,) = shop.replies()
     assert (denied.session, denied.number, denied.reason) == (shop.boss, 0, "permission_denied")
     own = shop.open(TILL, 2)
     shop.front.on_end(TILL, EndSession(own))
@@ -148,16 +148,16 @@ def test_only_the_owner_can_use_a_session() -> None:
 
 def test_request_in_a_not_yet_applied_session_must_be_retried() -> None:
     """Its owner is not known yet. An expired session, by contrast, is left to the log."""
-    shop = Counter()
+    shop = LeaderHarness()
     assert shop.ask(TILL, 99 << 12, 1, SHIP).reason == "overloaded"
     assert len(shop.ask(TILL, 1 << 11, 1, SHIP)) == 1
 
 
 def test_follower_forwards_the_clients_claims() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     shop.front.on_open(FOLLOWER, OpenSession(2, "boss", 1, claims=encode_claims(SELLER)))
     shop.pass_through()
-    (opened,) = shop.said()
+    (opened,) = shop.replies()
     assert shop.machine.session_name(opened.session) == "till-7"
     claims = encode_claims(SELLER)
     assert isinstance(shop.ask(FOLLOWER, opened.session, 1, RECEIVE, claims=claims), NotTaken)
@@ -174,15 +174,15 @@ def test_follower_forwards_the_clients_claims() -> None:
     assert decode_claims(passed.claims) == SELLER
     shop.front.permissions._protocol_of = lambda leader: 1
     shop.front.on_request(TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True))
-    (refused,) = shop.said()
+    (refused,) = shop.replies()
     assert refused.reason == "not_leader", "an older leader does not check claims"
 
 
 def test_queries_require_the_read_right() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     question = Query(1, True, 0, asks.get_item("MUG").encode())
     assert shop.front.reads.denies_query(TILL, question)
-    (denied,) = shop.said()
+    (denied,) = shop.replies()
     assert isinstance(denied, QueryFailed)
     assert denied.reason == "permission_denied"
     assert not shop.front.reads.denies_query(BOSS, question)
@@ -191,7 +191,7 @@ def test_queries_require_the_read_right() -> None:
 
 
 def test_credential_expires_by_log_time() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     shop.connect(THIEF, Claims("till-8", 0b11, expires_s=100))
     session = shop.open(THIEF, 2)
     shop.time_us = 100 * SECOND_US - 1
@@ -207,7 +207,7 @@ def test_credential_expires_by_log_time() -> None:
 
 
 def test_no_command_of_a_revoked_name_follows_its_revocation() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     session = shop.open(TILL, 2)
     assert len(shop.ask(TILL, session, 1, SHIP)) == 1
     revocation = shop.admin_request(BOSS, "revoke", "till-7")
@@ -217,9 +217,9 @@ def test_no_command_of_a_revoked_name_follows_its_revocation() -> None:
         denied = shop.ask(TILL, session, 2, SHIP)
         assert denied.detail.startswith("till-7 was revoked")
         shop.front.on_open(TILL, OpenSession(3, "till-7", 1))
-        assert shop.said()[0].reason == "permission_denied"
+        assert shop.replies()[0].reason == "permission_denied"
         assert shop.front.reads.denies_query(TILL, Query(1, True, 0, asks.resolve("x").encode()))
-        assert shop.said()[0].reason == "permission_denied"
+        assert shop.replies()[0].reason == "permission_denied"
         shop.apply(revocation)
     assert [message for _, message in shop.admin.take_messages()] == [Answer(5, SEEN)]
     assert shop.ask(TILL, session, 2, b"").reason == "session_expired"
@@ -230,7 +230,7 @@ def test_no_command_of_a_revoked_name_follows_its_revocation() -> None:
 
 def test_revoked_name_is_denied_even_with_the_cluster_key() -> None:
     """A client with the cluster key can choose any name except a revoked one."""
-    shop = Counter()
+    shop = LeaderHarness()
     assert shop.boss is not None
     shop.apply(shop.admin_request(BOSS, "revoke", "boss"))
     shop.admin.take_messages()
@@ -244,17 +244,17 @@ def test_revoked_name_is_denied_even_with_the_cluster_key() -> None:
 
 def test_command_applied_before_revocation_still_gets_its_reply() -> None:
     """The command took effect, but its first reply was lost."""
-    shop = Counter()
+    shop = LeaderHarness()
     session = shop.open(TILL, 2)
     shop.apply(SessionCommand(session, 1, 1, SHIP))
-    shop.said()
+    shop.replies()
     shop.apply(shop.admin_request(BOSS, "revoke", "till-7"))
     assert isinstance(shop.ask(TILL, session, 1, SHIP), Reply)
 
 
 def test_opposite_revoke_and_allow_requests_are_serialized() -> None:
     """Otherwise a client could be told that a name is revoked just before that is undone."""
-    shop = Counter()
+    shop = LeaderHarness()
     first = shop.admin_request(BOSS, "revoke", "till-7")
     assert shop.admin_request(BOSS, "revoke", "till-7") is None, "a duplicate is not appended"
     assert shop.admin_request(BOSS, "allow", "till-7").reason == "not_yet"
@@ -265,26 +265,26 @@ def test_opposite_revoke_and_allow_requests_are_serialized() -> None:
 
 
 def test_waiting_watcher_is_denied_after_revocation() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.apply(shop.admin_request(BOSS, "revoke", "reader"))
     query = Query(1, False, 0, asks.history((0, 0), 9).encode(), 9)
-    shop.front.reads.tell([(THIEF, query, shop.front.holders[THIEF])])
-    (denied,) = shop.said()
+    shop.front.reads.answer_watchers([(THIEF, query, shop.front.holders[THIEF])])
+    (denied,) = shop.replies()
     assert denied.reason == "permission_denied"
 
 
 def test_older_client_gets_a_rejection_reason_it_knows() -> None:
     """With an unknown reason, it would retry until its timeout."""
-    shop = Counter()
+    shop = LeaderHarness()
     denied = NotTaken(1, 1, 1, "permission_denied", "boss was revoked", 0, None)
     for protocol, reason in ((1, "invalid_request"), (2, "permission_denied")):
-        found = EarlierClients(lambda client, at=protocol: at).fit(BOSS, denied, shop.machine)
+        found = OlderClients(lambda client, at=protocol: at).convert(BOSS, denied, shop.machine)
         assert found.reason == reason
 
 
 def test_revocation_that_was_not_appended_blocks_no_client() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     session = shop.open(TILL, 2)
     shop.admin_request(BOSS, "revoke", "till-7")
     shop.admin.on_not_appended(["till-8"], SERVING)
@@ -303,7 +303,7 @@ def test_revocation_that_was_not_appended_blocks_no_client() -> None:
     ],
 )
 def test_invalid_revocation_is_rejected(name: str, words: str) -> None:
-    shop = Counter(Limits(revoked_max=1))
+    shop = LeaderHarness(Limits(revoked_max=1))
     shop.apply(Revocation("till-1", True, ""))
     failed = shop.admin_request(BOSS, "revoke", name)
     assert isinstance(failed, QueryFailed)
@@ -312,10 +312,10 @@ def test_invalid_revocation_is_rejected(name: str, words: str) -> None:
 
 def test_revocation_works_while_a_server_is_down() -> None:
     """That server's protocol is unknown, but the log shows that all servers support revocations."""
-    shop, order = Counter(), AdminRequest(5, "revoke", 0, name="till-7")
+    shop, order = LeaderHarness(), AdminRequest(5, "revoke", 0, name="till-7")
     alone = Situation(True, False, True, BOSS, None, protocol=1)
     assert shop.admin.on_request(BOSS, order, alone) == Revocation("till-7", True, "")
-    earlier = Counter(protocol=1)
+    earlier = LeaderHarness(protocol=1)
     assert earlier.admin.on_request(BOSS, order, alone) is None
     ((_, failed),) = earlier.admin.take_messages()
     assert isinstance(failed, QueryFailed)
@@ -323,7 +323,7 @@ def test_revocation_works_while_a_server_is_down() -> None:
 
 
 def test_admin_requests_require_the_operate_right() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     for what in ("transfer", "remove", "revoke", "revoked"):
         denied = shop.admin_request(TILL, what, "boss")
         assert denied.reason == "permission_denied"
@@ -337,37 +337,37 @@ def test_admin_requests_require_the_operate_right() -> None:
 # --- permission changes while a request is waiting ------------------------------------------------
 
 
-def ask_ahead(shop: Counter, *, linearizable: bool) -> None:
+def ask_ahead(shop: LeaderHarness, *, linearizable: bool) -> None:
     """Send a query from `THIEF` that cannot be answered yet."""
     question = asks.get_item("MUG").encode()
     query = Query(1, linearizable, 0 if linearizable else shop.machine.seq + 1, question)
     assert not shop.front.reads.denies_query(THIEF, query)
     shop.front.reads.on_query(THIEF, query)
-    assert shop.said() == []
+    assert shop.replies() == []
 
 
 @pytest.mark.parametrize("linearizable", [True, False])
 def test_read_permission_is_rechecked_when_answered(linearizable: bool) -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     shop.connect(THIEF, make_claims("reader", "read"))
     ask_ahead(shop, linearizable=linearizable)
     shop.apply(Revocation("reader", True, ""), SessionCommand(shop.boss, 1, 1, SHIP))
-    shop.front.reads.on_ready(shop.front.reads.take_tickets(), shop.machine.position.index)
-    assert [message.reason for message in shop.said()] == ["permission_denied"]
+    shop.front.reads.on_ready(shop.front.reads.take_request_ids(), shop.machine.position.index)
+    assert [message.reason for message in shop.replies()] == ["permission_denied"]
 
 
 def test_expired_credential_is_rechecked_after_client_is_forgotten() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     shop.connect(THIEF, Claims("reader", 1, expires_s=100))
     ask_ahead(shop, linearizable=True)
     shop.front.forget_silent(1)
     shop.time_us = 10_000 * SECOND_US
-    shop.front.reads.on_ready(shop.front.reads.take_tickets(), shop.machine.position.index)
-    assert [message.reason for message in shop.said()] == ["permission_denied"]
+    shop.front.reads.on_ready(shop.front.reads.take_request_ids(), shop.machine.position.index)
+    assert [message.reason for message in shop.replies()] == ["permission_denied"]
 
 
 def test_other_client_cannot_close_a_session_being_opened() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.front.on_open(BOSS, OpenSession(77, "boss", 1))
     shop.front.on_end(THIEF, EndSession((shop.last.index + 1) << 12))
@@ -377,17 +377,17 @@ def test_other_client_cannot_close_a_session_being_opened() -> None:
 
 def test_follower_leaves_revocation_check_to_the_leader() -> None:
     """The name has been allowed again, but this follower has not applied that yet."""
-    shop = Counter()
+    shop = LeaderHarness()
     shop.apply(Revocation("till-7", True, ""))
     shop.front.situation = Situation(False, False, True, BOSS, None)
     shop.front.on_request(TILL, Request(99 << 12, 1, 1, 1, SHIP))
     shop.front.on_request(TILL, Request(99 << 12, 2, 1, 1, b""))
     shop.front.on_open(TILL, OpenSession(9, "", 1))
-    assert {message.reason for message in shop.said()} == {"not_leader"}
+    assert {message.reason for message in shop.replies()} == {"not_leader"}
 
 
 def test_undecodable_claims_allow_nothing() -> None:
-    shop = Counter()
+    shop = LeaderHarness()
     session = shop.open(BOSS, 2)
     said = shop.ask(FOLLOWER, session, 1, RECEIVE, claims=b"of a later release")
     assert said.reason == "permission_denied"
@@ -395,24 +395,24 @@ def test_undecodable_claims_allow_nothing() -> None:
 
 def test_overlong_name_cannot_be_revoked() -> None:
     """Hundreds of such names would make the list of revoked names too large to send."""
-    shop = Counter()
+    shop = LeaderHarness()
     assert "the name exceeds" in shop.admin_request(BOSS, "revoke", "é" * 256).detail
 
 
 def test_client_cannot_obtain_replies_of_a_future_session() -> None:
     """The next session id is easy to guess, and a lagging follower does not know its owner."""
-    shop = Counter()
+    shop = LeaderHarness()
     shop.front.situation = Situation(False, False, True, FOLLOWER, None)
     ahead = (shop.last.index + 1) << 12
     asked = shop.ask(TILL, ahead, 1, SHIP, pass_on=True)
     assert asked.reason == "not_leader"
     shop.apply(OpenCommand(99, "office"), SessionCommand(ahead, 1, 1, RECEIVE))
     assert shop.machine.session_name(ahead) == "office"
-    assert shop.said() == []
+    assert shop.replies() == []
 
 
 def test_revoke_is_retried_while_a_server_is_about_to_state_its_protocol() -> None:
-    shop = Counter(protocol=1)
+    shop = LeaderHarness(protocol=1)
     waiting = Situation(True, False, True, BOSS, None, holdouts=(Holdout("s3", 0, True),))
     assert shop.admin.on_request(BOSS, AdminRequest(5, "revoke", 0, name="till-7"), waiting) is None
     ((_, failed),) = shop.admin.take_messages()

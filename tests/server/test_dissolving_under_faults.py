@@ -22,7 +22,7 @@ from distinv.wire.batch import OpenCommand
 SECOND_US = 1_000_000
 STEP_US = 20_000
 STORM_US = 12 * SECOND_US
-PATIENCE_US = 240 * SECOND_US
+TIMEOUT_US = 240 * SECOND_US
 GROUPS = {77: (1, 2, 3), 88: (4, 5, 6)}
 
 
@@ -49,11 +49,11 @@ class Record:
 class Resident(Server):
     """A server with a slow disk that restarts uninitialized once its cluster has dissolved."""
 
-    network: Weather
+    network: FaultyNetwork
 
-    def __init__(self, weather: Weather, number: int, cluster_id: int) -> None:
+    def __init__(self, network: FaultyNetwork, number: int, cluster_id: int) -> None:
         log = log_of(cluster_id, GROUPS[cluster_id][0], has_client_data=False, voters=3)
-        super().__init__(weather, number, log, node=number, election="silent")
+        super().__init__(network, number, log, node=number, election="silent")
         self.kept: list[Dissolved] = []
         self.start()
 
@@ -78,7 +78,7 @@ class Resident(Server):
             self.start(remembered=self.kept, joins=gone.successor)
 
 
-class Weather(VirtualNetwork):
+class FaultyNetwork(VirtualNetwork):
     def __init__(self, seed: int) -> None:
         super().__init__(seed, config=config.test())
         self.faults = Faults(loss_percent=self.random.choice((0, 5, 20)), delay_us=(100, STEP_US))
@@ -92,7 +92,7 @@ class Weather(VirtualNetwork):
         users = self.random.choice(((), (77,), (88,), (77, 88), (88,), (77,)))
         self.uses = [(self.random.randrange(STORM_US), each) for each in users]
 
-    def trouble(self) -> None:
+    def inject_faults(self) -> None:
         """Submit the scheduled commands, and inject a random fault about once a second."""
         random = self.random
         for at, cluster_id in list(self.uses):
@@ -143,7 +143,7 @@ class Weather(VirtualNetwork):
     def clusters(self) -> set[int]:
         return {server.engine.cluster_id for server in self.servers}
 
-    def is_calm(self) -> bool:
+    def has_converged(self) -> bool:
         """Return whether all servers are in one cluster, or in the clusters that clients used."""
         leading = {
             server.engine.cluster_id for server in self.servers if server.engine.node.serving
@@ -156,9 +156,9 @@ class Weather(VirtualNetwork):
 
 @pytest.mark.parametrize("seed", sweep(range(3, 11), default=1))
 def test_same_named_clusters_converge_after_faults(seed: int) -> None:
-    weather = Weather(seed)
-    while weather.now < STORM_US:
-        weather.run(STEP_US)
-        weather.trouble()
-    weather.clear()
-    assert weather.run(PATIENCE_US, weather.is_calm), (weather.clusters, weather.record.used)
+    network = FaultyNetwork(seed)
+    while network.now < STORM_US:
+        network.run(STEP_US)
+        network.inject_faults()
+    network.clear()
+    assert network.run(TIMEOUT_US, network.has_converged), (network.clusters, network.record.used)

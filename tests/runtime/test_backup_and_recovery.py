@@ -83,7 +83,7 @@ async def test_recover_continues_from_one_server_with_all_its_data(tmp_path: Pat
         recover(tmp_path / "node-2")
 
 
-async def sold_behind_its_store(shop: MemoryCluster, node: Path) -> str:
+async def make_lagging_store(shop: MemoryCluster, node: Path) -> str:
     """Leave a server whose store lags its journal, and return the digest of the full log."""
     async with running(shop.server(0)), shop.client() as till:
         await till.put_item("a")
@@ -100,7 +100,7 @@ async def sold_behind_its_store(shop: MemoryCluster, node: Path) -> str:
 
 async def test_recover_keeps_entries_that_are_only_in_the_journal(tmp_path: Path) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    digest = await sold_behind_its_store(shop, node)
+    digest = await make_lagging_store(shop, node)
     seen = inspect(node)
     assert (seen.seq, seen.cluster_name) == (1, "shop")
     found = recover(node)
@@ -122,7 +122,7 @@ async def test_store_without_voters_is_recovered_from_the_journal(tmp_path: Path
 async def test_recover_rejects_a_store_that_differs_from_the_journal(tmp_path: Path) -> None:
     """Both are in term 1, but the store comes from a cluster with a different history."""
     one, other = MemoryCluster(tmp_path / "one", expect=1), MemoryCluster(tmp_path / "b", expect=1)
-    await sold_behind_its_store(one, tmp_path / "one" / "node-0")
+    await make_lagging_store(one, tmp_path / "one" / "node-0")
     async with running(other.server(0)), other.client() as till:
         await till.put_item("b")
     node = tmp_path / "one" / "node-0"
@@ -157,7 +157,7 @@ class Switch:
         return counted
 
 
-async def refuses_to_begin_anew(shop: MemoryCluster, node: Path) -> None:
+async def assert_server_does_not_start(shop: MemoryCluster, node: Path) -> None:
     """Assert that a server does not start between the two renames, when it would have no data."""
     with pytest.raises(ConfigError, match=r"was interrupted.*`distinv recover --data .*` again"):
         await shop.server(0).__aenter__()
@@ -172,7 +172,7 @@ async def test_recovery_resumes_after_interruption_at_any_step(
 ) -> None:
     """This includes a crash between the two renames, which leaves two directories."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    digest = await sold_behind_its_store(shop, node)
+    digest = await make_lagging_store(shop, node)
     kept, aside = tmp_path / "kept", tmp_path / "node-0.before-recovery"
     shutil.copytree(node, kept)
     switch, steps, between = Switch(monkeypatch, error), 0, 0
@@ -185,7 +185,7 @@ async def test_recovery_resumes_after_interruption_at_any_step(
             switch.left = 0
             if not node.exists():
                 between += 1
-                await refuses_to_begin_anew(shop, node)
+                await assert_server_does_not_start(shop, node)
             old = aside if aside.exists() else node
             assert (old / "store.sqlite3").read_bytes() == (kept / "store.sqlite3").read_bytes()
             assert inspect(node).cluster_name == "shop"
@@ -207,7 +207,7 @@ async def test_recovery_resumes_after_interruption_at_any_step(
 async def interrupted(tmp_path: Path, patch: pytest.MonkeyPatch) -> tuple[MemoryCluster, Path]:
     """Run a recovery of `node-0` that stops between its two renames."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
     with patch.context() as during:
         rename = Path.rename
 
@@ -250,7 +250,7 @@ async def test_recovery_replaces_a_directory_with_only_a_lock_file(
 async def test_recovery_preserves_owner_and_permissions(tmp_path: Path) -> None:
     """`sudo distinv recover` must not leave a root-owned, world-readable directory."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
     owner = 65_534 if os.geteuid() == 0 else os.geteuid()
     if owner != os.geteuid():
         os.chown(node, owner, -1)
@@ -264,7 +264,7 @@ async def test_recovery_preserves_owner_and_permissions(tmp_path: Path) -> None:
 
 async def test_recovery_ignores_unrelated_files(tmp_path: Path) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
     os.mkfifo(node / "pipe")
     (node / "nowhere").symlink_to("gone")
     assert recover(node).seq == 3
@@ -275,7 +275,7 @@ async def test_mount_point_is_rejected_before_anything_is_copied(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
     back_up(node, tmp_path / "backup")
     before = sorted(tmp_path.iterdir())
     monkeypatch.setattr(os.path, "ismount", lambda path: True)
@@ -287,7 +287,7 @@ async def test_mount_point_is_rejected_before_anything_is_copied(
 
 async def test_missing_journal_error_suggests_backup_and_restore(tmp_path: Path) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
     shutil.rmtree(node / "journal")
     for rescue in (inspect, recover):
         with pytest.raises(StorageError, match=r"no journal.*distinv backup.*distinv restore"):
@@ -299,7 +299,7 @@ async def test_missing_journal_error_suggests_backup_and_restore(tmp_path: Path)
 async def test_backup_never_overwrites_an_existing_path(tmp_path: Path) -> None:
     """This includes an unrelated FILE.part and a dangling symbolic link."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
     (tmp_path / "backup.part").write_text("precious")
     (tmp_path / "link").symlink_to("nowhere")
     assert back_up(node, tmp_path / "backup").path == tmp_path / "backup"
@@ -315,7 +315,7 @@ async def test_backup_keeps_a_file_created_while_it_runs(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
 
     def no_links(source: Path, target: Path) -> None:
         target.write_text("somebody else's")
@@ -334,7 +334,7 @@ async def test_backup_keeps_a_file_created_while_it_runs(
 async def test_backup_of_a_damaged_store_fails(tmp_path: Path) -> None:
     """A backup that cannot be restored must not be reported as successful."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
     store = node / "store.sqlite3"
     data = bytearray(store.read_bytes())
     data[2 * 4096 + 8 : 2 * 4096 + 40] = b"\xff" * 32
@@ -347,7 +347,7 @@ async def test_backup_of_a_damaged_store_fails(tmp_path: Path) -> None:
 async def test_recover_and_restore_keep_sibling_directories(tmp_path: Path) -> None:
     """An operator's own copies must not be mistaken for temporary directories."""
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
     back_up(node, tmp_path / "backup")
     own = [tmp_path / f"node-{end}" for end in ("0.copy", "0.recovered", "9.unfinished")]
     for directory in own:
@@ -361,7 +361,7 @@ async def test_recover_and_restore_keep_sibling_directories(tmp_path: Path) -> N
 
 async def test_half_installed_snapshot_blocks_backup_and_recovery(tmp_path: Path) -> None:
     shop, node = MemoryCluster(tmp_path, expect=1), tmp_path / "node-0"
-    await sold_behind_its_store(shop, node)
+    await make_lagging_store(shop, node)
     (node / "store.sqlite3").rename(node / "store.sqlite3-install")
     (node / "store.sqlite3").write_bytes(b"torn")
     for rescue in (lambda: back_up(node, tmp_path / "b"), lambda: recover(node)):

@@ -17,7 +17,7 @@ MINUTE = 60 * SECOND
 THERE: Address = ("10.0.0.9", 4747)
 
 
-def told_while(neighbour: Seal, cluster: str) -> list[Tell]:
+def logged_while(neighbour: Seal, cluster: str) -> list[Tell]:
     """Return a server's log messages while a foreign process sends beacons for two minutes."""
     network = new_network()
     server = start(network, 1, log_of(77, 1, has_client_data=True))
@@ -33,14 +33,14 @@ def told_while(neighbour: Seal, cluster: str) -> list[Tell]:
 
 def test_peer_with_another_key_is_logged_once_a_minute() -> None:
     """The peer may belong to an unrelated cluster, whose beacons must not flood the log."""
-    lines = told_while(KeySeal(bytes(32)), "shop")
+    lines = logged_while(KeySeal(bytes(32)), "shop")
     assert [line.level for line in lines] == ["warning"] * 2
     assert "this process has no key" in lines[0].text
 
 
 @pytest.mark.parametrize("cluster", ["depot", "shop"])
 def test_other_cluster_is_an_error_only_with_the_same_name(cluster: str) -> None:
-    lines = told_while(PlainSeal(), cluster)
+    lines = logged_while(PlainSeal(), cluster)
     assert any("it belongs to cluster" in line.text for line in lines if line.level == "debug")
     loud = [line for line in lines if line.level != "debug"]
     assert bool(loud) == (cluster == "shop")

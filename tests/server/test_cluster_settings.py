@@ -16,8 +16,8 @@ from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Declined, Refused
 from distinv.inventory.protocol.queries import decode_answer
-from distinv.server.agreement import AgreementProposer
-from distinv.server.front import EarlierClients
+from distinv.server.agreement import SettingsProposer
+from distinv.server.front import OlderClients
 from distinv.sharedlog.relay import Relay
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.batch import (
@@ -39,7 +39,7 @@ FIRST = Agreement(1)
 
 @define
 class Leader:
-    """Stub with the node attributes that `AgreementProposer` reads."""
+    """Stub with the node attributes that `SettingsProposer` reads."""
 
     serving: bool = True
     cluster_protocol: int = 1
@@ -54,13 +54,13 @@ class Machine:
     agreement: Agreement = FIRST
 
 
-def ordered(proposer: AgreementProposer, machine: Machine) -> list[LogCommand]:
-    return proposer.before([OPEN], machine)  # type: ignore[arg-type]
+def ordered(proposer: SettingsProposer, machine: Machine) -> list[LogCommand]:
+    return proposer.prepend_settings([OPEN], machine)  # type: ignore[arg-type]
 
 
 def test_settings_are_proposed_once_per_leadership_until_applied() -> None:
     leader, machine = Leader(), Machine()
-    proposer = AgreementProposer(leader, Limits())  # type: ignore[arg-type]
+    proposer = SettingsProposer(leader, Limits())  # type: ignore[arg-type]
     assert ordered(proposer, machine) == [OPEN], "one server does not support protocol 2"
     leader.cluster_protocol = 2
     assert ordered(proposer, machine) == [Agreement(2), OPEN]
@@ -77,29 +77,31 @@ def test_settings_are_proposed_once_per_leadership_until_applied() -> None:
 
 def test_settings_stay_open_while_a_newer_protocol_is_possible() -> None:
     leader, machine = Leader(protocol=3, cluster_protocol=2), Machine(Agreement(2))
-    proposer = AgreementProposer(leader, Limits())  # type: ignore[arg-type]
+    proposer = SettingsProposer(leader, Limits())  # type: ignore[arg-type]
     assert ordered(proposer, machine) == [OPEN]
     assert proposer.settled_in == NO_BALLOT, "a server may be upgraded in this leadership"
 
 
 def test_relay_appends_key_drop_only_after_settings_allow_it() -> None:
     relay = Mock(Relay, serving=True, cluster_protocol=3, protocol=3, leader_ballot=BALLOT)
-    proposer, machine = AgreementProposer(relay, Limits()), Mock(agreement=Agreement(2))
+    proposer, machine = SettingsProposer(relay, Limits()), Mock(agreement=Agreement(2))
     drop = KeyDrop(b"gone")
     relay.may_change_agreement = False
-    assert proposer.before([drop, OPEN], machine) == [OPEN]
+    assert proposer.prepend_settings([drop, OPEN], machine) == [OPEN]
     relay.may_change_agreement = True
-    assert proposer.before([drop, OPEN], machine) == [Agreement(3), drop, OPEN]
+    assert proposer.prepend_settings([drop, OPEN], machine) == [Agreement(3), drop, OPEN]
 
 
 def test_leader_omits_key_drop_after_version_gate_closes() -> None:
-    proposer = AgreementProposer(Leader(protocol=3), Limits())  # type: ignore[arg-type]
-    assert proposer.before([KeyDrop(b"gone"), OPEN], Mock(agreement=Agreement(2))) == [OPEN]
+    proposer = SettingsProposer(Leader(protocol=3), Limits())  # type: ignore[arg-type]
+    assert proposer.prepend_settings([KeyDrop(b"gone"), OPEN], Mock(agreement=Agreement(2))) == [
+        OPEN
+    ]
 
 
 def test_non_serving_leader_proposes_no_settings() -> None:
     leader = Leader(serving=False, cluster_protocol=2)
-    assert ordered(AgreementProposer(leader, Limits()), Machine()) == [OPEN]  # type: ignore[arg-type]
+    assert ordered(SettingsProposer(leader, Limits()), Machine()) == [OPEN]  # type: ignore[arg-type]
 
 
 def batches(server: Server) -> list[Sequence[LogCommand]]:
@@ -163,19 +165,19 @@ EARLIER, PRESENT = NodeId(1), NodeId(2)
 
 
 def test_only_older_clients_receive_rejections_as_text(machine: StateMachine) -> None:
-    clients = EarlierClients({EARLIER: 2, PRESENT: 3}.__getitem__)
+    clients = OlderClients({EARLIER: 2, PRESENT: 3}.__getitem__)
     result, key = refused(machine)
     resolved = machine.query(asks.resolve(key).encode())
     level = machine.query(asks.list_levels().encode())
     other = NotTaken(1, 1, 1, "gap", "", 0, None)
     for message in (Reply(1, 1, result), Answer(1, resolved), Answer(2, level), other):
-        assert clients.fit(PRESENT, message, machine) is message
-    assert clients.fit(EARLIER, other, machine) is other
-    assert clients.fit(EARLIER, Answer(2, level), machine) == Answer(2, level)
-    told = clients.fit(EARLIER, Reply(1, 1, result), machine).result
+        assert clients.convert(PRESENT, message, machine) is message
+    assert clients.convert(EARLIER, other, machine) is other
+    assert clients.convert(EARLIER, Answer(2, level), machine) == Answer(2, level)
+    told = clients.convert(EARLIER, Reply(1, 1, result), machine).result
     assert (result[1], told[1]) == (Declined.__struct_config__.tag, Refused.__struct_config__.tag)
     assert b"There is no item 'A'" in told
-    answer = decode_answer(clients.fit(EARLIER, Answer(1, resolved), machine).result)
+    answer = decode_answer(clients.convert(EARLIER, Answer(1, resolved), machine).result)
     assert answer.outcome == told  # type: ignore[union-attr]
 
 
@@ -185,6 +187,6 @@ def test_history_has_only_the_fields_that_the_client_knows(
 ) -> None:
     """Released clients reject a response with extra fields, which would end their watches."""
     answer = Answer(1, machine.query(asks.history((0, 0), 10).encode()))
-    fitted = EarlierClients(lambda client: protocol).fit(NodeId(9), answer, machine)
+    fitted = OlderClients(lambda client: protocol).convert(NodeId(9), answer, machine)
     assert msgspec.msgpack.decode(fitted.result) == msgspec.msgpack.decode(answer.result)[:fields]
     assert len(msgspec.msgpack.decode(fitted.result)) == fields
