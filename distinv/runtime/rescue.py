@@ -122,9 +122,9 @@ def _check_backup(database: sqlite3.Connection, store: Path) -> None:
         problem = str(error)
     if problem is not None:
         raise StorageError(
-            f"{store} is damaged ({problem}), so its backup would be too; back up another "
-            "server, and restart this server with an empty data directory so that it fetches "
-            "all data again"
+            f"{store} is damaged and cannot be backed up ({problem}); back up another server, "
+            "and restart this server with an empty data directory so that it fetches all data "
+            "again"
         )
 
 

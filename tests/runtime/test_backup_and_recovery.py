@@ -339,7 +339,7 @@ async def test_backup_of_a_damaged_store_fails(tmp_path: Path) -> None:
     data = bytearray(store.read_bytes())
     data[2 * 4096 + 8 : 2 * 4096 + 40] = b"\xff" * 32
     store.write_bytes(data)
-    with pytest.raises(StorageError, match=r"is damaged .*, so its backup would be too"):
+    with pytest.raises(StorageError, match="is damaged and cannot be backed up"):
         back_up(node, tmp_path / "backup")
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 

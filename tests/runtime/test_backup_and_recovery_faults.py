@@ -283,7 +283,7 @@ def test_backup_fails_on_an_inconsistent_ledger(node: Path, tmp_path: Path) -> N
     with closing(sqlite3.connect(node / "store.sqlite3")) as database:
         database.execute("DELETE FROM ledger WHERE seq = 2")
         database.commit()
-    with pytest.raises(StorageError, match=r"is damaged .*, so its backup would be too"):
+    with pytest.raises(StorageError, match="is damaged and cannot be backed up"):
         back_up(node, tmp_path / "backup")
     assert [path.name for path in tmp_path.iterdir()] == ["node-0"]
 
