@@ -162,7 +162,7 @@ def test_a_cluster_without_a_key(shop: CommandLine, key: str) -> None:
     assert shop("whoami").out == "you may do everything\n"
     assert shop("whoami", "--json").json["name"] is None
     assert shop("key").out == "this cluster has no key\n"
-    assert "it has no cluster key" in shop("key", "add", key).err
+    assert "the server has no cluster key" in shop("key", "add", key).err
     assert "say which key to use" in shop("key", "use").err
     assert "does not have the key" in shop("key", "use", key).err
     assert "no server has the key" in shop("key", "drop", key).err

@@ -163,4 +163,4 @@ def test_a_sound_store_and_a_damaged_one(distinv: CommandLine, tmp_path: Path) -
 def test_what_is_no_store_is_not_verified(distinv: CommandLine, tmp_path: Path) -> None:
     ran = distinv("verify", str(tmp_path))
     assert ran.status == 2
-    assert "no server's data directory" in ran.err
+    assert "not a server's data directory" in ran.err

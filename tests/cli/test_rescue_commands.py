@@ -112,26 +112,26 @@ def test_what_cannot_be_backed_up(node: Stopped, distinv: CommandLine, tmp_path:
     data = ("--data", str(node.data_dir), "--json")
     there, nowhere = str(tmp_path / "there"), str(tmp_path / "none" / "b")
     assert refusal(distinv("backup", there, *data)).endswith(
-        "there exists already: name another file"
+        "there already exists; choose another file name"
     )
-    assert "none: make it, or name another file" in refusal(distinv("backup", nowhere, *data))
+    assert "none does not exist; create it" in refusal(distinv("backup", nowhere, *data))
     assert (tmp_path / "there").read_text() == "something else"
     for wrong in (tmp_path / "no-such", tmp_path):
         ran = distinv("backup", str(tmp_path / "b"), "--data", str(wrong), "--json")
-        assert "is no server's data directory: it holds no store.sqlite3" in refusal(ran)
+        assert "is not a server's data directory: it contains no store.sqlite3" in refusal(ran)
 
 
 def test_what_cannot_be_restored(node: Stopped, distinv: CommandLine, tmp_path: Path) -> None:
     junk, target = tmp_path / "junk", tmp_path / "new"
     junk.write_text("no store at all")
     ran = distinv("restore", str(junk), "--data", str(target), "--json")
-    assert "file is not a database. It is damaged, or no store of distinv" in refusal(ran)
+    assert "file is not a database. It is damaged or is not a distinv store" in refusal(ran)
     ran = distinv("restore", str(tmp_path / "none"), "--data", str(target))
-    assert "there is no backup" in refusal(ran)
+    assert "does not exist" in refusal(ran)
     backup = tmp_path / "b"
     assert distinv("backup", str(backup), "--data", str(node.data_dir)).status == 0
     ran = distinv("restore", str(backup), "--data", str(node.data_dir), "--json")
-    assert "exists already and is not empty: name another directory" in refusal(ran)
+    assert "already exists and is not empty; choose another directory" in refusal(ran)
     assert not target.exists()
 
 
@@ -160,8 +160,8 @@ def test_a_recovery_by_name(node: Stopped, distinv: CommandLine, tmp_path: Path)
     assert done.out.startswith(f"recovered the cluster '{node.cluster}' up to seq 2")
     assert sorted(path.name for path in tmp_path.iterdir()) == ["node", "node.before-recovery"]
     said = refusal(distinv("recover", *force, "--json"))
-    assert "node.before-recovery exists already" in said
-    assert "was recovered before. Move that away first" in said
+    assert "node.before-recovery already exists" in said
+    assert "has been recovered before. To recover it again, move" in said
     shutil.rmtree(tmp_path / "node.before-recovery")
     assert distinv("recover", *force, "--json").json["digest"] == node.digest
 
@@ -171,7 +171,7 @@ def test_nothing_is_there_to_recover(
     force: tuple[str, ...], distinv: CommandLine, tmp_path: Path
 ) -> None:
     ran = distinv("recover", "--data", str(tmp_path / "none"), *force, "--json")
-    assert "is no server's data directory: it holds no store.sqlite3" in refusal(ran)
+    assert "is not a server's data directory: it contains no store.sqlite3" in refusal(ran)
 
 
 def test_a_link_that_leads_in_a_circle_is_told(
@@ -180,7 +180,7 @@ def test_a_link_that_leads_in_a_circle_is_told(
     (tmp_path / "circle").symlink_to("circle")
     where = ("--data", str(tmp_path / "circle"))
     for command in (("recover", *where), ("restore", str(node.data_dir / "store.sqlite3"), *where)):
-        assert "is a link that leads in a circle" in refusal(distinv(*command, "--json"))
+        assert "is a symbolic link loop" in refusal(distinv(*command, "--json"))
 
 
 @pytest.mark.parametrize("command", ["backup", "restore", "recover"])

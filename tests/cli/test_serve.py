@@ -75,8 +75,9 @@ def test_a_signal_stops_it_in_order(number: signal.Signals, backend: str, tmp_pa
     assert json.loads(out)["event"] == "stopped"
     lines = log.splitlines()
     assert all(LOG_LINE.fullmatch(line) for line in lines), log
-    assert "takes part in the cluster 'shop' on 127.0.0.1:" in lines[0]
-    assert lines[-1].endswith("node: stops")
+    assert "listening on 127.0.0.1:" in lines[0]
+    assert "as a server of cluster 'shop'" in lines[0]
+    assert lines[-1].endswith("node: stopping")
 
 
 def test_nohup_lets_it_outlive_its_terminal(tmp_path: Path) -> None:

@@ -86,7 +86,7 @@ async def test_what_the_service_forgot_is_recovered_from_a_journal(tmp_path):
     with pytest.raises(LogLost):
         await serving(data_dir, old.open).__aenter__()
     store.write_bytes(earlier_store)  # as after a power cut
-    with pytest.raises(ConfigError, match="exists already"):
+    with pytest.raises(ConfigError, match="already exists"):
         await recover_to_log(data_dir, old.open)
     await recover_to_log(data_dir, new.open)
     assert "is not the log of this store" in await compare_with_log(store, new.open)
@@ -115,11 +115,11 @@ async def test_a_data_directory_stays_with_its_kind_of_log(store_file, tmp_path)
     with pytest.raises(ConfigError, match="--cluster"):
         restore(store_file, tmp_path / "own")
     restore(store_file, tmp_path / "own", cluster_name="shop")
-    with pytest.raises(ConfigError, match="keeps its own log"):
+    with pytest.raises(ConfigError, match="uses the built-in log"):
         await serving(tmp_path / "own", log).__aenter__()
     async with serving(tmp_path / "shared", log):
         pass
-    with pytest.raises(ConfigError, match="give its URL with --log"):
+    with pytest.raises(ConfigError, match="pass its URL with --log"):
         await serving(tmp_path / "shared").__aenter__()
 
 

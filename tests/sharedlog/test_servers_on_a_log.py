@@ -446,7 +446,7 @@ async def test_nobody_votes_or_leads():
     async with shop() as (_, cluster, client):
         with pytest.raises(InvalidRequest, match="nobody votes"):
             await client.remove_server("server-1")
-        with pytest.raises(ConfigError, match="nobody votes"):
+        with pytest.raises(ConfigError, match="shared log has no leader"):
             await cluster.servers[0].cluster.transfer()
 
 
