@@ -18,7 +18,7 @@ exclude_patterns = ["_build", "_ext"]
 html_theme = "furo"
 html_title = f"distinv {release}"
 
-myst_heading_anchors = 3  # links to headings are checked like any other
+myst_heading_anchors = 4  # links to headings are checked like any other
 myst_enable_extensions = ["deflist"]
 
 smartquotes_action = "qe"  # no dashes: `--loss` is an option

@@ -84,7 +84,7 @@ SHOWN = [command for command in COMMANDS if "--seed" in command.words and plante
 
 
 def test_the_commands_are_found() -> None:
-    assert {each.path.name for each in COMMANDS} >= {"README.md", "cli.md", "fuzzing.md"}
+    assert {each.path.name for each in COMMANDS} >= {"README.md", "cli.md", "verification.md"}
     assert any(each.is_fuzzing for each in COMMANDS)
     assert any(each.path.name == "security.md" and "status" in each.words for each in COMMANDS)
     assert SHOWN

@@ -60,7 +60,7 @@ def test_the_scenes_that_must_be_there_are() -> None:
 
 @pytest.mark.parametrize("path", SCENES, ids=lambda path: path.stem)
 def test_a_scene_is_listed_in_the_documentation(path: Path) -> None:
-    page = HERE.parents[1] / "docs" / "transcripts.md"
+    page = HERE.parents[1] / "docs" / "verification.md"
     assert f"`{path.stem}`" in page.read_text("utf-8")
 
 
