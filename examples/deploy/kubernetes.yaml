@@ -57,7 +57,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:0.1.0
+          image: distinv:0.3.0.dev0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
@@ -139,7 +139,7 @@ spec:
             defaultMode: 288  # 0440
       containers:
         - name: distinv
-          image: distinv:0.1.0
+          image: distinv:0.3.0.dev0
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
