@@ -252,8 +252,8 @@ class StateMachine:
     def apply(self, entry: Entry, *, answers: bool = True) -> list[Applied]:
         """Apply the next log entry.
 
-        Pass `answers=False` if no client is waiting. Full outcomes are then not built, but `result`
-        can still return them later.
+        Pass `answers=False` if no client is waiting. This skips building the full outcomes,
+        which `result` can still return later.
 
         Raises StorageError if the entry is out of order, or UpgradeNeeded if it contains a command
         from a later release.

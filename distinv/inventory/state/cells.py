@@ -43,8 +43,8 @@ NO_ATTRIBUTES: dict[str, AttributeValue] = {}
 class _Cell(msgspec.Struct, gc=False, eq=False):
     """Base class of cells, which are not tracked by the garbage collector.
 
-    Cells are so numerous that tracking them paused the event loop for 200 ms. They never form
-    reference cycles.
+    Cells are so numerous that a collection would pause the event loop for 200 ms. They never
+    form reference cycles.
     """
 
 
