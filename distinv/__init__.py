@@ -1,10 +1,13 @@
-"""distinv: the stock of goods on a small cluster of servers, nothing sold twice or lost.
+"""A replicated inventory that never oversells or loses an acknowledged update.
 
-    from distinv import Cluster, InventoryClient, InventoryStore, InsufficientStock
+The main entry points are:
 
-`Cluster` is a server in this process, `InventoryClient` finds servers and asks them (blocking:
-`distinv.sync.InventoryClient`), `InventoryStore` keeps an inventory in a file of its own. A name is
-imported when it is first used, so that a program does not wait for what it does not need.
+- `Cluster`, which runs a server in this process.
+- `InventoryClient`, which discovers the servers and sends them commands and queries.
+  `distinv.sync.InventoryClient` is its blocking version.
+- `InventoryStore`, which keeps an inventory in a local file, without servers.
+
+Names are imported on first use, which keeps `import distinv` fast.
 """
 
 from typing import TYPE_CHECKING

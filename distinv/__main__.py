@@ -1,4 +1,4 @@
-"""`python -m distinv` is `distinv`."""
+"""Entry point for `python -m distinv`, which is equivalent to the `distinv` command."""
 
 from __future__ import annotations
 

@@ -1,10 +1,14 @@
-"""Commands to be carried out together, by `execute`: all of them, or none.
+"""Builders for the commands that `execute` applies together, as one atomic command.
+
+Example::
 
     from distinv.calls import receive, ship
 
     inventory.execute([ship({"CUP": 6}), receive({"SET": 6})])
 
-Each takes what the method of its name does, but for `timeout` and `idempotency_key`.
+Each function takes the arguments of the method with the same name, except `timeout` and
+`idempotency_key`. It validates them and returns a `Call`, without sending anything. The documented
+results and rejections occur when the call is executed.
 """
 
 from distinv.api import calls as _calls

@@ -1,7 +1,8 @@
-"""Every number of distinv that can be set, with its unit in its name and its reason beside it.
+"""Settings: timeouts, limits and network parameters.
 
-`Timing` and `Limits` are values; the presets are functions. Nothing else in the package holds
-a time-out or a bound of its own but for what no user would ever set.
+The name of a setting includes its unit, such as `_us` (microseconds) or `_bytes`. The classes are
+immutable values, and the functions `lan`, `local` and `test` return presets. Constants that users
+have no reason to change are defined where they are used.
 """
 
 from __future__ import annotations
@@ -17,127 +18,178 @@ SECOND = 1_000_000
 
 @frozen(kw_only=True)
 class Timing:
-    """All durations, in microseconds."""
+    """Timeouts and intervals, in microseconds."""
 
     heartbeat_us: int = 50 * MILLISECOND
-    """A leader says at least this often that it lives."""
+    """Maximum interval between a leader's heartbeats."""
     suspect_floor_us: int = 300 * MILLISECOND
-    """Six heartbeats: a shorter silence is loss or a busy machine, not a crash."""
+    """Minimum silence before a server is suspected to have failed (six heartbeats). A shorter
+    silence indicates packet loss or a busy machine, not a crash.
+    """
     suspect_ceiling_us: int = 2 * SECOND
-    """However irregular the arrivals were, a longer silence is a crash."""
+    """Maximum silence before a server is suspected to have failed, however irregular its earlier
+    heartbeats were.
+    """
     probe_after_us: int = 120 * MILLISECOND
-    """Two missed heartbeats: ask the kernel whether the leader's process still has its port."""
+    """Silence after which a follower probes whether the leader's port is still open (two missed
+    heartbeats).
+    """
     watchdog_us: int = 600 * MILLISECOND
-    """Without a leader for this long plus a random part as long again, nominate oneself. Others'
-    campaigns meanwhile do not begin it anew (`Follower`)."""
+    """Time without a leader after which a server nominates itself, plus a random delay of up to the
+    same length. Other servers' campaigns do not restart this timer.
+    """
     quorum_us: int = 600 * MILLISECOND
-    """A leader that hears no quorum for this long steps down: twice the suspicion's floor."""
+    """Time without contact with a quorum after which a leader steps down (twice
+    `suspect_floor_us`).
+    """
     campaign_us: int = 400 * MILLISECOND
-    """A ballot that has not become a leadership by then is given up."""
+    """Time after which a candidate abandons a campaign that it has not won."""
     campaign_backoff_us: int = 100 * MILLISECOND
-    """First back-off after a failed campaign; doubles up to sixteenfold, with full jitter."""
+    """Initial backoff after a failed campaign. It doubles up to 16 times this value, with full
+    jitter.
+    """
     transfer_us: int = 500 * MILLISECOND
-    """An ordered hand-over that has not happened by then is called off."""
+    """Time after which an unfinished leadership transfer is cancelled."""
     pull_stall_us: int = 400 * MILLISECOND
-    """A candidate whose synchronisation makes no progress for this long gives up."""
+    """Time after which a candidate gives up if its log synchronization makes no progress."""
     disk_stall_us: int = 1 * SECOND
-    """A leader whose disk has not finished a write for this long steps down."""
+    """Time after which a leader steps down if a disk write has not completed."""
     autopilot_us: int = 1 * SECOND
-    """How often a leader asks itself who should vote."""
+    """Interval at which the leader reviews the voter set."""
     promote_after_us: int = 3 * SECOND
-    """A server that has kept up with the log for this long may be given a vote."""
+    """Time for which a learner must keep up with the log before it can become a voter."""
     evict_after_us: int = 600 * SECOND
-    """A voter that is silent for this long is replaced: a machine restarts in less."""
+    """Time after which a silent voter is replaced. This is long enough for a machine to reboot."""
     order_us: int = 2 * SECOND
-    """How long a leader works on a request to give or take a vote before it says "not yet": less
-    than a client waits before it turns to another server (`client_read_us`)."""
+    """Time that a leader spends on a request to add or remove a voter before it replies "not yet".
+    It is shorter than `client_read_us`, after which the client would try another server.
+    """
     retry_us: int = 100 * MILLISECOND
-    """How often an unanswered prepare, probe or pull is sent again."""
+    """Interval at which an unanswered prepare, probe or pull is resent."""
     election_answer_us: int = 100 * MILLISECOND
-    """How long an election plugin waits for a peer's answer before it goes on without it."""
+    """Time that an election plugin waits for a peer's reply before it continues without that
+    peer.
+    """
     beacon_us: int = 5 * SECOND
-    """How often a server that belongs to a cluster announces itself."""
+    """Interval between the beacons of a server that belongs to a cluster."""
     beacon_unjoined_us: int = 250 * MILLISECOND
-    """How often one that looks for its cluster does."""
+    """Interval between the beacons of a server that is still looking for its cluster."""
     discovery_window_us: int = 1_500 * MILLISECOND
-    """How long blank servers listen before one of them proposes a cluster."""
+    """Time that uninitialized servers listen for an existing cluster before one of them proposes a
+    new one.
+    """
     roll_call_us: int = 60 * MILLISECOND
-    """How long a server that finds an identity on its disk asks whether another process has it
-    before it takes part: three calls, each with time for a turn of the other (`tick_us`). Well
-    below `suspect_floor_us`: nobody waits for its vote because of that."""
+    """Duration of the identity check, in which a restarting server asks whether another process has
+    its id. It allows three probes, each with time for one turn of the other process (`tick_us`). It
+    is well below `suspect_floor_us`, so the check does not hold up an election.
+    """
     link_nak_us: int = 10 * MILLISECOND
-    """How long a gap may stay before it is asked for again."""
+    """Time that a gap in a link's stream may remain before the missing data is requested again."""
     link_ack_us: int = 5 * MILLISECOND
-    """How long an acknowledgement may wait for a datagram to ride on."""
+    """Time that an acknowledgement may be delayed so that it can share a datagram with other
+    data.
+    """
     link_retransmit_us: int = 60 * MILLISECOND
-    """The first retransmission of an unacknowledged tail; doubles with jitter up to a second."""
+    """Initial timeout for retransmitting unacknowledged data. It doubles, with jitter, up to
+    `link_retransmit_ceiling_us`.
+    """
     link_retransmit_ceiling_us: int = 1 * SECOND
-    """A dead peer costs one datagram a second; a live one is asked no later than that."""
+    """Maximum retransmission timeout. A dead peer costs one datagram per second, and a live peer
+    waits at most a second for a retransmission.
+    """
     link_idle_us: int = 30 * SECOND
-    """A link on which nothing was heard for this long is forgotten."""
+    """Time after which a link that has received nothing is discarded."""
     compact_us: int = 10 * SECOND
-    """How often it is looked whether the journal holds more than is kept of it."""
+    """Interval between checks of whether the journal can be compacted."""
     snapshot_pace_us: int = 10 * MILLISECOND
-    """Between two pieces of a snapshot: 12.8 MB/s, which leaves the giver its time."""
+    """Interval between snapshot chunks. The resulting 12.8 MB/s leaves the sender time for its
+    other work.
+    """
     snapshot_rest_us: int = 10 * SECOND
-    """Between two copies of the store for others: each one reads and writes all of it. And before
-    a server asks again whose last snapshot was no good: it may be of a later format."""
+    """Minimum interval between snapshots taken for other servers, since each one copies the whole
+    store. This is also the delay before a server that received an unusable snapshot (of a newer
+    format, for example) requests another.
+    """
     snapshot_rest_ceiling_us: int = 300 * SECOND
-    """That rest doubles with each one that was no good: every try reads and sends a whole store."""
+    """Maximum delay after an unusable snapshot. The delay doubles after each failure, because every
+    attempt reads and sends a whole store.
+    """
     read_round_us: int = 10 * MILLISECOND
-    """An unanswered leadership confirmation is sent again after this."""
+    """Interval at which an unanswered leadership confirmation is resent."""
     tick_us: int = 20 * MILLISECOND
-    """The budget of one turn's apply."""
+    """Maximum time spent applying entries in one turn of the server loop."""
     watch_pace_us: int = 10 * MILLISECOND
-    """Watchers are told what happened not more often than this: each time of all that did."""
+    """Minimum interval between notifications to watchers. Each notification covers all changes
+    since the previous one.
+    """
     watch_patience_us: int = 1 * SECOND
-    """A watcher is told at least this often that nothing has: well below `client_read_us`."""
+    """Maximum time that a server holds a watch request before it replies that nothing has changed.
+    It is well below `client_read_us`.
+    """
     log_patience_us: int = 1 * SECOND
-    """A server whose record has not come back from the shared log by then takes no commands
-    until it has."""
+    """Time that a server waits to read its own record back from the shared log. After that, it
+    accepts no commands until the record arrives.
+    """
     client_near_us: int = 2 * MILLISECOND
-    """On a shared log: a round trip that is longer by no more than this, and by half, is as near
-    as the shortest. Racks and zones differ by less, sites by more."""
+    """Latency tolerance for choosing a server on a shared log. A server counts as near if its
+    round-trip time is at most 1.5 times the shortest, plus this value. Racks and zones differ by
+    less, and sites by more.
+    """
     client_deadline_us: int = 10 * SECOND
-    """A call of a client ends after this, one way or another."""
+    """Default timeout of a client call."""
     client_backoff_floor_us: int = 20 * MILLISECOND
     client_backoff_ceiling_us: int = 1 * SECOND
     client_silence_us: int = 300 * MILLISECOND
-    """A server that owes an answer and says nothing for this long is left for another."""
+    """Time after which a client with pending requests switches from a silent server to another."""
     client_ping_us: int = 100 * MILLISECOND
-    """How often a server that owes an answer is asked whether it lives."""
+    """Interval at which a client with pending requests pings its server."""
     client_named_us: int = 10 * MILLISECOND
-    """Between two questions to whoever is named as the leader: several may be in one change; a
-    hundred a second come from a faulty server, and cost less than its messages."""
+    """Minimum interval between probes of a server that is reported to be the leader. One leader
+    change can produce several reports. A faulty server can trigger at most 100 probes per second,
+    which cost less than its own messages.
+    """
     client_answer_us: int = 1 * SECOND
-    """A living server that answered no command for this long is sent them again; doubles."""
+    """Time after which commands are resent to a server that is alive but has answered none of them.
+    It doubles with each attempt.
+    """
     client_read_us: int = 3 * SECOND
-    """One that answered no read for this long is left for another: a digest takes its time."""
+    """Time after which a client switches from a server that has answered no query. It is long
+    enough for computing a digest.
+    """
     client_denied_us: int = 1 * SECOND
-    """So long must refusals of the key go on before a call says so; two refusals at least."""
+    """Time for which servers must keep rejecting the client's key (at least twice) before calls
+    fail with `PermissionDenied`.
+    """
     max_clock_skew_us: int = 5 * SECOND
-    """A leader whose clock is further than this from a majority's does not stamp."""
+    """Maximum difference between the leader's clock and the clocks of a majority. Beyond it, the
+    leader does not use its clock to timestamp entries.
+    """
     notice_us: int = 1 * SECOND
-    """The same warning about the same address is given, and answered, once in this time."""
+    """Minimum interval between identical warnings about, and error replies to, the same address."""
     alarm_us: int = 60 * SECOND
-    """What only a person can end is said again after this."""
+    """Interval at which a problem that needs an operator is logged again."""
     commit_check_us: int = 10 * SECOND
-    """A server with metrics or other observers that has applied nothing for this long asks for an
-    empty entry: so a log that cannot commit is noticed before the next sale."""
+    """Idle time after which a server with metrics or other observers requests an empty entry. This
+    detects a log that cannot commit before the next sale depends on it.
+    """
     store_flush_us: int = 200 * MILLISECOND
-    """The store commits at the latest this long after the first entry of a transaction."""
+    """Maximum time from the first entry of a store transaction to its commit."""
 
 
 @frozen(kw_only=True, cache_hash=True)
 class SharedLimits:
-    """What decides what becomes of a command: every server of a cluster must have the same.
+    """Limits that affect the outcome of commands, and must be equal on all servers of a cluster.
 
-    Servers tell one another only what differs from these defaults, and one that says nothing has
-    them: so a default never changes. `Limits` holds all of it, and is what is set.
+    Set them through `Limits`, which inherits these fields. `math.inf` means no limit.
+
+    Servers exchange only the values that differ from the defaults, so a default must never change.
+
+    Raises:
+        ConfigError: A value is not a number, is negative, or is 0 for `sessions_max`.
     """
 
     lines_per_command: int = 5_000
-    """The largest real order seen has 1,106 lines."""
+    """Maximum number of lines in a command. The largest real order observed has 1,106 lines."""
     quantity_max: int = 10**12
     level_max: int = 2**63 - 1
     sku_chars: int = 128
@@ -145,192 +197,278 @@ class SharedLimits:
     reference_chars: int = 255
     note_chars: int = 2_000
     reason_chars: int = 64
-    """A reason or a unit is a word, not a story."""
+    """Maximum length of a reason or a unit, which should be a single word."""
     attributes_bytes: int = 16_384
     scale_max: int = 12
-    """With `quantity_max` units a line still holds one whole thing."""
+    """Maximum scale of an item. At this scale, a line of `quantity_max` still holds one whole
+    unit.
+    """
     batch_bytes: int = 1 << 20
-    """The largest command, and the most of them that one log entry holds."""
+    """Maximum size of a command, and of all the commands in one log entry."""
     effects_bytes: int = 2 << 20
-    """What one command may do, as the ledger keeps it: a watcher is told of it in one message."""
+    """Maximum size of one command's effects in the ledger. A watcher must be able to receive them
+    in one message.
+    """
     key_chars: int = 128
     keys_max: int = 1_000_000
     keys_kept_us: int = 7 * 24 * 3600 * SECOND
     keys_forgotten: int = 1_024
-    """Expired keys that one log entry forgets: twice the commands that it may hold."""
+    """Maximum number of expired idempotency keys removed per log entry (twice the number of
+    commands that an entry can hold).
+    """
     sessions_max: int = 10_000
     session_kept_us: int = 24 * 3600 * SECOND
     session_window: int = 1_024
     session_results_bytes: int = 1 << 20
-    """Beyond it a recorded result shrinks to its seq and code."""
+    """Size above which a recorded result is trimmed to its seq and code."""
     locations_max: int = 10_000
-    """All of them are kept in memory."""
+    """Maximum number of locations. All locations are kept in memory."""
     reservations_max: int = 100_000
-    """Lines of held and committed ones: all of them are kept in memory, some 50 MB."""
+    """Maximum total number of lines in held and committed reservations. They are all kept in memory
+    (about 50 MB).
+    """
     reservations_expired: int = 1_000
-    """Lines that one log entry gives back, some 40 ms; what else is due follows with the next."""
+    """Maximum number of reservation lines that expire per log entry (about 40 ms of work). The rest
+    expire with the following entries.
+    """
     reservation_ttl_us: int = 366 * 24 * 3600 * SECOND
-    """What is held for longer is a mistake; what is promised for longer is committed."""
+    """Maximum `ttl` of a reservation. A longer one is probably a mistake; commit the reservation
+    instead.
+    """
     counts_max: int = 1_000
-    """Stocktakes that are open: some 500 kB each for 5,000 lines."""
+    """Maximum number of open stocktakes. A stocktake of 5,000 lines takes about 500 kB."""
 
     def __attrs_post_init__(self) -> None:
-        """The log holds them as integers of 63 bits. Another value there stops every server."""
+        """Convert the limits to 63-bit integers. Any other value in the log would stop every
+        server.
+        """
         for field in fields(SharedLimits):
             value, least = getattr(self, field.name), 1 if field.name == "sessions_max" else 0
             if not isinstance(value, int | float) or not value >= least:
                 raise ConfigError(
-                    f"Limits.{field.name} must be a number from {least} on, not {value!r}: for no "
-                    "limit give math.inf"
+                    f"Limits.{field.name} must be a number of at least {least}, not {value!r}; "
+                    "use math.inf for no limit"
                 )
             object.__setattr__(self, field.name, int(min(value, NUMBER_MAX)))
 
 
 @frozen(kw_only=True, cache_hash=True)
 class Limits(SharedLimits):
-    """The configurable maximum of everything that can grow: queues, caches, pages, commands.
+    """Size limits for queues, caches, pages and commands.
 
-    Servers may differ in these, except for the fields inherited from `SharedLimits`.
+    These may differ between servers, except for the fields inherited from `SharedLimits`.
     """
 
     page_rows: int = 1_000
     batch_commands: int = 512
     message_bytes: int = 4 << 20
-    """The largest message a link carries."""
+    """Maximum size of a message on a link."""
     link_window_fragments: int = 1_024
     link_window_bytes: int = 256 << 10
-    """In flight on one link; below the kernel's default receive buffer."""
+    """Maximum data in flight on one link. It is smaller than the kernel's default receive
+    buffer.
+    """
     link_queue_bytes: int = 16 << 20
-    """Waiting behind the window; one that would exceed it is moved to catch-up."""
+    """Maximum data queued on one link beyond its window. A peer whose queue would exceed this has
+    to catch up instead.
+    """
     link_reorder_bytes: int = 8 << 20
     replay_window: int = 1_024
-    """Datagrams of a sender that may overtake one another; what is older counts as a replay."""
+    """Number of datagrams by which a sender's traffic may be reordered. An older datagram is
+    treated as a replay.
+    """
     hello_attempts: int = 4
-    """Greetings to an address that answers none, while nothing is queued for it."""
+    """Number of handshake attempts to an unresponsive address for which no data is queued."""
     notices_max: int = 256
-    """Addresses remembered to rate-limit warnings; one more, and the oldest is forgotten."""
+    """Number of addresses tracked to rate-limit warnings. The oldest is evicted first."""
     peers_max: int = 16_384
     inbox_datagrams: int = 4_096
     turn_datagrams: int = 256
     pending_commands: int = 16_384
-    """A leader that holds this many unanswered commands says Overloaded."""
+    """Maximum number of unanswered commands on a leader. Further commands fail with
+    `Overloaded`.
+    """
     pending_reads: int = 16_384
     pull_bytes: int = 256 << 10
-    """One step of a catch-up: what a link carries in `pull_stall_us` though it loses 30 %."""
+    """Size of one catch-up step. A link can carry this much within `pull_stall_us`, even at 30 %
+    packet loss.
+    """
     log_cache_bytes: int = 16 << 20
-    """Payloads of applied entries kept in memory for laggards."""
+    """Size of the in-memory cache of applied entries for servers that lag."""
     snapshot_piece_bytes: int = 128 << 10
-    """Read, sealed and sent in one turn of the giver."""
+    """Size of a snapshot chunk, which the sender reads, encrypts and sends in one turn."""
     snapshot_takers: int = 4
-    """Servers that get pieces of a snapshot at the same time; one more asks again later."""
+    """Maximum number of servers that receive a snapshot from one sender at a time. Others retry
+    later.
+    """
     snapshot_bytes_max: int = 64 << 30
-    """A larger one is a mistake, or an attack on the disk."""
+    """Maximum size of a snapshot. A larger one is an error or an attempt to fill the disk."""
     log_keep_entries: int = 10_000
-    """So many of the last entries are kept for servers that were away, instead of a snapshot…"""
+    """Number of recent entries kept, so that a server that was offline can catch up without a
+    snapshot.
+    """
     log_keep_bytes: int = 64 << 20
-    """… unless they are larger than this."""
+    """Maximum total size of the entries kept for `log_keep_entries`."""
     log_growth_percent: int = 25
-    """A shared log gets the next snapshot when it has grown by so much of the last one's size:
-    each one writes the whole store to the service."""
+    """Growth of a shared log, as a percentage of the last snapshot's size, that triggers the next
+    snapshot. Each snapshot writes the whole store to the log service.
+    """
     append_window_entries: int = 1_024
-    """Entries under way to a follower that is catching up."""
+    """Maximum number of entries in flight to a follower that is catching up."""
     servers_max: int = 64
     voters_max: int = 5
-    """Two of five may fail; more voters make every write wait for more disks."""
+    """Maximum number of voters. Five voters tolerate two failures; with more, every write waits for
+    more disks.
+    """
     voters_min: int = 3
-    """Never are there less because voters are gone; only a request goes below."""
+    """Minimum number of voters when failed voters are removed automatically. Only an admin request
+    can go below it.
+    """
     dissolved_remembered: int = 8
-    """Dissolved clusters that a server tells stragglers of: the last ones, in one datagram."""
+    """Number of recently dissolved clusters that a server remembers and reports to their former
+    members. The list must fit in one datagram.
+    """
     births_refused: int = 1_000
-    """Proposals of a cluster that a blank server refuses before it ignores further ones."""
+    """Number of bootstrap proposals that an uninitialized server rejects before it ignores further
+    ones.
+    """
     forfeit_entries: int = 10_000
-    """A candidate that misses more lets the fresher server lead, rather than make all wait."""
+    """Maximum number of entries that a candidate fetches to catch up. If it lacks more, it lets the
+    more up-to-date server lead, so that the cluster does not have to wait.
+    """
     journal_segment_bytes: int = 8 << 20
-    """Zero-filled ahead: about 900 batches, made in some 10 ms on a solid-state disk."""
+    """Size of a journal segment (about 900 batches). Segments are zero-filled in advance, which
+    takes about 10 ms on an SSD.
+    """
     client_attempts: int = 8
-    """Silent attempts of one command; with the doubling patience they outlast the deadline."""
+    """Maximum number of unanswered attempts per command. Since the timeout doubles each time, they
+    take longer than `client_deadline_us`.
+    """
     client_window_bytes: int = 4 << 20
-    """Commands under way to one server: well below `link_queue_bytes`."""
+    """Maximum size of the commands that a client has in flight to one server. It is well below
+    `link_queue_bytes`.
+    """
     client_queue_bytes: int = 64 << 20
-    """Commands that wait in a client; one more is refused as Overloaded."""
+    """Maximum size of the commands queued in a client. Further commands fail with `Overloaded`."""
     page_bytes: int = 1 << 20
-    """A page ends early rather than outgrow a message."""
+    """Size at which a page ends early, so that it fits in one message."""
     page_scan_rows: int = 20_000
-    """A filtered list looks at no more rows for one page: about 20 ms."""
+    """Maximum number of rows scanned for one page of a filtered list (about 20 ms)."""
     watch_commands: int = 1_000_000
-    """A watcher that is further behind begins anew: to read all stock is cheaper for everybody."""
+    """Maximum number of commands by which a watch may lag. Beyond that, the watch must restart,
+    because reading all stock again is cheaper.
+    """
     levels_cached: int = 100_000
-    """Levels a store keeps in memory beyond a flush, as items: about 60 MB."""
+    """Number of levels, and of items, that a store keeps in memory after a flush (about 60 MB)."""
     store_checkpoint_rows: int = 16_000
-    """Rows written until the store's write-ahead log is copied beside the loop: at most so many
-    pages, 64 MB, and most often far fewer."""
+    """Number of rows written before the store's write-ahead log is checkpointed in the background.
+    This amounts to at most as many pages (64 MB), and usually far fewer.
+    """
     store_flush_rows: int = 3_000
-    """Rows that are new or wait to be written until the store ends its transaction. To write them
-    takes some milliseconds, in which nothing else is done; what was sold often is one row."""
+    """Number of new or modified rows at which the store commits its transaction. Writing them
+    blocks the server for a few milliseconds. A level that changed many times counts as one row.
+    """
     store_ahead_rows: int = 500
-    """So many rows of the ledger are written ahead of that, since they never change again."""
+    """Number of ledger rows written at a time ahead of a commit, which is possible because they
+    never change.
+    """
     store_flush_entries: int = 1_000
-    """Entries applied in one transaction at most; what a crash loses is applied again."""
+    """Maximum number of entries applied in one transaction. Entries lost in a crash are applied
+    again.
+    """
     revoked_max: int = 1_000
-    """Names whose credentials are revoked; another cluster key ends all credentials at once."""
+    """Maximum number of names with revoked credentials. Changing the cluster key invalidates all
+    credentials at once.
+    """
     cluster_name_bytes: int = 100
-    """A cluster's or a server's name: both fit into an announcement of one datagram."""
+    """Maximum size of a cluster name or a server name. Both must fit in a beacon of one
+    datagram.
+    """
 
 
 @frozen(kw_only=True)
 class FaultSettings:
-    """What the transport `faulty` does to what it sends. Every other transport ignores it."""
+    """Faults that the `faulty` transport injects into outgoing datagrams.
+
+    Other transports ignore these settings.
+    """
 
     loss: float = 0.0
-    """The probability that a datagram is dropped, each by itself, beacons included."""
+    """Probability that a datagram is dropped. It applies independently to each datagram, including
+    beacons.
+    """
     duplicate: float = 0.0
-    """The probability that a datagram that was not dropped is sent twice."""
+    """Probability that a datagram that was not dropped is sent twice."""
     delay: float = 0.0
-    """The probability that a datagram is held back, so that later ones overtake it."""
+    """Probability that a datagram is delayed, so that later datagrams overtake it."""
     delay_max_us: int = 20 * MILLISECOND
-    """One that is held back waits for a random time up to this."""
+    """Maximum delay of a delayed datagram. The actual delay is random."""
     seed: int | None = None
-    """The same seed drops the same datagrams of a transport at the same address."""
+    """Random seed. With the same seed and address, a transport drops the same datagrams."""
 
 
 @frozen(kw_only=True)
 class Network:
-    """Where datagrams go."""
+    """Addresses, ports and datagram sizes."""
 
     host: str = "127.0.0.1"
-    """Loopback until there is a key, see docs/security.md."""
+    """Address to bind. The default is loopback, because any other address needs a cluster key."""
     port: int = 4747
     port_explicit: bool = False
-    """An explicitly given port that is in use is an error; the default one gives way."""
+    """Whether `port` was set explicitly. If so, it is an error for the port to be in use; otherwise
+    the server picks a free port.
+    """
     beacon_port: int = 4746
     beacon_group: str = "239.255.47.46"
     group_port: int = 4745
-    """Of the cluster's own multicast group, for the strategy `group`; shared like that one."""
+    """UDP port of the cluster's multicast group, for the `group` strategy. Like `beacon_port`, it
+    is shared by all servers on a machine.
+    """
     group_host: str = ""
-    """Empty: an address of 239.255.0.0/16 that follows from the cluster's name and key."""
+    """Address of the cluster's multicast group. If empty, an address in 239.255.0.0/16 is derived
+    from the cluster name and key.
+    """
     group_interface: str = ""
-    """The address of the interface for it; empty: the bound one, or the one that routes name."""
+    """Address of the interface used for the multicast group. If empty, the bound interface is used,
+    or the one that the routing table selects.
+    """
     group_ttl: int = 1
-    """Routers passed, plus one: the servers share a network."""
+    """Time to live of multicast datagrams. With 1 they cross no router, so the servers must share a
+    network.
+    """
     payload_bytes: int = 1_200
-    """Below nearly every MTU. On a path that drops it, datagrams fall back to 548 bytes."""
+    """Maximum size of a datagram, which is below almost every MTU. On a path that drops this size,
+    datagrams fall back to 548 bytes.
+    """
     payload_loopback_bytes: int = 32_000
     receive_buffer_bytes: int = 4 << 20
     probe_wait_us: int = 10 * MILLISECOND
-    """How long one probe waits for a refusal: far above a switched network's round trip."""
+    """Time that a probe waits for "connection refused". It is far above the round-trip time of a
+    switched network.
+    """
     probe_tries: int = 3
-    """A lost probe is repeated; together well below the time in which a silence is suspected."""
+    """Number of attempts per probe, in case one is lost. Together they take much less than
+    `suspect_floor_us`.
+    """
     discovery_refresh_us: int = 5 * SECOND
-    """How often a discovery is asked to look anew, while somebody is looked for: a name server is
-    not burdened, and who has moved is found before people do something about it."""
+    """Interval at which discovery is refreshed while a server is missing. It is long enough not to
+    burden a DNS server, and short enough to find a server that has moved before an operator steps
+    in.
+    """
     interfaces_kept_us: int = 1 * SECOND
-    """How long a list of the machine's interfaces is used: a cable takes longer to plug in."""
+    """Time for which the list of network interfaces is cached. Plugging in a cable takes longer."""
     faults: FaultSettings = FaultSettings()
 
 
 @frozen(kw_only=True)
 class Config:
-    """Everything that can be set, in one value."""
+    """All settings of a server or a client.
+
+    Args:
+        timing: Timeouts and intervals.
+        limits: Size limits.
+        network: Addresses, ports and datagram sizes.
+    """
 
     timing: Timing = Timing()
     limits: Limits = Limits()
@@ -338,29 +476,33 @@ class Config:
 
 
 def text_name(what: str, name: object, limits: Limits) -> str:
-    """Check a name that has to fit into an announcement. Raises ConfigError."""
+    """Return `name` if it is printable and fits in a beacon; otherwise raise ConfigError."""
     longest = limits.cluster_name_bytes
     if not isinstance(name, str) or not name or not name.isprintable():
-        raise ConfigError(f"{what} is printable text, and {name!r} is not")
+        raise ConfigError(f"{what} must be non-empty printable text, not {name!r}")
     if len(name.encode("utf-8", "replace")) > longest:
-        raise ConfigError(f"{what} has at most {longest} bytes: {name!r} is longer")
+        raise ConfigError(f"{what} must be at most {longest} bytes long, not {name!r}")
     return name
 
 
 def lan() -> Config:
-    """A switched network, machines shared with other work. The default."""
+    """Return the default settings, for a switched network and machines that also do other work."""
     return Config()
 
 
 def local() -> Config:
-    """All servers on one machine: the same times, since a loaded machine pauses like a network."""
+    """Return the settings for running all servers on one machine.
+
+    They equal those of `lan`, because a loaded machine causes delays just as a network does.
+    """
     return lan()
 
 
 def test() -> Config:
-    """In-memory clusters: patience costs nothing under a simulated clock.
+    """Return the settings for in-memory clusters.
 
-    A roll call is as short as turns are there.
+    Most timeouts are unchanged, because waiting is free under a simulated clock. Discovery is
+    shorter, and so is the identity check, since turns take less time there.
     """
     timing = evolve(Timing(), discovery_window_us=300 * MILLISECOND, roll_call_us=15 * MILLISECOND)
     return evolve(lan(), timing=timing)

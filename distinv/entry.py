@@ -1,8 +1,8 @@
-"""The unit of the replicated log, and the names of those who write it.
+"""Entries of the replicated log, and the ids and ballots that identify their writers.
 
-Everything here is a plain value: the wire carries it, the journal keeps it, the core reasons
-about it. The *hash chain* binds every entry to all that came before it, so two logs that have
-the same hash at an index are equal up to that index (invariant 9).
+These are plain values, shared by the wire protocol, the journal and the core. A hash chain links
+each entry to all earlier entries, so two logs with the same hash at an index are identical up to
+that index (invariant 9).
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ import msgspec
 from distinv._util.field_types import HASH_BYTES, ITEMS_MAX, Hash, Number, Text
 
 NodeId = NewType("NodeId", int)
-"""A process: a random integer of 1..2**63-1, chosen once and kept on disk by a server."""
+"""Id of a process: a random integer from 1 to 2**63-1. A server keeps its id on disk."""
 
 ClusterId = NewType("ClusterId", int)
-"""A cluster: a random integer of 1..2**63-1, chosen at birth. 0 means "not known yet"."""
+"""Id of a cluster: a random integer from 1 to 2**63-1, chosen at bootstrap; 0 if not yet known."""
 
 NO_HASH = bytes(HASH_BYTES)
 
 
 class Ballot(NamedTuple):
-    """A leadership, ordered by term and then by owner. One ballot has one owner."""
+    """Identifier of one leadership, ordered by term and then by the node that owns it."""
 
     term: Number
     node: Number
@@ -39,33 +39,34 @@ class Ballot(NamedTuple):
 NO_BALLOT = Ballot(0, 0)
 
 TERM_JUMP_MAX = 1 << 32
-"""A ballot further above what was promised is a fault or an attack, and is not followed."""
+"""Largest accepted jump above the promised term. A larger jump is a fault or an attack."""
 
 
 class Position(NamedTuple):
-    """A place in the log, together with what proves which log it is."""
+    """A log index, with the ballot and hash that identify the log up to that index."""
 
-    index: Number  # type: ignore[assignment]  # the field's word, though tuples have index()
+    index: Number  # type: ignore[assignment]  # shadows tuple.index()
     ballot: Ballot
     hash: Hash
 
 
 ORIGIN = Position(0, NO_BALLOT, NO_HASH)
-"""The place before the first entry."""
+"""Position before the first entry."""
 
 
 class EntryKind(IntEnum):
-    """What an entry's payload holds. Append only: numbers are on disk and on the wire."""
+    """Type of an entry's payload. Only add members, because the numbers are stored and sent."""
 
     NOOP = 0
-    """Nothing: a new leader's first entry (invariant 4)."""
+    """No payload. This is the first entry of a new leader (invariant 4)."""
     VOTERS = 1
-    """A `VoterSet`; the first entry of every log is one, and it is the cluster's birth."""
+    """A `VoterSet`. The first entry of every log has this kind, and bootstraps the cluster."""
     COMMANDS = 2
     """A batch of client commands (`distinv.wire.batch.LogCommand`)."""
     DISSOLVED = 3
-    """A `Successor`: once committed, this log's last entry that means anything. The cluster gives
-    way to another of its name; no client command stands before it, and none comes after it."""
+    """A `Successor`. Once this entry is committed, the cluster is dissolved in favor of another
+    with the same name, and later entries have no effect. Such a log contains no client commands.
+    """
 
 
 KIND_SINCE: dict[int, int] = {
@@ -74,18 +75,23 @@ KIND_SINCE: dict[int, int] = {
     EntryKind.COMMANDS: 1,
     EntryKind.DISSOLVED: 1,
 }
-"""The protocol since which each kind exists, for ever. None is appended before all who are to hold
-it are known to speak that; who meets one that is not here stops, and has to be upgraded. A payload
-that changes so that earlier releases would misread it needs a kind of its own."""
+"""Protocol version that introduced each kind. These values never change.
+
+A leader appends a kind only when all servers that will store it are known to support that version.
+A server that reads an unknown kind stops and must be upgraded. A payload change that older releases
+would misread needs a new kind.
+"""
 
 
 class Entry(msgspec.Struct, frozen=True, array_like=True):
-    """One position of the log. `hash` covers every field and the hash of the entry before."""
+    """A log entry. `hash` covers all other fields and the hash of the previous entry."""
 
     index: Number
     ballot: Ballot
     time_us: Number
-    """Wall clock stamped by the leader, in microseconds since 1970; never decreases."""
+    """The leader's wall-clock time, in microseconds since 1970. It never decreases along the
+    log.
+    """
     kind: Annotated[int, msgspec.Meta(ge=0, le=255)]
     payload: bytes
     hash: Hash
@@ -101,7 +107,7 @@ _HEAD = struct.Struct(">QQQQBI")
 def chain_hash(
     previous: bytes, index: int, ballot: Ballot, time_us: int, kind: int, payload: bytes
 ) -> bytes:
-    """The hash of an entry that follows an entry with hash `previous` (BLAKE2b, 16 bytes)."""
+    """Return the hash (BLAKE2b, 16 bytes) of an entry whose predecessor has the hash `previous`."""
     digest = hashlib.blake2b(previous, digest_size=HASH_BYTES)
     digest.update(_HEAD.pack(index, ballot.term, ballot.node, time_us, kind, len(payload)))
     digest.update(payload)
@@ -111,14 +117,14 @@ def chain_hash(
 def make_entry(
     previous: Position, ballot: Ballot, time_us: int, kind: int, payload: bytes
 ) -> Entry:
-    """The entry that follows `previous`."""
+    """Build the entry that follows `previous`."""
     index = previous.index + 1
     digest = chain_hash(previous.hash, index, ballot, time_us, kind, payload)
     return Entry(index, ballot, time_us, int(kind), payload, digest)
 
 
 def follows(previous: Position, entries: Iterable[Entry]) -> bool:
-    """Whether `entries` continue the log at `previous`: indexes, ballots, times and every hash."""
+    """Return whether `entries` continue the log at `previous`, by index, ballot and hash."""
     index, ballot, digest = previous
     for entry in entries:
         if entry.index != index + 1 or entry.ballot < ballot:
@@ -138,7 +144,7 @@ class Voter(msgspec.Struct, frozen=True, array_like=True):
 
 
 class VoterSet(msgspec.Struct, frozen=True, array_like=True):
-    """Who votes, and the cluster they vote for: the payload of a `VOTERS` entry."""
+    """The voters of a cluster, with its name and id. This is the payload of a `VOTERS` entry."""
 
     cluster_name: Text
     cluster_id: Number
@@ -157,19 +163,19 @@ _voters_decoder = msgspec.msgpack.Decoder(VoterSet)
 
 
 def decode_voters(payload: bytes) -> VoterSet:
-    """Decode the payload of a `VOTERS` entry that a quorum or this server's own disk vouches for.
+    """Decode a trusted `VOTERS` payload, which comes from a quorum or this server's own disk.
 
-    Raises msgspec.DecodeError when the payload is not one.
+    Raises msgspec.DecodeError if the payload is malformed.
     """
     return _voters_decoder.decode(payload)
 
 
 class Successor(msgspec.Struct, frozen=True, array_like=True):
-    """The cluster that goes on instead of a dissolved one: the payload of a `DISSOLVED` entry."""
+    """The cluster that replaces a dissolved one. This is the payload of a `DISSOLVED` entry."""
 
     cluster_id: Number
     server_name: Text
-    """One of its servers, for people."""
+    """Name of one of the successor's servers, for log messages."""
 
 
 def encode_successor(successor: Successor) -> bytes:
@@ -180,9 +186,9 @@ _successor_decoder = msgspec.msgpack.Decoder(Successor)
 
 
 def decode_successor(payload: bytes) -> Successor:
-    """Decode the payload of a `DISSOLVED` entry; one that cannot be read names no cluster.
+    """Decode the payload of a `DISSOLVED` entry, or return an empty successor if it is malformed.
 
-    What it says is a hint where to go: that this cluster is dissolved does not depend on it.
+    The payload is only a hint about which cluster to join. This cluster is dissolved either way.
     """
     try:
         return _successor_decoder.decode(payload)
@@ -191,15 +197,15 @@ def decode_successor(payload: bytes) -> Successor:
 
 
 class SnapshotHead(msgspec.Struct, frozen=True, array_like=True):
-    """What a snapshot is of. Its receiver compares all of it with what the snapshot holds."""
+    """Metadata of a snapshot. The receiver verifies every field against the snapshot's contents."""
 
     position: Position
     time_us: Number
-    """The log's time at `position`."""
+    """Log time at `position`."""
     voters_index: Number
     voters_ballot: Ballot
     voters: VoterSet
-    """The committed set in force at `position`, set by the entry at `voters_index`."""
+    """Committed voter set in effect at `position`, from the entry at `voters_index`."""
     size_bytes: Number
     digest: Hash
-    """BLAKE2b of the whole file, 16 bytes."""
+    """BLAKE2b hash (16 bytes) of the whole file."""

@@ -1,115 +1,138 @@
-"""Every exception of distinv on one screen. Each says what to do: fix, retry, ask again, give up.
+"""The exceptions that distinv raises, grouped by how the caller should react.
 
-`code` is stable and is what crosses the wire; `retryable` says whether sending the very same
-call again may help; `seq` is the position in the total order, where the answer has one.
+- `InvalidRequest`, `NotFound`: Fix the request.
+- `Rejected`: The command was processed and had no effect.
+- `Unavailable`: The command was not applied, and it is safe to retry.
+- `OutcomeUnknown`: The command may have been applied. Call `resolve` to find out.
+- `WatchCompacted`: Read the stock again, and restart the watch.
+- All others: Fix the configuration or the environment.
+
+The first line of each class's docstring is its default message.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, ClassVar
 
-if TYPE_CHECKING:  # for their types; it imports the errors
+if TYPE_CHECKING:  # Only for annotations, because `model` imports this module.
     from distinv.model import Level, Shortage
 
 
 class DistinvError(Exception):
-    """The root. `code` is stable, `retryable` tells whether the same call may succeed later."""
+    """Base class of all distinv errors.
+
+    Attributes:
+        code: Stable identifier of the error class, used on the wire and in JSON.
+        retryable: Whether the same call may succeed later.
+        seq: Seq of the command that failed, or None if it was not assigned one.
+        operation: For a rejected `execute`, the index of the operation that caused the rejection.
+    """
 
     code: ClassVar[str] = "error"
     retryable: ClassVar[bool] = False
     operation: int = 0
-    """Of an `execute` that is refused: which of its ops it is about, from 0."""
 
     def __init__(self, message: str = "", *, seq: int | None = None) -> None:
         super().__init__(message or (type(self).__doc__ or "").partition("\n")[0])
         self.seq = seq
 
 
-# --- the request itself is wrong: fix it ------------------------------------------------------
+# --- Invalid requests: fix the request --------------------------------------------------------
 
 
 class InvalidRequest(DistinvError, ValueError):
-    """The request can never succeed as it is."""
+    """The request is invalid, and cannot succeed unless it is changed."""
 
     code = "invalid_request"
 
 
 class InvalidQuantity(InvalidRequest):
-    """A quantity is not a whole number within the allowed range."""
+    """A quantity is not an integer in the allowed range."""
 
     code = "invalid_quantity"
 
 
 class InvalidSku(InvalidRequest):
-    """A sku is empty, too long, or not text."""
+    """A SKU is empty, too long, or not a string."""
 
     code = "invalid_sku"
 
 
 class InvalidLocation(InvalidRequest):
-    """A location is empty, too long, not text, or not allowed for this command."""
+    """A location is empty, too long, not a string, or not allowed for this command."""
 
     code = "invalid_location"
 
 
 class TooManyLines(InvalidRequest):
-    """A command has more lines than `Limits.lines_per_command`."""
+    """The command is too large.
+
+    It has more lines than `Limits.lines_per_command`, or exceeds another size limit. Split it into
+    several commands.
+    """
 
     code = "too_many_lines"
 
 
 def lost_seq(seq: int) -> str:
-    """The message for a seq that a request names and the history lacks."""
+    """Return the error message for a requested seq that is missing from the history."""
     return (
         f"Seq {seq} is not in this cluster's history. It may have been lost in a restore: read the "
         "current state instead, and check the orders confirmed since the backup."
     )
 
 
-# --- what was asked for does not exist --------------------------------------------------------
+# --- Missing objects --------------------------------------------------------------------------
 
 
 class NotFound(DistinvError, LookupError):
-    """What was asked for does not exist."""
+    """The requested object does not exist."""
 
     code = "not_found"
 
 
 class UnknownItem(NotFound):
-    """No item has this sku: create it with put_item first."""
+    """The item does not exist. Create it with put_item first."""
 
     code = "unknown_item"
 
 
 class UnknownLocation(NotFound):
-    """No location has this name: create it with put_location first."""
+    """The location does not exist. Create it with put_location first."""
 
     code = "unknown_location"
 
 
 class UnknownReservation(NotFound):
-    """There is no reservation with this number."""
+    """There is no reservation with this id."""
 
     code = "unknown_reservation"
 
 
 class UnknownCount(NotFound):
-    """There is no stocktake with this number, or it does not count what was asked for."""
+    """There is no stocktake with this id."""
 
     code = "unknown_count"
 
 
-# --- ordered, but refused: no effect, and a seq -----------------------------------------------
+# --- Rejections: the command has a seq, but no effect -----------------------------------------
 
 
 class Rejected(DistinvError):
-    """The inventory refused the command; it had no effect, and it has a place in the order."""
+    """The inventory rejected the command, so it had no effect.
+
+    A rejected command is still ordered among all other commands, and `seq` gives its position.
+    """
 
     code = "rejected"
 
 
 class InsufficientStock(Rejected):
-    """There is not enough stock; `shortages` lists every line that fell short."""
+    """Not enough stock is available.
+
+    Attributes:
+        shortages: One `Shortage` for every line that could not be satisfied.
+    """
 
     code = "insufficient_stock"
 
@@ -121,7 +144,12 @@ class InsufficientStock(Rejected):
 
 
 class StaleVersion(Rejected):
-    """The compare failed: somebody changed it in between. `current` is what it is now."""
+    """A precondition failed, because the item or level has changed in the meantime.
+
+    Attributes:
+        current: The current `Level` for `set_on_hand`, or the item's current version for `put_item`
+            and `delete_item`. None if the cause is a changed unit or scale.
+    """
 
     code = "stale_version"
 
@@ -133,7 +161,11 @@ class StaleVersion(Rejected):
 
 
 class ReservationClosed(Rejected):
-    """The reservation is over: `state` says how it ended."""
+    """The reservation has already ended.
+
+    Attributes:
+        state: Final state of the reservation: "fulfilled", "released" or "expired".
+    """
 
     code = "reservation_closed"
 
@@ -143,15 +175,17 @@ class ReservationClosed(Rejected):
 
 
 class ReservationExpired(ReservationClosed):
-    """The time of the reservation was over, and its units are back: reserve anew."""
+    """The reservation has expired and its units were released. Make a new reservation."""
 
     code = "reservation_expired"
 
 
 class CountBelowCommitted(Rejected):
-    """The stocktake leaves less than is firmly promised; `shortages` lists every such line.
+    """Applying the stocktake would leave fewer units on hand than are committed.
 
-    `requested` is what the stocktake would take away, `available` what it may.
+    Attributes:
+        shortages: One `Shortage` for every affected line. `requested` is the quantity that the
+            stocktake would remove, and `available` is the most that it may remove.
     """
 
     code = "count_below_committed"
@@ -164,7 +198,11 @@ class CountBelowCommitted(Rejected):
 
 
 class IdempotencyKeyReused(Rejected):
-    """The key was used before with another payload, at `original_seq`."""
+    """The idempotency key was already used for a different command.
+
+    Attributes:
+        original_seq: Seq of the command that first used the key.
+    """
 
     code = "idempotency_key_reused"
 
@@ -174,38 +212,45 @@ class IdempotencyKeyReused(Rejected):
 
 
 class TooManyKeys(Rejected):
-    """The cluster remembers `Limits.keys_max` keys already: retry without a key, or later."""
+    """Too many idempotency keys are stored. Retry later, or without a key.
+
+    The limit is `Limits.keys_max`.
+    """
 
     code = "too_many_keys"
     retryable = True
 
 
 class AlreadyExists(Rejected):
-    """It exists already."""
+    """The action has already been performed.
+
+    For example, the command was already reversed, or the stocktake was already applied or
+    discarded.
+    """
 
     code = "already_exists"
 
 
 class ItemNotEmpty(Rejected):
-    """There is still stock of it."""
+    """The item or location still has stock."""
 
     code = "item_not_empty"
 
 
 class ItemDiscontinued(Rejected):
-    """The item is discontinued: nothing more is received of it."""
+    """The item is discontinued and can no longer be received."""
 
     code = "item_discontinued"
 
 
-# --- certainly not applied: retry later -------------------------------------------------------
+# --- Not applied: retry later -----------------------------------------------------------------
 
 
 class Unavailable(DistinvError):
-    """The command was certainly not applied. Sending it again is safe.
+    """The command was definitely not applied, and it is safe to send it again.
 
-    This covers every attempt with the same idempotency key whose outcome this process has not
-    learned. It says nothing about attempts by other processes, or before a restart.
+    This guarantee covers all unresolved attempts that this process made with the same idempotency
+    key. It does not cover attempts made by other processes, or before a restart.
     """
 
     code = "unavailable"
@@ -219,10 +264,11 @@ class NoServer(Unavailable):
 
 
 class HistoryMismatch(NoServer):
-    """The servers' history lacks what this client has seen: it was restored, or is a copy.
+    """The servers' history lacks changes that this client has already seen.
 
-    The command was not applied. If the restore was intended, open a new client, and check what the
-    application remembers (seqs, reservation ids, watch tokens) against the ledger.
+    The cluster was restored from a backup, or is a copy. The command was not applied. If the
+    restore was intended, open a new client, and check the seqs, reservation ids and watch tokens
+    that the application has stored against the ledger.
     """
 
     code = "history_mismatch"
@@ -230,31 +276,35 @@ class HistoryMismatch(NoServer):
 
 
 class NoLeader(Unavailable):
-    """Servers answer, but they have no leader just now."""
+    """The servers are reachable, but currently have no leader."""
 
     code = "no_leader"
 
 
 class LeaderUnreachable(NoLeader):
-    """Servers answer, and have a leader, but that one does not answer this client."""
+    """The cluster has a leader, but this client cannot reach it."""
 
     code = "leader_unreachable"
 
 
 class NoQuorum(Unavailable):
-    """Servers answer, but too few of them to decide anything."""
+    """Too few servers are reachable to form a quorum."""
 
     code = "no_quorum"
 
 
 class TimedOut(Unavailable, TimeoutError):
-    """The time for the call was over before the servers had answered. It was not applied."""
+    """The call timed out before the servers replied. It was not applied."""
 
     code = "timed_out"
 
 
 class Overloaded(Unavailable):
-    """The servers have too much to do. Try again after `retry_after` seconds."""
+    """The client or the servers are overloaded. Try again later.
+
+    Attributes:
+        retry_after: Suggested delay before retrying, in seconds.
+    """
 
     code = "overloaded"
 
@@ -265,14 +315,17 @@ class Overloaded(Unavailable):
         self.retry_after = retry_after
 
 
-# --- may have been applied: ask ---------------------------------------------------------------
+# --- Possibly applied: resolve the key --------------------------------------------------------
 
 
 class OutcomeUnknown(DistinvError, TimeoutError):
-    """The command may have been applied. Ask `resolve(error.idempotency_key)` what became of it.
+    """The command may have been applied. Use `resolve(error.idempotency_key)` to find out.
 
-    Only a receipt or a refusal settles it. If a retry with the same key fails, this error is
-    raised again, with the failure as its `__cause__`.
+    Only a receipt or a rejection settles the outcome. If a retry with the same key fails, this
+    error is raised again, with the failure as its `__cause__`.
+
+    Attributes:
+        idempotency_key: The key to pass to `resolve`.
     """
 
     code = "outcome_unknown"
@@ -284,13 +337,14 @@ class OutcomeUnknown(DistinvError, TimeoutError):
         self.idempotency_key = idempotency_key
 
 
-# --- a watch cannot go on: begin anew ---------------------------------------------------------
+# --- Interrupted watches: restart the watch ---------------------------------------------------
 
 
 class WatchCompacted(DistinvError):
-    """The watch cannot go on from its token: read the stock anew, and watch from there.
+    """The watch cannot resume from its token. Read the stock again, and watch from there.
 
-    `oldest_token` is the first place from which a watch can still begin.
+    Attributes:
+        oldest_token: The earliest token from which a watch can still start.
     """
 
     code = "watch_compacted"
@@ -302,85 +356,92 @@ class WatchCompacted(DistinvError):
         self.oldest_token = oldest_token
 
 
-# --- the set-up is wrong ----------------------------------------------------------------------
+# --- Configuration and environment ------------------------------------------------------------
 
 
 class ConfigError(DistinvError, ValueError):
-    """A setting is wrong, or two settings do not go together."""
+    """A setting is invalid, or conflicts with another setting."""
 
     code = "config"
 
 
 class WrongEventLoop(ConfigError, RuntimeError):
-    """An InventoryClient was called from another event loop than its own. Nothing was sent."""
+    """The client was called from a different event loop than its own. Nothing was sent."""
 
     code = "wrong_event_loop"
 
 
 class PluginError(DistinvError):
-    """A plugin is unknown, named twice, or does not fit its contract."""
+    """A plugin is unknown, is registered twice, or does not implement its interface."""
 
     code = "plugin"
 
 
 class StorageError(DistinvError):
-    """The data directory cannot be used, or the disk failed. The server has stopped cleanly."""
+    """A data directory or file cannot be used, or the disk has failed.
+
+    A server that raises this error has stopped cleanly.
+    """
 
     code = "storage"
 
 
 class IdentityInUse(StorageError):
-    """Another process has this server's identity: its data directory was copied, or cloned.
+    """Another process has this server's id, because its data directory was copied.
 
-    This one has stopped, or has not started; nothing on its disk was harmed.
+    This server has stopped or did not start. Its data is unharmed.
     """
 
     code = "identity_in_use"
 
 
 class UpgradeNeeded(StorageError):
-    """The log holds what this release does not know: the cluster runs a later one.
+    """The log contains data from a newer release of distinv.
 
-    The server has stopped cleanly, and lost nothing. Upgrade it, and start it again.
+    The server has stopped cleanly, without losing data. Upgrade it and start it again.
     """
 
     code = "upgrade_needed"
 
 
 class CorruptLog(StorageError):
-    """A record that was written whole does not match its checksum."""
+    """A completely written log record does not match its checksum."""
 
     code = "corrupt_log"
 
 
 class LogLost(StorageError):
-    """The shared log no longer holds what it had acknowledged. The server has stopped.
+    """The shared log has lost records that it had acknowledged, so the server has stopped.
 
-    Its data directory still holds everything that it has answered: see `distinv recover`.
+    The server's data directory still holds every command that the server acknowledged. See `distinv
+    recover`.
     """
 
     code = "log_lost"
 
 
 class LogUnavailable(DistinvError):
-    """The service that keeps a shared log does not answer. A write may take effect all the same."""
+    """The shared log's service is not responding. A pending write may still take effect."""
 
     code = "log_unavailable"
 
 
 class VersionMismatch(DistinvError):
-    """The other side, or a server of the cluster, does not speak the protocol that is needed."""
+    """The peer, or a server in the cluster, does not support the required protocol version."""
 
     code = "version_mismatch"
 
 
 class PermissionDenied(DistinvError):
-    """The other side has another cluster key, or the credential does not allow this."""
+    """The cluster key does not match, or the credential does not permit this request."""
 
     code = "permission_denied"
 
 
 class BadDatagram(DistinvError):
-    """Bytes from the network are not what they should be. They are dropped and counted."""
+    """A malformed or unauthentic datagram was received.
+
+    Such datagrams are dropped and counted.
+    """
 
     code = "bad_datagram"

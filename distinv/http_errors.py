@@ -1,7 +1,8 @@
-"""Errors as problem documents (RFC 9457) with their HTTP status, for any web framework.
+"""Conversion of errors to HTTP problem documents (RFC 9457), for any web framework.
 
-"Certainly not applied" is 503 with Retry-After: sending it again is safe. "May have been applied"
-is 504: send it again only with the same idempotency key.
+A command that was definitely not applied becomes a 503 with Retry-After, and is safe to send again.
+A command that may have been applied becomes a 504, and must only be sent again with the same
+idempotency key.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ _STATUSES: tuple[tuple[type[DistinvError], int], ...] = (
 
 
 class Problem(NamedTuple):
-    """An HTTP answer; `body` is to be sent as JSON."""
+    """An HTTP error response. Send `body` as JSON, with `status` and `headers`."""
 
     body: dict[str, Any]
     status: int
@@ -53,7 +54,16 @@ class Problem(NamedTuple):
 
 
 def problem_of(error: DistinvError, status: int | None = None) -> Problem:
-    """The answer to an error, by default with the status that fits it."""
+    """Convert an error to an HTTP response.
+
+    Args:
+        error: The error to report.
+        status: HTTP status code. The default is `status_of(error)`.
+
+    Returns:
+        The response. Its body includes the error's code and details, such as `shortages`. A 503
+        response has a Retry-After header.
+    """
     status = status or status_of(error)
     problem = make_problem(status, error.code, detail_of(error))
     problem.body.update(plain_error(error))
@@ -64,9 +74,9 @@ def problem_of(error: DistinvError, status: int | None = None) -> Problem:
 
 
 def detail_of(error: DistinvError) -> str:
-    """Return an error's message on one line, without the addresses of servers.
+    """Return an error's message on one line, with server addresses hidden.
 
-    The reader may be anybody: one whose credential no server has accepted, for example.
+    The message may be shown to a caller who has not been authenticated.
     """
     text = " ".join(str(error).split())
     is_about_the_request = isinstance(error, Rejected | NotFound | InvalidRequest)
@@ -74,6 +84,7 @@ def detail_of(error: DistinvError) -> str:
 
 
 def make_problem(status: int, code: str, detail: str) -> Problem:
+    """Build an HTTP error response from a status, an error code and a message."""
     body = {"type": "about:blank", "title": HTTPStatus(status).phrase, "status": status}
     return Problem(
         {**body, "code": code, "detail": detail, "retryable": status == 503},
@@ -83,6 +94,7 @@ def make_problem(status: int, code: str, detail: str) -> Problem:
 
 
 def status_of(error: DistinvError) -> int:
+    """Return the HTTP status code for an error, or 500 if no specific code applies."""
     if isinstance(error, NotFound):
         return 404
     return next((status for kind, status in _STATUSES if isinstance(error, kind)), 500)

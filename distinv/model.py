@@ -1,9 +1,11 @@
-"""What users hold: the nouns of the inventory as frozen values.
+"""Immutable values that commands and queries return.
 
-Quantities are whole numbers of an item's smallest unit, times are aware datetimes in UTC, and
-`seq` is a place in the total order of the commands. `as_of` says at which seq a value was read.
-`replayed` says that a command answers with the value whose idempotency key had been used before:
-then nothing was done. Neither takes part in comparisons.
+Quantities are integers in an item's smallest unit, and times are timezone-aware datetimes in UTC. A
+*seq* is the position of a command in the total order of all commands.
+
+Two fields appear on several classes, and are ignored in comparisons. `as_of` is the seq at which
+the value was read. `replayed` is true if the command that returned the value had no effect, because
+its idempotency key had already been used.
 """
 
 from __future__ import annotations
@@ -21,20 +23,22 @@ from distinv.errors import InvalidQuantity
 T = TypeVar("T")
 
 AttributeValue: TypeAlias = str | int | bool | None
-"""What an item's attribute may hold. Fractions are written as text."""
+"""Value of an item attribute. Store fractional numbers as strings."""
 
 Read: TypeAlias = Literal["linearizable", "local"]
-"""`linearizable` sees everything acknowledged before; `local` answers at once and may lag."""
+"""Consistency of a query. A `linearizable` read sees every command acknowledged before it. A
+`local` read is answered immediately by one server, and may be stale.
+"""
 
 MAIN = "main"
-"""The location that exists from the start."""
+"""Name of the default location, which always exists."""
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-@lru_cache(maxsize=256)  # what stands in one entry of the log bears one time
+@lru_cache(maxsize=256)  # All commands in one log entry have the same time.
 def datetime_of(time_us: int) -> datetime:
-    """Microseconds since 1970 as an aware datetime, capped at the ends of the calendar."""
+    """Convert microseconds since 1970 to a UTC datetime, clamped to the range of `datetime`."""
     try:
         return EPOCH + timedelta(microseconds=time_us)
     except OverflowError:
@@ -44,28 +48,42 @@ def datetime_of(time_us: int) -> datetime:
 
 @frozen
 class Item:
-    """The catalogue entry of a sku. A quantity of `10**scale` is one `unit`."""
+    """The catalogue entry for a SKU.
+
+    Quantities of the item are integers, and a quantity of `10**scale` is one `unit`.
+    """
 
     sku: str
     name: str = ""
     unit: str = "each"
+    """Unit of measure, such as "each" or "kg"."""
     scale: int = 0
+    """Number of decimal places of `unit` that a quantity represents."""
     attributes: Mapping[str, AttributeValue] = field(factory=dict, hash=False)
     discontinued: bool = False
+    """Whether the item can no longer be received."""
     version: int = 0
-    """The seq of the last change."""
+    """Seq of the last change to the item."""
     as_of: int = field(default=0, eq=False, kw_only=True)
+    """Seq at which this value was read."""
     replayed: bool = field(default=False, eq=False, kw_only=True)
-    """This is the item as the first use of the key left it."""
+    """Whether the idempotency key was already used. If so, this is the original result."""
 
     def to_units(self, amount: str | int | Decimal) -> int:
-        """`amount` of `unit` as a quantity: with scale 3, "1.25" is 1250.
+        """Convert an amount in `unit` to an integer quantity.
 
-        Raises InvalidQuantity for a float, for what is not a number, and for an amount finer
-        than the scale.
+        Args:
+            amount: The amount. Floats are not accepted, because they are inexact.
+
+        Returns:
+            The quantity. For example, with `scale=3`, "1.25" becomes 1250.
+
+        Raises:
+            InvalidQuantity: The amount is a float, is not a finite number, is too large, or has
+                more decimal places than `scale`.
         """
         if isinstance(amount, bool) or not isinstance(amount, str | int | Decimal):
-            raise InvalidQuantity(f"{amount!r} is not a str, an int or a Decimal.")
+            raise InvalidQuantity(f"The amount must be a str, an int or a Decimal, not {amount!r}.")
         try:
             exact = Decimal(amount)
         except InvalidOperation:
@@ -75,7 +93,7 @@ class Item:
         if not exact:
             return 0
         if exact.adjusted() + self.scale > 18:
-            raise InvalidQuantity(f"{amount!r} {self.unit} is too much.")
+            raise InvalidQuantity(f"{amount!r} {self.unit} is too large.")
         sign, digits, exponent = exact.as_tuple()
         shift = int(exponent) + self.scale
         coefficient = int("".join(map(str, digits)))
@@ -84,26 +102,34 @@ class Item:
         elif len(digits) > -shift and coefficient % 10**-shift == 0:
             units = coefficient // 10**-shift
         else:
-            raise InvalidQuantity(f"{amount!r} is finer than {self.scale} decimal places.")
+            raise InvalidQuantity(f"{amount!r} has more than {self.scale} decimal places.")
         return int(-units if sign else units)
 
     def from_units(self, quantity: int) -> Decimal:
-        """A quantity as an amount of `unit`: with scale 3, 1250 is Decimal("1.250")."""
+        """Convert an integer quantity to an amount in `unit`.
+
+        Returns:
+            The amount. For example, with `scale=3`, 1250 becomes `Decimal("1.250")`.
+
+        Raises:
+            InvalidQuantity: The quantity is not an int.
+        """
         if isinstance(quantity, bool) or not isinstance(quantity, int):
-            raise InvalidQuantity(f"{quantity!r} is not an int.")
+            raise InvalidQuantity(f"The quantity must be an int, not {quantity!r}.")
         digits = tuple(map(int, str(abs(quantity))))
         return Decimal((int(quantity < 0), digits, -self.scale))
 
 
 @frozen
 class Location:
-    """A place where stock is kept. Nothing is sold from one that is not `sellable`."""
+    """A location where stock is kept. Stock can be sold only from a `sellable` location."""
 
     name: str
     sellable: bool = True
     version: int = 0
+    """Seq of the last change to the location."""
     replayed: bool = field(default=False, eq=False, kw_only=True)
-    """This is the location as the first use of the key left it."""
+    """Whether the idempotency key was already used. If so, this is the original result."""
 
 
 def _available(level: Level) -> int:
@@ -112,22 +138,30 @@ def _available(level: Level) -> int:
 
 @frozen
 class Level:
-    """The stock of one sku at one location. `available` is what may still be sold."""
+    """The stock of one SKU at one location.
+
+    `available` is `on_hand - reserved - committed`.
+    """
 
     sku: str
     location: str
     on_hand: int
+    """Units physically present, including reserved and committed units."""
     reserved: int = 0
+    """Units in held reservations."""
     committed: int = 0
+    """Units in committed reservations."""
     version: int = 0
-    """The seq of the last command that named this level; 0 when none ever did."""
+    """Seq of the last command that referred to this level, or 0 if there was none."""
     available: int = field(init=False, default=Factory(_available, takes_self=True))
+    """Units that are neither reserved nor committed."""
     as_of: int = field(default=0, eq=False, kw_only=True)
+    """Seq at which this value was read."""
 
 
 @frozen
 class Line:
-    """One line of a command. Without a location it takes the command's."""
+    """A quantity of one SKU in a command. If `location` is None, the command's location is used."""
 
     sku: str
     quantity: int
@@ -135,11 +169,15 @@ class Line:
 
 
 Lines: TypeAlias = Mapping[str, int] | Line | Sequence[Line]
+"""The lines of a command: a mapping from SKU to quantity, one `Line`, or a sequence of them."""
 
 
 @frozen
 class Shortage:
-    """One line that fell short: what was asked for, after summing, and what there was."""
+    """A requested quantity that exceeds the available stock.
+
+    `requested` is the sum of the command's lines for this SKU and location.
+    """
 
     sku: str
     location: str
@@ -148,29 +186,34 @@ class Shortage:
 
 
 ReservationState: TypeAlias = Literal["held", "committed", "fulfilled", "released", "expired"]
-"""*held* (with a deadline) becomes *committed* (firm) and *fulfilled*, or it is *released*, or it
-has *expired*. A held one may be fulfilled at once."""
+"""State of a reservation. It starts as `held`, with a deadline, and may become `committed`, without
+one. It ends as `fulfilled` or `released`, or as `expired` if it is still held at its deadline.
+"""
 
 
 @frozen
 class Reservation:
-    """Units set aside: nobody else can have them until it is released, expires or is fulfilled."""
+    """Units that are unavailable to other orders until they are fulfilled, released or expire."""
 
     id: int
-    """1, 2, 3, … in the order in which they were made."""
+    """Id of the reservation. Ids start at 1 and increase in order of creation."""
     state: ReservationState
     lines: tuple[Line, ...]
-    """Each sku and location once, with the sum."""
+    """Reserved quantities, summed into one line per SKU and location."""
     expires_at: datetime | None
-    """While it is held: the units return then, by the time of the log. None once it is firm."""
+    """Log time at which a held reservation expires. None in every other state."""
     created_at: datetime
     reference: str | None = None
     actor: str = ""
+    """Name of the client that made the reservation."""
     version: int = 0
-    """The seq of its last change; if it expired, that of the last command before."""
+    """Seq of the last change. For an expired reservation, the last seq before it expired."""
     as_of: int = field(default=0, eq=False, kw_only=True)
+    """Seq at which this value was read."""
     replayed: bool = field(default=False, eq=False, kw_only=True)
-    """The key had been used before: this is what has become of the reservation since."""
+    """Whether the idempotency key was already used. If so, this is the current state of the
+    original reservation.
+    """
 
 
 def _variance(line: CountLine) -> int:
@@ -179,80 +222,91 @@ def _variance(line: CountLine) -> int:
 
 @frozen
 class CountLine:
-    """What was counted of a sku, and what was on hand at that moment in the order."""
+    """The counted quantity of one SKU, and the quantity on hand when the count was recorded."""
 
     sku: str
     counted: int
     expected: int
     variance: int = field(init=False, default=Factory(_variance, takes_self=True))
-    """counted - expected: what applying the stocktake adds to on_hand."""
+    """`counted - expected`, which is added to `on_hand` when the stocktake is applied."""
 
 
 @frozen
 class Count:
-    """A stocktake of one location. It changes nothing until it is applied."""
+    """A physical count of the stock at one location, which the manual calls a stocktake.
+
+    It does not change the stock until it is applied.
+    """
 
     id: int
     location: str
     state: Literal["open", "applied", "discarded"]
     lines: tuple[CountLine, ...]
-    """By sku; a sku that was recorded again has its last line only."""
+    """Recorded lines, sorted by SKU. Recording a SKU again replaces its line."""
     created_at: datetime
     reference: str | None = None
     version: int = 0
+    """Seq of the last change to the stocktake."""
     as_of: int = field(default=0, eq=False, kw_only=True)
+    """Seq at which this value was read."""
     replayed: bool = field(default=False, eq=False, kw_only=True)
-    """The key had been used before: this is what has become of the stocktake since."""
+    """Whether the idempotency key was already used. If so, this is the current state of the
+    original stocktake.
+    """
 
 
 @frozen
 class LowStock:
-    """An item at or below its reorder point."""
+    """An item whose available stock is at or below its reorder point."""
 
     sku: str
     available: int
-    """Over all sellable locations."""
+    """Units available across all sellable locations."""
     reorder_point: int | None
-    """None: nobody wants to be told of it any more."""
+    """The reorder point, or None in a change that removed it."""
 
 
-class _LevelsLater:
-    """Makes the levels of a receipt when somebody looks at them first.
+class _LazyLevels:
+    """Base class that builds a receipt's `levels` on first access.
 
-    Most are never looked at, and for an order of twenty lines they were a fourth of the work of
-    its client.
+    Most callers never read them, and building them eagerly took a quarter of the client's time for
+    an order of 20 lines.
     """
 
     __slots__ = ("_make_levels",)
 
-    if not TYPE_CHECKING:  # else every name would pass as an attribute
+    if not TYPE_CHECKING:  # Type checkers would otherwise accept any attribute name.
 
         def __getattr__(self, name: str) -> Any:
-            """Called for what is not set."""
             if name != "levels":
-                return object.__getattribute__(self, name)  # raises what is usual
+                return object.__getattribute__(self, name)  # Raises the usual AttributeError.
             levels = self._make_levels()
             object.__setattr__(self, name, levels)
             return levels
 
 
 @frozen
-class Receipt(_LevelsLater):
-    """A command was applied at `seq`; `levels` are those it named, as it left them."""
+class Receipt(_LazyLevels):
+    """Confirmation that a command was applied.
+
+    `levels` holds the levels that the command referred to, as they were right after it.
+    """
 
     seq: int
+    """Position of the command in the total order."""
     at: datetime
+    """Log time at which the command was applied."""
     levels: tuple[Level, ...] = ()
     idempotency_key: str | None = None
-    """The key that `resolve` takes: the caller's own, or `session:number`."""
+    """Key to pass to `resolve`: the caller's idempotency key, or else `session:number`."""
     replayed: bool = False
-    """The key had been used before: this is the first use's receipt, and nothing was done."""
+    """Whether the idempotency key was already used. If so, this is the original receipt."""
     reservations: tuple[Reservation, ...] = ()
-    """Those that the command made, moved or released, as it left them."""
+    """Reservations that the command created or changed, as they were right after it."""
 
 
 def levels_later(receipt: Receipt, make: Callable[[], tuple[Level, ...]]) -> Receipt:
-    """The receipt, new and nobody's yet, with levels that are made when they are looked at."""
+    """Make a newly created receipt call `make` for its levels on first access, and return it."""
     object.__delattr__(receipt, "levels")
     object.__setattr__(receipt, "_make_levels", make)
     return receipt
@@ -260,23 +314,26 @@ def levels_later(receipt: Receipt, make: Callable[[], tuple[Level, ...]]) -> Rec
 
 @frozen
 class LedgerEntry:
-    """The immutable effect of one applied line."""
+    """An immutable record of one stock movement, for one line of a command."""
 
     seq: int
     at: datetime
     sku: str
     location: str
     delta: int
+    """Change in `on_hand`."""
     on_hand_after: int
     kind: str
-    """receive, ship, adjust, set_on_hand, transfer, fulfill, apply_count or reverse."""
+    """Type of operation: receive, ship, adjust, set_on_hand, transfer, fulfill, apply_count or
+    reverse.
+    """
     reason: str
     reference: str | None = None
     actor: str = ""
-    """The name the client gave itself."""
+    """Name of the client that sent the command."""
     note: str | None = None
     occurred_at: datetime | None = None
-    """When it happened according to the caller; the order is by `seq` alone."""
+    """Time of the event according to the caller. Entries are ordered by `seq`, not by this time."""
 
 
 Subject: TypeAlias = Item | Location | Reservation | Count | LowStock
@@ -288,12 +345,12 @@ def _still_available(line: ChangeLine) -> int:
 
 @frozen
 class ChangeLine:
-    """A level that changed, as the change left it."""
+    """The quantities of a level after a change."""
 
     sku: str
     location: str
     delta: int
-    """Of on_hand; 0 when units were only set aside, or returned."""
+    """Change in `on_hand`. It is 0 if units were only reserved, committed or released."""
     on_hand: int
     reserved: int = 0
     committed: int = 0
@@ -302,34 +359,43 @@ class ChangeLine:
 
 @frozen
 class Change:
-    """What one command changed, or what expired, or that an item crossed a threshold."""
+    """A watch event: an applied command, an expired reservation, or a low-stock signal."""
 
     token: str
-    """Pass it as `after`, to any server, to go on behind this change."""
+    """Token to pass as `after`, on any server, to resume watching after this change."""
     seq: int
-    """Of the command; what expires bears the last seq before it."""
+    """Seq of the command. An expiry has the seq of the last command before it."""
     at: datetime
     kind: str
-    """A command's name (receive, ship, reserve, put_item, …), `execute` for one of several kinds,
-    `expire`, or a threshold's signal: `low_stock`, `out_of_stock`, `back_in_stock`."""
+    """Type of change. This is a command's name (such as `ship` or `put_item`), `execute` for a
+    command with mixed operations, `expire`, or one of the signals `low_stock`, `out_of_stock` and
+    `back_in_stock`.
+    """
     reason: str = ""
     reference: str | None = None
-    """Like `reason`, it is empty where the operations of one `execute` differ: see `entries`."""
+    """The command's reference. If the operations of an `execute` have different references or
+    reasons, that field is empty; see `entries` instead.
+    """
     lines: tuple[ChangeLine, ...] = ()
     subjects: tuple[Subject, ...] = ()
-    """What else it is about: the items that were put, the reservations that were made, …"""
+    """Affected objects other than levels, such as items and reservations."""
     entries: tuple[LedgerEntry, ...] = ()
-    """Its ledger entries: one for each line of each operation, with that operation's reference."""
+    """Ledger entries of the change: one per line of each operation, with that operation's
+    reference.
+    """
 
     @property
     def subject(self) -> Subject | None:
-        """The only one, if it is about one thing."""
+        """The only element of `subjects`, or None if there is not exactly one."""
         return self.subjects[0] if len(self.subjects) == 1 else None
 
 
 @frozen
 class Progress:
-    """Nothing for this watch has happened up to `seq`: a later watch may begin at `token`."""
+    """A watch event that reports no matching changes up to `seq`.
+
+    Pass `token` as `after` to resume watching from this point.
+    """
 
     token: str
     seq: int
@@ -337,89 +403,96 @@ class Progress:
 
 @frozen
 class LineError:
-    """Why a line of a file was left out."""
+    """The reason why a line of an imported file was rejected."""
 
     line: int
-    """Where it begins in the file, from 1."""
+    """Line number at which the row starts, counted from 1."""
     code: str
-    """That of an error class, such as `unknown_item`."""
+    """Error code, such as `unknown_item`."""
     message: str
 
 
 @frozen
 class LevelChange:
-    """What an import does to a level, as the stock was when it began."""
+    """The effect of an import on one level, based on the stock when the import started.
+
+    `before` and `after` are quantities on hand.
+    """
 
     sku: str
     location: str
     before: int
     after: int
-    """Both in units on hand."""
 
 
 @frozen
 class ImportReport:
-    """What became of a file. It is all there when there are no `errors`.
+    """The result of an import. The whole file was accepted if `errors` is empty.
 
-    `lines` are as many as `applied`, `replayed`, `refused` and `without_effect` together, unless
-    the import was stopped or only tried.
+    `lines` is the sum of `applied`, `replayed`, `refused` and `without_effect`, unless the import
+    stopped early or was a dry run.
     """
 
     import_id: str
-    """The same file with the same id takes effect once, however often it is imported."""
+    """Id of the import. Importing the same file with the same id again has no effect."""
     lines: int
-    """Lines with something in them, the header aside."""
+    """Number of non-empty lines, excluding the header."""
     applied: int
-    """Lines that took effect now."""
+    """Number of lines that this run applied."""
     replayed: int
-    """Lines that had taken effect before, in an earlier run."""
+    """Number of lines that an earlier run had already applied."""
     refused: int
-    """Lines that were left out."""
+    """Number of rejected lines."""
     errors: tuple[LineError, ...]
-    """Why, for the first thousand of them, in the order of the file."""
+    """Errors for the first 1,000 rejected lines, in file order."""
     seq: int
-    """Of the last command that was sent; 0 when none was."""
+    """Seq of the last command sent, or 0 if none was sent."""
     dry_run: bool = False
     without_effect: int = 0
-    """Lines that ask for nothing: without a quantity, of 0, a total."""
+    """Number of lines that need no action, such as totals and lines with an empty or zero
+    quantity.
+    """
     notes: tuple[str, ...] = ()
-    """How the file was read, for people: what was recognised, and what was taken for granted."""
+    """Human-readable notes on what was detected or assumed while reading the file."""
     unused_columns: tuple[str, ...] = ()
-    """Headings of what is not needed."""
+    """Headings of the columns that were ignored."""
     new_item_count: int = 0
     new_items: tuple[str, ...] = ()
-    """The first thousand of them."""
+    """SKUs of the first 1,000 new items."""
     new_locations: tuple[str, ...] = ()
     level_change_count: int = 0
-    """How many levels change, as the stock was when the import began."""
+    """Number of levels that change, based on the stock when the import started."""
     largest_changes: tuple[LevelChange, ...] = ()
 
 
 @frozen
 class ExportReport:
-    """What was written: one consistent cut of the inventory."""
+    """The result of an export, which is a consistent snapshot of the inventory."""
 
     path: str
     rows: int
     seq: int
-    """Everything up to here is in it, and nothing later."""
+    """Seq of the last command that the export reflects."""
     digest: str
-    """The inventory's at that seq; empty for what is not about stock."""
+    """Inventory digest at `seq`. Empty for an export of items."""
 
 
 Cursor: TypeAlias = str | int | tuple[str, str] | tuple[int, int]
+"""A position in a list, taken from `Page.next` and passed as `after`."""
 
 
 @frozen
 class Page(Generic[T]):
-    """A part of a list. Pass `next` as `after` for the following part; None: there is none.
+    """One page of a list. Iterate over the page to get its items.
 
-    A page may hold fewer rows than `limit` and still have a `next`.
+    To get the following page, pass `next` as the `after` argument. `next` is None on the last page.
+    A page that is not the last may still have fewer than `limit` items.
     """
 
     items: tuple[T, ...]
     next: Cursor | None = None
     as_of: int = field(default=0, eq=False)
+    """Seq at which this page was read."""
 
     def __iter__(self) -> Iterator[T]:
         return iter(self.items)
@@ -430,7 +503,10 @@ class Page(Generic[T]):
 
 @frozen
 class Digest:
-    """The fingerprint of all stock at `seq`: 16 hex digits, equal wherever the stock is equal."""
+    """A fingerprint of all stock at `seq`.
+
+    `value` consists of 16 hex digits. Inventories with equal stock have equal values.
+    """
 
     seq: int
     value: str

@@ -1,4 +1,4 @@
-"""The names of `distinv` and `distinv.testing`: as programs and type checkers see them."""
+"""The exports of `distinv` and `distinv.testing`, at run time and for type checkers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def run_python(*arguments: str, cwd: Path | None = None) -> str:
 
 
 @pytest.mark.parametrize("package", [distinv, testing])
-def test_the_exported_names_are_those_that_type_checkers_see(package: ModuleType) -> None:
+def test_runtime_exports_match_type_checker_exports(package: ModuleType) -> None:
     tree = ast.parse(Path(str(package.__file__)).read_text("utf-8"))
     (typed,) = (node for node in tree.body if isinstance(node, ast.If))
     imported = [alias for node in typed.body for alias in getattr(node, "names", ())]
@@ -38,13 +38,13 @@ def test_the_exported_names_are_those_that_type_checkers_see(package: ModuleType
         assert getattr(package, name) is not None
 
 
-def test_a_misspelt_name_is_an_attribute_error() -> None:
+def test_misspelled_export_raises_attribute_error() -> None:
     with pytest.raises(AttributeError, match="'distinv' has no attribute 'InventoryCleint'"):
         distinv.InventoryCleint  # noqa: B018
 
 
-def test_mypy_rejects_a_misspelt_name_and_accepts_the_others(tmp_path: Path) -> None:
-    """Only the two listings are checked: the whole package would take half a minute."""
+def test_mypy_rejects_misspelled_export_and_accepts_the_others(tmp_path: Path) -> None:
+    """Check only the two `__init__` files, because the whole package would take 30 seconds."""
     pytest.importorskip("mypy")
     program = ""
     for package in (distinv, testing):

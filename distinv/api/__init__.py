@@ -1,1 +1,1 @@
-"""The interface that callers use: methods, their arguments and results, the embedded store."""
+"""The methods that all clients share, their arguments and results, and `InventoryStore`."""

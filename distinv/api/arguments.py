@@ -1,6 +1,6 @@
-"""From Python arguments to rows: plain str and int of whatever stands for them exactly.
+"""Conversion of callers' arguments to the plain `str` and `int` values of the protocol.
 
-What does not fit is handed on unchanged: the checks of `commands` name the error.
+Most invalid values are passed through unchanged, so that the checks in `commands` report them.
 """
 
 from __future__ import annotations
@@ -19,12 +19,12 @@ from distinv.model import EPOCH, AttributeValue, Count, Cursor, Line, Lines, Res
 
 
 def text(value: Any) -> Any:
-    """A plain str of any kind of str (an enum's, a data frame's); the checks judge the rest."""
+    """Convert a `str` subclass (from an enum or NumPy, say) to `str`; pass other values through."""
     return str.__str__(value) if isinstance(value, str) and type(value) is not str else value
 
 
-def whole(value: Any) -> Any:
-    """A plain int of anything that is exactly one, but not of a bool; the checks judge the rest."""
+def exact_int(value: Any) -> Any:
+    """Convert an integer-like value, except a bool, to `int`; pass other values through."""
     if type(value) is int or value is None or isinstance(value, bool):
         return value
     try:
@@ -35,11 +35,11 @@ def whole(value: Any) -> Any:
 
 def rows_of(lines: Lines) -> tuple[LineRow, ...]:
     if type(lines) is dict or isinstance(lines, Mapping):
-        # What nearly every line is like is told here, without a call.
+        # The type checks are inlined to save two function calls per line in the common case.
         rows = [
             LineRow(
                 sku if type(sku) is str else text(sku),
-                quantity if type(quantity) is int else whole(quantity),
+                quantity if type(quantity) is int else exact_int(quantity),
             )
             for sku, quantity in lines.items()
         ]
@@ -47,30 +47,32 @@ def rows_of(lines: Lines) -> tuple[LineRow, ...]:
     if isinstance(lines, Line):
         lines = (lines,)
     if isinstance(lines, str | bytes) or not isinstance(lines, Iterable):
-        raise InvalidRequest(f"Lines are a mapping from sku to quantity, or Line values: {lines!r}")
+        raise InvalidRequest(
+            f"Lines must be a mapping from SKU to quantity, or Line values, not {lines!r}."
+        )
     rows = []
     for line in lines:
         if not isinstance(line, Line):
             raise InvalidRequest(
                 f"A line must be a Line(sku, quantity, location), not {line!r:.60}."
             )
-        rows.append(LineRow(text(line.sku), whole(line.quantity), text(line.location)))
+        rows.append(LineRow(text(line.sku), exact_int(line.quantity), text(line.location)))
     return tuple(rows)
 
 
 _OPTIONS = frozenset({"reason", "reference", "note", "occurred_at", "idempotency_key"})
-"""Those of `calls.CommandOptions`."""
+"""Keys of `calls.CommandOptions` that the builders accept."""
 
 
 def check_keywords(options: Mapping[str, Any], known: frozenset[str], what: str) -> None:
-    """Raises TypeError for a keyword that `**options` has collected and that is not `known`."""
+    """Raise TypeError if `options` contains a keyword that is not in `known`."""
     if not options.keys() <= known:
         unknown, names = min(options.keys() - known), ", ".join(sorted(known))
-        raise TypeError(f"there is no option {unknown!r}: {what} takes {names}")
+        raise TypeError(f"unknown option {unknown!r}; {what} accepts {names}")
 
 
 def about_of(options: Mapping[str, Any]) -> About:
-    """What the options of a command say about it, its key aside. Raises TypeError for others."""
+    """Return the metadata in a command's options. Raises TypeError for an unknown option."""
     if not options:
         return commands.NOTHING
     check_keywords(options, _OPTIONS, "a command")
@@ -101,15 +103,15 @@ def time_us_of(at: datetime) -> int:
 
 
 def duration_us(what: str, seconds: float) -> int:
-    """Seconds as microseconds. Raises InvalidRequest."""
+    """Convert a positive number of seconds to microseconds, or raise InvalidRequest."""
     if isinstance(seconds, bool) or not isinstance(seconds, int | float) or not 0 < seconds < 1e12:
         raise InvalidRequest(f"{what} must be a positive number of seconds, not {seconds!r:.60}.")
     return max(1, round(seconds * SECOND))
 
 
-def number_of(value: Any) -> Any:
-    """The number of a reservation or a stocktake, or of what is known by one."""
-    return whole(value.id if isinstance(value, Reservation | Count) else value)
+def id_of(value: Any) -> Any:
+    """Return the id of a reservation or stocktake, given either the object or its id."""
+    return exact_int(value.id if isinstance(value, Reservation | Count) else value)
 
 
 def attributes_of(
@@ -126,22 +128,22 @@ def attributes_of(
 
 def pair_of(key: tuple[str, str]) -> tuple[str, str]:
     if not isinstance(key, tuple | list) or len(key) != 2:
-        raise InvalidRequest(f"A key must be a sku or (sku, location), not {key!r:.60}.")
+        raise InvalidRequest(f"A key must be a SKU or a (sku, location) pair, not {key!r:.60}.")
     return text(key[0]), text(key[1])
 
 
 def level_cursor(after: Cursor) -> tuple[str, str]:
-    """A page's `next`, or a sku: after all of its levels."""
+    """Convert `after` to a level cursor. A bare SKU skips all levels of that SKU."""
     if isinstance(after, str):
         return text(after), "\U0010ffff"
     sku, location = after if isinstance(after, tuple) and len(after) == 2 else (None, None)
     if not isinstance(sku, str) or not isinstance(location, str):
-        raise InvalidRequest("after must be a sku or the `next` of a page of levels.")
+        raise InvalidRequest("after must be a SKU or the `next` of a page of levels.")
     return sku, location
 
 
 def ledger_cursor(after: Cursor, newest_first: bool) -> tuple[int, int]:
-    """A page's `next`, or a seq: beyond all of its lines in the direction of the list."""
+    """Convert `after` to a ledger cursor. A bare seq skips all entries of that command."""
     if isinstance(after, int) and not isinstance(after, bool):
         return (after, 0) if newest_first else (after, 1 << 32)
     if isinstance(after, tuple) and len(after) == 2:

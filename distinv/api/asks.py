@@ -1,11 +1,8 @@
-"""The queries: one function each, from Python arguments to an `Ask`.
+"""Query builders: one function per query, which turns Python arguments into an `Ask`.
 
-As in `calls`, a builder has the only signature and docstring of its query, and the end of this file
-derives the methods from it. To add a query, write its builder and name it in `AsyncQueries` and
-`BlockingQueries`. Builders that are not named there are for distinv's own use.
-
-An *ask* is a query ready to be sent: `ask.encode()` makes the bytes, and `ask.value(answer)` the
-method's value.
+As in `calls`, the builder holds the only signature and docstring of its query, and the methods at
+the end of this module are derived from it. To add a query, write its builder and list it in
+`AsyncQueries` and `BlockingQueries`. Builders that are not listed there are internal.
 """
 
 from __future__ import annotations
@@ -18,13 +15,13 @@ import msgspec
 
 from distinv.api.arguments import (
     check_keywords,
+    exact_int,
+    id_of,
     ledger_cursor,
     level_cursor,
-    number_of,
     pair_of,
     text,
     time_us_of,
-    whole,
 )
 from distinv.api.binding import AsyncMethod, blocking, described_as, value_type
 from distinv.api.values import (
@@ -60,7 +57,7 @@ from distinv.model import (
     ReservationState,
 )
 
-if TYPE_CHECKING:  # A backend answers the asks of this module.
+if TYPE_CHECKING:  # `backend` imports this module.
     from distinv.api.backend import Backend
 
 P = ParamSpec("P")
@@ -69,24 +66,32 @@ T_co = TypeVar("T_co", covariant=True)
 
 
 class ReadOptions(TypedDict, total=False):
-    """The keyword arguments that every query accepts."""
+    """Keyword arguments that every query accepts.
+
+    Any query can raise `InvalidRequest` for an invalid argument. On a cluster, it can also raise
+    `Unavailable` or `PermissionDenied`.
+
+    Attributes:
+        read: Consistency of the query. With "linearizable" (the default), it sees every command
+            acknowledged before it. With "local", one server answers immediately, and the result may
+            be stale.
+        min_seq: With `read="local"`, wait until the server has applied this seq.
+        timeout: Seconds to wait for the result. The default is the client's timeout.
+    """
 
     read: Read
-    """`linearizable` (the default) sees everything acknowledged before; `local` may lag."""
     min_seq: int | None
-    """With `local`: wait until the server has come this far."""
     timeout: float | None
-    """Seconds."""
 
 
 def checked(options: ReadOptions) -> ReadOptions:
-    """Return the options of a query. Raises TypeError for a keyword that is not one of them."""
+    """Return `options`, or raise TypeError if it contains an unknown keyword."""
     check_keywords(options, ReadOptions.__optional_keys__, "a query")
     return options
 
 
 class Ask(msgspec.Struct, Generic[T_co], frozen=True):
-    """A checked question, and how its answer becomes a value of type T."""
+    """A validated query, with the function that converts its response to a value of type T."""
 
     query: queries.Query
     read: Callable[[Any], T_co]
@@ -96,18 +101,31 @@ class Ask(msgspec.Struct, Generic[T_co], frozen=True):
         return queries.encode_query(self.query)
 
     def value(self, answer: bytes) -> T_co:
-        """The method's value. Raises NotFound and InvalidRequest, without a seq."""
+        """Decode the response. Raises NotFound or InvalidRequest, without a seq, for a failure."""
         decoded = queries.decode_answer(answer)
         if isinstance(decoded, queries.Failure):
             raise class_of(decoded.code)(decoded.message)
         try:
             return self.read(decoded)
         except (AttributeError, IndexError, KeyError, TypeError, ValueError, OverflowError):
-            raise InvalidRequest("Unexpected type of reply.") from None
+            raise InvalidRequest("The server's response has an unexpected type.") from None
 
 
 def level(sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> Ask[Level]:
-    """The stock of one sku at one location. Raises UnknownItem, UnknownLocation."""
+    """Get the stock of one SKU at one location.
+
+    Args:
+        sku: SKU of the item.
+        location: Name of the location.
+        **options: See `ReadOptions`.
+
+    Returns:
+        The level. Its quantities are 0 if the item was never stocked at this location.
+
+    Raises:
+        UnknownItem: The item does not exist.
+        UnknownLocation: The location does not exist.
+    """
     query = queries.AskLevels(((text(sku), text(location)),))
     return _ask(query, options, lambda answer: level_of(answer.levels[0], answer.seq))
 
@@ -115,11 +133,21 @@ def level(sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> Ask
 def levels(
     keys: Iterable[str | tuple[str, str]], **options: Unpack[ReadOptions]
 ) -> Ask[tuple[Level, ...]]:
-    """Levels in one consistent cut, in the order of `keys`.
+    """Get several stock levels from one consistent snapshot.
 
-    A key is a sku (at `main`) or (sku, location). Raises UnknownItem, UnknownLocation.
+    Args:
+        keys: The levels to read. Each key is a `(sku, location)` pair, or a SKU for the location
+            "main".
+        **options: See `ReadOptions`.
+
+    Returns:
+        The levels, in the order of `keys`.
+
+    Raises:
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
     """
-    _check_several("keys", keys)
+    _check_not_a_string("keys", keys)
     pairs = tuple((key, MAIN) if isinstance(key, str) else pair_of(key) for key in keys)
     return _ask(
         queries.AskLevels(pairs),
@@ -128,10 +156,10 @@ def levels(
     )
 
 
-def _check_several(what: str, given: object) -> None:
-    """A text is a sequence, too: of its letters, each of which may be a sku."""
+def _check_not_a_string(what: str, given: object) -> None:
+    """Reject a bare string, whose characters would otherwise be treated as separate names."""
     if isinstance(given, str):
-        raise InvalidRequest(f"{what} are several: give a list, [{given!r:.60}].")
+        raise InvalidRequest(f"{what} must be a list, not a string. Use [{given!r:.60}].")
 
 
 def available(
@@ -141,21 +169,39 @@ def available(
     locations: Sequence[str] | None = None,
     **options: Unpack[ReadOptions],
 ) -> Ask[int]:
-    """The units that may be sold: at `location`, over `locations`, or over all locations.
+    """Get the number of units of an item that can be sold.
 
-    A location that is not sellable counts as 0. Raises UnknownItem, UnknownLocation.
+    By default, this is the total across all locations. A location that is not sellable counts as 0.
+
+    Args:
+        sku: SKU of the item.
+        location: Count only this location.
+        locations: Count only these locations. Cannot be combined with `location`.
+        **options: See `ReadOptions`.
+
+    Raises:
+        UnknownItem: The item does not exist.
+        UnknownLocation: A location does not exist.
     """
     if location is not None:
         if locations is not None:
-            raise InvalidRequest("Give either location or locations, not both.")
+            raise InvalidRequest("Pass either location or locations, not both.")
         locations = (location,)
-    _check_several("locations", locations)
+    _check_not_a_string("locations", locations)
     names = None if locations is None else tuple(text(name) for name in locations)
     return _ask(queries.AskAvailable(text(sku), names), options, lambda answer: int(answer.value))
 
 
 def get_item(sku: str, **options: Unpack[ReadOptions]) -> Ask[Item]:
-    """The catalogue entry. Raises UnknownItem."""
+    """Get an item from the catalogue.
+
+    Args:
+        sku: SKU of the item.
+        **options: See `ReadOptions`.
+
+    Raises:
+        UnknownItem: The item does not exist.
+    """
     return _ask(
         queries.AskItem(text(sku)), options, lambda answer: item_of(answer.items[0], answer.seq)
     )
@@ -164,15 +210,26 @@ def get_item(sku: str, **options: Unpack[ReadOptions]) -> Ask[Item]:
 def list_items(
     prefix: str = "", after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
 ) -> Ask[Page[Item]]:
-    """Items whose sku begins with `prefix`, in the order of their skus."""
+    """List the items in the catalogue, sorted by SKU.
+
+    Args:
+        prefix: List only SKUs that start with this prefix.
+        after: Start after this cursor, which is the previous page's `next` or a SKU.
+        limit: Maximum number of items in the page, up to 1,000.
+        **options: See `ReadOptions`.
+    """
     if after is not None and not isinstance(after, str):
-        raise InvalidRequest("after must be a sku or the `next` of a page of items.")
-    query = queries.AskItems(text(prefix), text(after), whole(limit))
+        raise InvalidRequest("after must be a SKU or the `next` of a page of items.")
+    query = queries.AskItems(text(prefix), text(after), exact_int(limit))
     return _ask_page(query, options, lambda page: [item_of(row, page.seq) for row in page.items])
 
 
 def list_locations(**options: Unpack[ReadOptions]) -> Ask[tuple[Location, ...]]:
-    """All locations, in the order of their names."""
+    """List all locations, sorted by name.
+
+    Args:
+        **options: See `ReadOptions`.
+    """
     return _ask(
         queries.AskLocations(),
         options,
@@ -188,13 +245,25 @@ def list_levels(
     limit: int = 100,
     **options: Unpack[ReadOptions],
 ) -> Ask[Page[Level]]:
-    """Levels by sku and location; with `below`, where less than that is available."""
+    """List stock levels, sorted by SKU and location.
+
+    Args:
+        prefix: List only SKUs that start with this prefix.
+        location: List only levels at this location.
+        below: List only levels with fewer than this many units available.
+        after: Start after this cursor, which is the previous page's `next` or a SKU.
+        limit: Maximum number of levels in the page, up to 1,000.
+        **options: See `ReadOptions`.
+
+    Raises:
+        UnknownLocation: The location does not exist.
+    """
     query = queries.AskLevelList(
         text(prefix),
         text(location),
-        whole(below),
+        exact_int(below),
         None if after is None else level_cursor(after),
-        whole(limit),
+        exact_int(limit),
     )
     return _ask_page(query, options, lambda page: [level_of(row, page.seq) for row in page.levels])
 
@@ -210,31 +279,50 @@ def ledger(
     newest_first: bool = False,
     **options: Unpack[ReadOptions],
 ) -> Ask[Page[LedgerEntry]]:
-    """List ledger entries in the order of their seqs.
+    """List ledger entries in the order in which they were applied.
 
-    `since` is a seq or a time. `after` is a page's `next`, or a seq.
+    Args:
+        sku: List only entries for this SKU.
+        location: List only entries at this location.
+        reference: List only entries with this reference.
+        since: List only entries from this seq or timezone-aware time onward.
+        after: Start after this cursor, which is the previous page's `next` or a seq.
+        limit: Maximum number of entries in the page, up to 1,000.
+        newest_first: List the entries in reverse order.
+        **options: See `ReadOptions`.
+
+    Raises:
+        InvalidRequest: `since` or `after` refers to a seq that was lost in a restore.
     """
     at = isinstance(since, datetime)
     query = queries.AskLedger(
         text(sku),
         text(location),
         text(reference),
-        None if at else whole(since),
+        None if at else exact_int(since),
         time_us_of(since) if isinstance(since, datetime) else None,
         None if after is None else ledger_cursor(after, newest_first),
-        whole(limit),
+        exact_int(limit),
         bool(newest_first),
     )
     return _ask_page(query, options, lambda page: map(ledger_entry_of, page.entries))
 
 
 def digest(**options: Unpack[ReadOptions]) -> Ask[Digest]:
-    """The fingerprint of all stock: equal wherever the stock is equal."""
+    """Get a fingerprint of all stock, for comparing inventories.
+
+    Args:
+        **options: See `ReadOptions`.
+
+    Returns:
+        The digest. Two inventories have the same digest if each SKU has the same total on hand in
+        both.
+    """
     return _ask(queries.AskDigest(), options, lambda answer: Digest(answer.seq, answer.value))
 
 
 def resolve(key: str, **options: Unpack[ReadOptions]) -> Ask[Resolution]:
-    """Ask what became of a command. See `Resolution.session` for the one case with a sequel."""
+    """Look up a command's outcome. See `Resolution.session` if it is still undecided."""
     plain = text(key)
     return _ask(queries.AskResolve(plain), options, lambda answer: resolution_of(plain, answer))
 
@@ -242,9 +330,17 @@ def resolve(key: str, **options: Unpack[ReadOptions]) -> Ask[Resolution]:
 def get_reservation(
     reservation: int | Reservation, **options: Unpack[ReadOptions]
 ) -> Ask[Reservation]:
-    """A reservation as it is now, or as it ended. Raises UnknownReservation."""
+    """Get a reservation, whether it is open or has ended.
+
+    Args:
+        reservation: The reservation or its id.
+        **options: See `ReadOptions`.
+
+    Raises:
+        UnknownReservation: The reservation does not exist.
+    """
     return _ask(
-        queries.AskReservations(number_of(reservation)),
+        queries.AskReservations(id_of(reservation)),
         options,
         lambda answer: reservation_of(answer.reservations[0], answer.seq),
     )
@@ -260,14 +356,24 @@ def list_reservations(
     newest_first: bool = False,
     **options: Unpack[ReadOptions],
 ) -> Ask[Page[Reservation]]:
-    """Reservations in the order in which they were made, also those that are over."""
+    """List reservations in order of creation, including those that have ended.
+
+    Args:
+        state: List only reservations in this state.
+        sku: List only reservations that include this SKU.
+        reference: List only reservations with this reference.
+        after: Start after this cursor, which is the previous page's `next`.
+        limit: Maximum number of reservations in the page, up to 1,000.
+        newest_first: List the reservations in reverse order.
+        **options: See `ReadOptions`.
+    """
     query = queries.AskReservations(
         None,
         None if state is None else state_number(state),
         text(sku),
         text(reference),
-        None if after is None else number_of(after),
-        whole(limit),
+        None if after is None else id_of(after),
+        exact_int(limit),
         bool(newest_first),
     )
     return _ask_page(
@@ -276,9 +382,17 @@ def list_reservations(
 
 
 def get_count(count: int | Count, **options: Unpack[ReadOptions]) -> Ask[Count]:
-    """A stocktake with all its lines. Raises UnknownCount."""
+    """Get a stocktake with all its lines.
+
+    Args:
+        count: The stocktake or its id.
+        **options: See `ReadOptions`.
+
+    Raises:
+        UnknownCount: The stocktake does not exist.
+    """
     return _ask(
-        queries.AskCounts(number_of(count)),
+        queries.AskCounts(id_of(count)),
         options,
         lambda answer: count_of(answer.counts[0], answer.seq),
     )
@@ -287,35 +401,48 @@ def get_count(count: int | Count, **options: Unpack[ReadOptions]) -> Ask[Count]:
 def list_counts(
     after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
 ) -> Ask[Page[Count]]:
-    """Stocktakes in the order in which they were opened, without their lines."""
-    query = queries.AskCounts(None, None if after is None else number_of(after), whole(limit))
+    """List stocktakes in the order in which they were opened, without their lines.
+
+    Args:
+        after: Start after this cursor, which is the previous page's `next`.
+        limit: Maximum number of stocktakes in the page, up to 1,000.
+        **options: See `ReadOptions`.
+    """
+    query = queries.AskCounts(None, None if after is None else id_of(after), exact_int(limit))
     return _ask_page(query, options, lambda page: [count_of(row, page.seq) for row in page.counts])
 
 
 def list_low_stock(
     prefix: str = "", after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
 ) -> Ask[Page[LowStock]]:
-    """Items at or below their reorder point, in the order of their skus."""
+    """List the items that are at or below their reorder point, sorted by SKU.
+
+    Args:
+        prefix: List only SKUs that start with this prefix.
+        after: Start after this cursor, which is the previous page's `next` or a SKU.
+        limit: Maximum number of items in the page, up to 1,000.
+        **options: See `ReadOptions`.
+    """
     if after is not None and not isinstance(after, str):
-        raise InvalidRequest("after must be a sku or the `next` of a page of low stock.")
-    query = queries.AskLowStock(text(prefix), text(after), whole(limit))
+        raise InvalidRequest("after must be a SKU or the `next` of a page of low stock.")
+    query = queries.AskLowStock(text(prefix), text(after), exact_int(limit))
     return _ask_page(query, options, lambda page: map(low_stock_of, page.rows))
 
 
 def history(after: tuple[int, int] | None, limit: int) -> Ask[queries.History]:
-    """The raw history behind a place; see `watching` for what it is made into."""
-    return _ask(queries.AskHistory(after, limit), {}, _same(queries.History))
+    """Read the raw history after a position. The `watching` module turns it into changes."""
+    return _ask(queries.AskHistory(after, limit), {}, _expect(queries.History))
 
 
 def command_at(seq: int) -> Ask[queries.History]:
-    """The raw history of one command."""
+    """Read the raw history of one command."""
     return history((seq - 1, 1 << 62), 1)
 
 
 def item_rows(
     prefix: str, after: str | None, limit: int
 ) -> Ask[tuple[tuple[ItemRow, ...], str | None]]:
-    """A page of the catalogue as it is, and where the next one begins."""
+    """Read a page of raw item rows, and the cursor of the next page."""
     return _ask(
         queries.AskItems(prefix, after, limit),
         {},
@@ -324,18 +451,18 @@ def item_rows(
 
 
 def level_rows(keys: Sequence[tuple[str, str]]) -> Ask[tuple[LevelRow, ...]]:
-    """The levels of (sku, location) as they are."""
+    """Read the raw level rows for `(sku, location)` pairs."""
     return _ask(queries.AskLevels(tuple(keys)), {}, lambda answer: tuple(answer.levels))
 
 
 def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> Ask[queries.Unknown]:
-    """Which of these names mean nothing, or nothing more."""
+    """Find which of these SKUs and locations do not exist, and which items are discontinued."""
     names = tuple(map(text, skus)), tuple(map(text, locations))
-    return _ask(queries.AskUnknown(*names), {}, _same(queries.Unknown))
+    return _ask(queries.AskUnknown(*names), {}, _expect(queries.Unknown))
 
 
-def _same(kind: type[T]) -> Callable[[Any], T]:
-    """An answer as it is, if it is one of its kind."""
+def _expect(kind: type[T]) -> Callable[[Any], T]:
+    """Return a function that checks that a response is a `kind`, and returns it unchanged."""
 
     def read(answer: Any) -> T:
         if not isinstance(answer, kind):
@@ -356,7 +483,7 @@ def _ask_page(
     return _ask(query, options, lambda page: Page(tuple(rows(page)), page.next, page.seq))
 
 
-# --- the methods ------------------------------------------------------------------------------
+# --- Derived methods --------------------------------------------------------------------------
 
 
 def _method(build: Callable[P, Ask[T]]) -> AsyncMethod[P, T]:
@@ -370,7 +497,7 @@ def _method(build: Callable[P, Ask[T]]) -> AsyncMethod[P, T]:
 
 
 def _log_method(build: Callable[P, Ask[Page[T]]]) -> AsyncMethod[P, Page[T]]:
-    """Derive the method for a list in log order, whose keyword `after` the backend interprets."""
+    """Derive the method for a list in log order, whose `after` cursor depends on the backend."""
 
     async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> Page[T]:
         def ask_after(cursor: Cursor | None) -> Ask[Page[T]]:
@@ -384,7 +511,7 @@ def _log_method(build: Callable[P, Ask[Page[T]]]) -> AsyncMethod[P, Page[T]]:
 
 
 class AsyncQueries:
-    """The queries as methods of the asynchronous clients."""
+    """Query methods of the asynchronous clients."""
 
     _backend: Backend
 
@@ -405,7 +532,7 @@ class AsyncQueries:
 
 
 class BlockingQueries:
-    """The queries as methods of the blocking clients and the store."""
+    """Query methods of the blocking clients and the store."""
 
     level = blocking(AsyncQueries.level)
     levels = blocking(AsyncQueries.levels)

@@ -1,9 +1,9 @@
-"""`Backend`: the interface between an inventory's public methods and whatever keeps the stock.
+"""The interface between an inventory's public methods and the code that executes them.
 
-The store, the client, the partitioned client and `distinv.sync` each have one. distinv's own
-modules get it from `backend_of`, so that these methods stay out of the users' classes.
+The store, the client, the partitioned client and `distinv.sync` each have a `Backend`. Internal
+code gets it from `backend_of`, which keeps these methods off the public classes.
 
-The backend of a blocking class has the same `async` methods, but they block and never suspend.
+The backend of a blocking class has the same `async` methods, but they block instead of suspending.
 `binding.run_now` can therefore run any code that is written against this interface.
 """
 
@@ -24,7 +24,7 @@ from distinv.errors import DistinvError
 from distinv.inventory.protocol.queries import History
 from distinv.model import Change, Cursor, ExportReport, Page, Progress, Receipt
 
-if TYPE_CHECKING:  # `files` is built on this module, and is loaded by the first file method.
+if TYPE_CHECKING:  # `files` imports this module, and is loaded on first use.
     from distinv.files.exporting import ConsistentExport
 
 T = TypeVar("T")
@@ -32,10 +32,10 @@ B_co = TypeVar("B_co", bound="Backend", covariant=True)
 
 
 class AsyncStream(Generic[T]):
-    """An iterator over values that arrive in parts. It holds nothing that needs closing."""
+    """An async iterator over values that arrive in batches. It does not need to be closed."""
 
     def __init__(self, more: Callable[[], Awaitable[Iterable[T] | None]]) -> None:
-        """`more` returns the next part, or None at the end."""
+        """`more` must return the next batch, or None at the end."""
         self._more = more
         self._ready: deque[T] = deque()
 
@@ -52,47 +52,49 @@ class AsyncStream(Generic[T]):
 
 
 class Backend(ABC):
-    """Carries out commands and queries."""
+    """Executor of commands and queries."""
 
     claims: Claims | None = None
-    """The claims of the caller's credential, if there is one."""
+    """Claims of the caller's credential, or None if the caller has no credential."""
     is_partitioned = False
-    """The inventory has no single history."""
+    """Whether the inventory consists of partitions, each with its own history."""
 
     @abstractmethod
     async def send(self, call: Call[T], timeout: float | None) -> T:
-        """Apply a command once, after all earlier ones. Return its value, or raise its refusal."""
+        """Apply a command once, after all earlier ones. Return its result or raise its
+        rejection.
+        """
 
     @abstractmethod
     async def begin(self, call: Call[Any], timeout: float | None) -> Any:
-        """Start `send` without waiting for the outcome, and return the argument for `end`."""
+        """Send a command without waiting for its outcome, and return a handle for `end`."""
 
     @abstractmethod
     async def end(self, begun: Any) -> Any:
-        """Wait for a command from `begin`. Return its value, or raise its refusal."""
+        """Wait for a command started by `begin`. Return its result or raise its rejection."""
 
     @abstractmethod
     async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
-        """Look up the outcome of a command: see `AsyncInventory.resolve`."""
+        """Look up the outcome of a command. See `AsyncInventory.resolve`."""
 
     async def give_back(self, release: Callable[[], Awaitable[object]]) -> None:
-        """Try to release a reservation while an exception propagates. Raises no DistinvError."""
+        """Try to release a reservation while an exception propagates, ignoring any DistinvError."""
         with suppress(DistinvError):
             await release()
 
     @abstractmethod
     async def ask(self, ask: Ask[T]) -> T:
-        """Return the value of a query."""
+        """Run a query and return its result."""
 
     async def ask_page(
         self, ask_after: Callable[[Cursor | None], Ask[Page[T]]], after: Cursor | None
     ) -> Page[T]:
-        """Return a page of a list in log order. Several logs need another kind of cursor."""
+        """Return a page of a list in log order. Partitioned backends use their own cursors."""
         return await self.ask(ask_after(after))
 
     @abstractmethod
     async def next_history(self, watch: Watch) -> History:
-        """Return the history that a watch needs next; wait up to a second if there is none."""
+        """Return the next history rows for a watch, waiting up to a second if there are none."""
 
     def watch(
         self,
@@ -110,7 +112,7 @@ class Backend(ABC):
         return AsyncStream(more)
 
     async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
-        """Open an export, fill it with the inventory, and write it."""
+        """Open an export, read the inventory into it, and write the file."""
         from distinv.files.exchange import read_into  # `files` is loaded on first use.
 
         with closing(open_export()) as export:
@@ -118,7 +120,7 @@ class Backend(ABC):
             return await self.run_blocking(lambda: export.write(last))
 
     async def run_blocking(self, work: Callable[[], T]) -> T:
-        """Run slow work. A backend in an event loop runs it in a worker thread."""
+        """Run a blocking function. Asynchronous backends run it in a worker thread."""
         return work()
 
 

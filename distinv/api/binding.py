@@ -20,18 +20,20 @@ AsyncMethod: TypeAlias = Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]
 
 MYPY = False
 if not MYPY:
-    # Only pyright gives `async def` this narrower type, and needs it to match a user's Protocol.
+    # Only pyright infers this narrower type for `async def`, and it needs the type to match these
+    # methods against a user's Protocol.
     AsyncMethod: TypeAlias = "Callable[Concatenate[Any, P], CoroutineType[Any, Any, T]]"
 
 
 def described_as(source: Callable[..., Any], method: Callable[..., Any], returns: str) -> Any:
-    """Return `method` with the name, docstring and parameters of `source`, and this result."""
+    """Give `method` the name, docstring and parameters of `source`, and a return annotation."""
     update_wrapper(method, source)
     shown = signature(source)
     parameters = {"self": Parameter("self", Parameter.POSITIONAL_OR_KEYWORD), **shown.parameters}
     method.__annotations__ = source.__annotations__ | {"return": returns}
     # `mock` and FastAPI follow `__wrapped__` to decide whether to await a method, so it must not
-    # lead to the source. `get_type_hints` follows it for the globals of the annotations.
+    # point to the source function. `get_type_hints` follows it to find the globals for the
+    # annotations.
     code = (_async_stub if iscoroutinefunction(method) else _stub).__code__
     stub = FunctionType(code, unwrap(source).__globals__, source.__name__)
     vars(stub)["__signature__"] = Signature([*parameters.values()], return_annotation=returns)
@@ -44,13 +46,13 @@ async def _async_stub() -> None: ...
 
 
 def value_type(builder: Callable[..., Any]) -> str:
-    """Return the annotation `T` of a function that returns `Call[T]` or `Ask[T]`."""
+    """Return the `T` in a builder's return annotation, `Call[T]` or `Ask[T]`."""
     returns: str = builder.__annotations__["return"]
     return returns.partition("[")[2].removesuffix("]")
 
 
 def blocking(method: AsyncMethod[P, T]) -> Method[P, T]:
-    """Derive the method of a blocking class, whose backend blocks instead of suspending."""
+    """Derive a blocking method from an async one, for a backend that never suspends."""
 
     def run(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return run_now(method(self, *args, **kwargs))

@@ -1,12 +1,11 @@
-"""The commands: one function each, from Python arguments to a `Call`.
+"""Command builders: one function per command, which turns Python arguments into a `Call`.
 
-Such a *builder* has the only signature and docstring of its command. It is public as
-`distinv.calls.<name>`, and the end of this file derives the method of every client and of the store
-from it. To add a command, write its builder and name it in `__all__`, `AsyncCommands` and
+The builder holds the only signature and docstring of its command. It is public as
+`distinv.calls.<name>`, and the methods at the end of this module, which the clients and the store
+inherit, are derived from it. The first line of its docstring is also the OpenAPI summary.
+
+To add a command, write its builder and list it in `__all__`, `AsyncCommands` and
 `BlockingCommands`.
-
-A *call* is a command ready to be sent: `call.encode()` makes the bytes, and `call.value(outcome,
-key)` makes the method's value from the reply, or raises the refusal.
 """
 
 from __future__ import annotations
@@ -23,11 +22,11 @@ from distinv.api.arguments import (
     about_of,
     attributes_of,
     duration_us,
+    exact_int,
     filled,
-    number_of,
+    id_of,
     rows_of,
     text,
-    whole,
 )
 from distinv.api.binding import AsyncMethod, blocking, described_as, value_type
 from distinv.api.locations import warn_if_reopened, with_outcome
@@ -38,7 +37,7 @@ from distinv.api.values import (
     last_item,
     last_location,
     last_reservation,
-    read_anew,
+    reading_replayed_result,
     receipt_of,
 )
 from distinv.errors import InvalidRequest, TooManyLines
@@ -58,7 +57,7 @@ from distinv.model import (
     Reservation,
 )
 
-if TYPE_CHECKING:  # A backend sends the calls of this module.
+if TYPE_CHECKING:  # `backend` imports this module.
     from distinv.api.backend import Backend
 
 __all__ = [
@@ -98,53 +97,79 @@ class _ImplicitTrue(int):
 
 
 IMPLICIT_TRUE = cast(bool, _ImplicitTrue(True))
-"""A default that equals True, and can be told from a True that the caller has passed."""
+"""A default value that equals True, but can be distinguished from an explicit `True`."""
 
 
 class CommandOptions(TypedDict, total=False):
-    """The keyword arguments that every command accepts."""
+    """Keyword arguments that every command accepts.
+
+    Any command can raise `InvalidRequest` for an invalid argument, and `IdempotencyKeyReused` or
+    `TooManyKeys` if it has an idempotency key. On a cluster, it can also raise `Unavailable` (not
+    applied), `OutcomeUnknown` (possibly applied) or `PermissionDenied`.
+
+    Attributes:
+        reason: Short reason for the change, such as "sold", "returned" or "damaged". At most 64
+            characters.
+        reference: Id of the related document, such as an order or an invoice. At most 255
+            characters.
+        note: Free text of at most 2,000 characters.
+        occurred_at: Timezone-aware time at which the event happened. It is stored, but does not
+            affect the order of commands.
+        idempotency_key: Key of at most 128 characters that makes retries safe. Commands with the
+            same key take effect only once, whichever client sends them. Keys are kept for 7 days by
+            default.
+        timeout: Seconds to wait for the outcome. The default is the client's timeout. Only methods
+            accept this option; the functions in `distinv.calls` raise TypeError.
+    """
 
     reason: str | None
-    """A word of at most 64 characters, such as sold, returned, damaged."""
     reference: str | None
-    """The caller's document: order, invoice, purchase order."""
     note: str | None
     occurred_at: datetime | None
-    """Kept, and never used for order."""
     idempotency_key: str | None
-    """The same key takes effect once, however often and by whomever it is sent."""
     timeout: float | None
-    """Seconds. Only the methods take it: the functions of `distinv.calls` raise TypeError."""
 
 
 @frozen
 class Call(Generic[T_co]):
-    """A checked command, and how its outcome becomes a value of type T."""
+    """A validated command that has not been sent yet, with a result of type T.
+
+    Create calls with the functions in `distinv.calls`, and pass them to `execute`.
+    """
 
     operations: tuple[Operation, ...]
     idempotency_key: str | None
     read: Callable[[Accepted, str | None], T_co]
     sellable_by_default: tuple[str, ...] = ()
-    """The locations that it puts on sale only because the caller did not pass `sellable`."""
+    """Locations that this command makes sellable only because the caller omitted `sellable`."""
 
     def encode(self) -> bytes:
-        """The command's bytes. Raises TooManyLines when they do not fit one log entry."""
+        """Encode the command.
+
+        Raises:
+            TooManyLines: The command does not fit in one log entry.
+        """
         data = commands.encode_command(Command(self.operations, self.idempotency_key or ""))
         if len(data) > LIMITS.batch_bytes:
-            raise TooManyLines(f"A command has at most {LIMITS.batch_bytes} bytes.")
+            raise TooManyLines(f"The command exceeds {LIMITS.batch_bytes} bytes.")
         return data
 
     def value(self, outcome: bytes, key: str | None = None) -> T_co:
-        """The method's value. `key` is what the receipt names when the caller gave no key.
+        """Decode the command's outcome, and return its result.
 
-        Raises the refusal, with its seq; OutcomeUnknown when it was applied but its answer is
-        no longer kept whole.
+        Args:
+            outcome: The encoded outcome from the server's reply.
+            key: Key to put in the receipt if the command has no idempotency key.
+
+        Raises:
+            DistinvError: The command was rejected. The error has the command's seq.
+            OutcomeUnknown: The command was applied, but its full result is no longer stored.
         """
         accepted = accepted_or_raise(outcomes.decode_outcome(outcome))
         return self.read(accepted, self.idempotency_key or key)
 
 
-# --- catalogue --------------------------------------------------------------------------------
+# --- Catalogue --------------------------------------------------------------------------------
 
 
 def put_item(
@@ -158,21 +183,38 @@ def put_item(
     if_version: int | None = None,
     **options: Unpack[CommandOptions],
 ) -> Call[Item]:
-    """Create a catalogue entry, or change what is given of it.
+    """Create an item, or update the given fields of an existing item.
 
-    `scale` says how many decimal places of `unit` a quantity counts. `if_version=0` only
-    creates. A new scale converts the reorder point. Raises StaleVersion, ItemNotEmpty for
-    another unit or scale while there is stock, and Rejected for another unit while there is a
-    reorder point.
+    Fields that are None keep their current value, or get their default for a new item.
+
+    Args:
+        sku: SKU of the item, 1 to 128 characters. SKUs are case-sensitive.
+        name: Display name.
+        unit: Unit of measure, such as "kg". The default is "each".
+        scale: Number of decimal places in a quantity. With `unit="kg"` and `scale=3`, a quantity of
+            1250 means 1.250 kg. Changing the scale converts the reorder point.
+        attributes: Custom attributes, which replace all existing ones.
+        discontinued: Whether the item can no longer be received.
+        if_version: Apply the command only if the item has this version. Pass 0 to require that the
+            item does not exist yet.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The item after the change.
+
+    Raises:
+        StaleVersion: The item's version differs from `if_version`.
+        ItemNotEmpty: The unit or scale would change while the item has stock.
+        Rejected: The unit would change while the item has a reorder point.
     """
     operation = commands.PutItem(
         text(sku),
         text(name),
         text(unit),
-        whole(scale),
+        exact_int(scale),
         attributes_of(attributes),
         discontinued,
-        whole(if_version),
+        exact_int(if_version),
         about_of(options),
     )
     if discontinued is not None and not isinstance(discontinued, bool):
@@ -183,31 +225,60 @@ def put_item(
 def delete_item(
     sku: str, *, if_version: int | None = None, **options: Unpack[CommandOptions]
 ) -> Call[Receipt]:
-    """Remove a catalogue entry. Raises UnknownItem, ItemNotEmpty, StaleVersion."""
-    operation = commands.DeleteItem(text(sku), whole(if_version), about_of(options))
+    """Delete an item that has no stock.
+
+    Args:
+        sku: SKU of the item.
+        if_version: Apply the command only if the item has this version.
+        **options: See `CommandOptions`.
+
+    Raises:
+        UnknownItem: The item does not exist.
+        ItemNotEmpty: The item still has stock.
+        StaleVersion: The item's version differs from `if_version`.
+    """
+    operation = commands.DeleteItem(text(sku), exact_int(if_version), about_of(options))
     return _call(operation, options, receipt_of)
 
 
 def set_thresholds(
     sku: str, *, reorder_point: int | None, **options: Unpack[CommandOptions]
 ) -> Call[Receipt]:
-    """Be told when at most `reorder_point` units can be sold, over all sellable locations.
+    """Set or remove the reorder point of an item.
 
-    `watch` then tells `low_stock`, `out_of_stock` and `back_in_stock`, each once when it comes
-    to that; `list_low_stock` lists what is low. None ends it. Raises UnknownItem.
+    An item is low on stock when at most `reorder_point` units are available across all sellable
+    locations. `list_low_stock` lists such items, and `watch` reports each transition once, as
+    `low_stock`, `out_of_stock` or `back_in_stock`.
+
+    Args:
+        sku: SKU of the item.
+        reorder_point: The reorder point, or None to remove it.
+        **options: See `CommandOptions`.
+
+    Raises:
+        UnknownItem: The item does not exist.
     """
-    operation = commands.SetThresholds(text(sku), whole(reorder_point), about_of(options))
+    operation = commands.SetThresholds(text(sku), exact_int(reorder_point), about_of(options))
     return _call(operation, options, receipt_of)
 
 
 def put_location(
     name: str, *, sellable: bool | None = IMPLICIT_TRUE, **options: Unpack[CommandOptions]
 ) -> Call[Location]:
-    """Create or change a location; nothing is sold from one that is not `sellable`.
+    """Create a location, or change whether stock can be sold from it.
 
-    `sellable=None` only makes sure that it exists: a new location is sellable, and an existing
-    one is left as it is. The default is True, and issues a LocationReopenedWarning when it puts
-    an existing location on sale.
+    Args:
+        name: Name of the location, 1 to 128 characters.
+        sellable: Whether stock can be shipped or reserved there. With None, a new location is
+            sellable and an existing one is left unchanged. If you omit this argument and that makes
+            an existing location sellable, a `LocationReopenedWarning` is issued.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The location after the change.
+
+    Raises:
+        InvalidLocation: The name is invalid, or there are already `Limits.locations_max` locations.
     """
     name, about = text(name), about_of(options)
     if sellable is None:
@@ -221,23 +292,64 @@ def put_location(
 
 
 def delete_location(name: str, **options: Unpack[CommandOptions]) -> Call[Receipt]:
-    """Remove a location. Raises UnknownLocation, ItemNotEmpty."""
+    """Delete a location that has no stock.
+
+    Args:
+        name: Name of the location.
+        **options: See `CommandOptions`.
+
+    Raises:
+        UnknownLocation: The location does not exist.
+        ItemNotEmpty: The location still has stock.
+        InvalidLocation: The location is "main", which cannot be deleted.
+    """
     return _call(commands.DeleteLocation(text(name), about_of(options)), options, receipt_of)
 
 
-# --- stock ------------------------------------------------------------------------------------
+# --- Stock ------------------------------------------------------------------------------------
 
 
 def receive(
     lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions]
 ) -> Call[Receipt]:
-    """Goods come in: on_hand += quantity. Raises UnknownItem, ItemDiscontinued."""
+    """Add incoming units to the stock.
+
+    Args:
+        lines: Quantities to add, as a mapping from SKU to quantity, a `Line`, or a sequence of
+            lines.
+        location: Location for lines that do not specify one.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        ItemDiscontinued: An item is discontinued.
+    """
     operation = commands.Receive(rows_of(lines), text(location), about_of(options))
     return _call(operation, options, receipt_of)
 
 
 def ship(lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions]) -> Call[Receipt]:
-    """Goods go out, all lines or none. Raises InsufficientStock with every shortage."""
+    """Remove outgoing units from the stock, for all lines or none.
+
+    Args:
+        lines: Quantities to remove, as a mapping from SKU to quantity, a `Line`, or a sequence of
+            lines.
+        location: Location for lines that do not specify one.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        InsufficientStock: Too few units are available. The error lists every shortage.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        InvalidLocation: A location is not sellable.
+    """
     operation = commands.Ship(rows_of(lines), text(location), about_of(options))
     return _call(operation, options, receipt_of)
 
@@ -245,7 +357,24 @@ def ship(lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions
 def purchase(
     lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions]
 ) -> Call[Receipt]:
-    """`ship` with the reason `sold`."""
+    """Record a sale, removing the sold units from the stock for all lines or none.
+
+    This is `ship` with "sold" as the default reason.
+
+    Args:
+        lines: Quantities sold, as a mapping from SKU to quantity, a `Line`, or a sequence of lines.
+        location: Location for lines that do not specify one.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        InsufficientStock: Too few units are available. The error lists every shortage.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        InvalidLocation: A location is not sellable.
+    """
     if options.get("reason") is None:
         options["reason"] = "sold"
     return ship(lines, location=location, **options)
@@ -258,17 +387,30 @@ def adjust(
     location: str = MAIN,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
-    """Correct the stock by signed quantities.
+    """Correct the stock by positive or negative quantities.
 
-    Takes lines, or `adjust(sku, delta)`. Raises InsufficientStock when less than what is set aside
-    would be left.
+    Args:
+        lines: Non-zero changes, as a mapping from SKU to change, a `Line`, or a sequence of lines.
+            Alternatively, a single SKU.
+        delta: The change, if `lines` is a single SKU.
+        location: Location for lines that do not specify one.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        InsufficientStock: A decrease exceeds the available units. Reserved and committed units
+            cannot be removed.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
     """
     if isinstance(lines, str):
         if delta is None:
-            raise InvalidRequest("adjust(sku, delta) needs the delta.")
-        rows: tuple[LineRow, ...] = (LineRow(text(lines), whole(delta)),)
+            raise InvalidRequest("adjust(sku, delta) requires a delta.")
+        rows: tuple[LineRow, ...] = (LineRow(text(lines), exact_int(delta)),)
     elif delta is not None:
-        raise InvalidRequest("Give adjust either a sku and a delta, or lines.")
+        raise InvalidRequest("Pass adjust either a SKU and a delta, or lines without a delta.")
     else:
         rows = rows_of(lines)
     return _call(commands.Adjust(rows, text(location), about_of(options)), options, receipt_of)
@@ -284,19 +426,37 @@ def set_on_hand(
     force: bool = False,
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
-    """on_hand = quantity, if it still is what the caller saw, or by `force=True`.
+    """Set the quantity on hand of one SKU at one location.
 
-    Give exactly one of the three. Raises StaleVersion with the current level, and
-    InsufficientStock below what is set aside.
+    Pass exactly one of `if_version`, `if_on_hand` and `force=True`. The two preconditions prevent
+    overwriting a sale that happened after you read the level.
+
+    Args:
+        sku: SKU of the item.
+        quantity: New quantity on hand.
+        location: Name of the location.
+        if_version: Apply the command only if the level has this version.
+        if_on_hand: Apply the command only if this quantity is on hand.
+        force: Apply the command without a precondition.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new level.
+
+    Raises:
+        StaleVersion: The precondition failed. The error holds the current level.
+        InsufficientStock: `quantity` is less than the reserved and committed units.
+        UnknownItem: The item does not exist.
+        UnknownLocation: The location does not exist.
     """
     if not isinstance(force, bool):
         raise InvalidRequest("force must be a bool.")
     operation = commands.SetOnHand(
         text(sku),
-        whole(quantity),
+        exact_int(quantity),
         text(location),
-        whole(if_version),
-        whole(if_on_hand),
+        exact_int(if_version),
+        exact_int(if_on_hand),
         force,
         about_of(options),
     )
@@ -306,7 +466,26 @@ def set_on_hand(
 def transfer(
     lines: Lines, source: str, destination: str, **options: Unpack[CommandOptions]
 ) -> Call[Receipt]:
-    """Move goods from one location to another. Raises InsufficientStock at the source."""
+    """Move stock from one location to another.
+
+    Neither location has to be sellable.
+
+    Args:
+        lines: Quantities to move, as a mapping from SKU to quantity, a `Line`, or a sequence of
+            lines. The lines must not specify a location.
+        source: Location to take the units from.
+        destination: Location to move the units to.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels at both locations.
+
+    Raises:
+        InsufficientStock: Too few units are available at the source.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        InvalidLocation: The source and destination are the same, or a line has a location.
+    """
     operation = commands.Transfer(
         rows_of(lines), text(source), text(destination), about_of(options)
     )
@@ -314,16 +493,27 @@ def transfer(
 
 
 def reverse(seq: int, **options: Unpack[CommandOptions]) -> Call[Receipt]:
-    """Undo what the command at `seq` moved, by the opposite movement.
+    """Undo the stock movements of an earlier command by applying the opposite movements.
 
-    Raises InsufficientStock when what it brought is gone, AlreadyExists when it was reversed
-    before, NotFound when nothing was accepted at that seq, StaleVersion when the unit or scale
-    of one of its items has changed since.
+    Args:
+        seq: Seq of the command to undo.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels.
+
+    Raises:
+        NotFound: No command was accepted at `seq`, or one of its items or locations has been
+            deleted.
+        AlreadyExists: The command has already been reversed.
+        InvalidRequest: The command moved no stock.
+        InsufficientStock: The units that the command added are no longer available.
+        StaleVersion: The unit or scale of one of its items has changed since.
     """
-    return _call(commands.Reverse(whole(seq), about_of(options)), options, receipt_of)
+    return _call(commands.Reverse(exact_int(seq), about_of(options)), options, receipt_of)
 
 
-# --- reservations -----------------------------------------------------------------------------
+# --- Reservations -----------------------------------------------------------------------------
 
 
 def reserve(
@@ -333,11 +523,28 @@ def reserve(
     location: str = MAIN,
     **options: Unpack[CommandOptions],
 ) -> Call[Reservation]:
-    """Set units aside for `ttl` seconds, all lines or none; then they return by themselves.
+    """Reserve units for a limited time, for all lines or none.
 
-    With an idempotency key that was used before it is the same reservation, as it is now: it
-    may have expired. Raises InsufficientStock with every shortage, InvalidLocation where
-    nothing is sold.
+    The units stay on hand, but are unavailable to other orders. They are released automatically
+    when the reservation expires.
+
+    Args:
+        lines: Quantities to reserve, as a mapping from SKU to quantity, a `Line`, or a sequence of
+            lines.
+        ttl: Seconds until the reservation expires.
+        location: Location for lines that do not specify one.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The new reservation. If the idempotency key was already used, the original reservation is
+        returned in its current state, so it may have expired.
+
+    Raises:
+        InsufficientStock: Too few units are available. The error lists every shortage.
+        UnknownItem: An item does not exist.
+        UnknownLocation: A location does not exist.
+        InvalidLocation: A location is not sellable.
+        Rejected: The open reservations would exceed `Limits.reservations_max` lines.
     """
     operation = commands.Reserve(
         rows_of(lines), text(location), duration_us("ttl", ttl), about_of(options)
@@ -348,58 +555,135 @@ def reserve(
 def extend(
     reservation: int | Reservation, *, ttl: float = 900.0, **options: Unpack[CommandOptions]
 ) -> Call[Reservation]:
-    """Hold it for at least `ttl` seconds from now on; a firm one stays as it is.
+    """Postpone the expiry of a held reservation.
 
-    Raises ReservationExpired, ReservationClosed, UnknownReservation.
+    This never shortens a reservation, and does not change a committed one.
+
+    Args:
+        reservation: The reservation or its id.
+        ttl: Minimum number of seconds from now until the reservation expires.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The updated reservation.
+
+    Raises:
+        ReservationExpired: The reservation has expired.
+        ReservationClosed: The reservation was fulfilled or released.
+        UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Extend(number_of(reservation), duration_us("ttl", ttl), about_of(options))
+    operation = commands.Extend(id_of(reservation), duration_us("ttl", ttl), about_of(options))
     return _call(operation, options, last_reservation)
 
 
 def commit(reservation: int | Reservation, **options: Unpack[CommandOptions]) -> Call[Reservation]:
-    """Make it firm: it has no deadline any more. Do so before the money is taken.
+    """Commit a reservation, so that it no longer expires.
 
-    Raises ReservationExpired, ReservationClosed, UnknownReservation.
+    Do this before capturing the payment. Committing a reservation again has no effect.
+
+    Args:
+        reservation: The reservation or its id.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The committed reservation.
+
+    Raises:
+        ReservationExpired: The reservation has expired.
+        ReservationClosed: The reservation was fulfilled or released.
+        UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Commit(number_of(reservation), about_of(options))
+    operation = commands.Commit(id_of(reservation), about_of(options))
     return _call(operation, options, last_reservation)
 
 
 def release(reservation: int | Reservation, **options: Unpack[CommandOptions]) -> Call[Reservation]:
-    """Give the units back. One that was released, or has expired, stays as it is.
+    """Release a reservation, making its units available again.
 
-    Raises ReservationClosed when it is fulfilled, UnknownReservation.
+    This has no effect if the reservation has already been released or has expired.
+
+    Args:
+        reservation: The reservation or its id.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The reservation in its final state.
+
+    Raises:
+        ReservationClosed: The reservation was fulfilled.
+        UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Release(number_of(reservation), about_of(options))
+    operation = commands.Release(id_of(reservation), about_of(options))
     return _call(operation, options, last_reservation)
 
 
 def fulfill(reservation: int | Reservation, **options: Unpack[CommandOptions]) -> Call[Reservation]:
-    """The units go out, held or firm: this never fails for want of stock.
+    """Ship the units of a held or committed reservation.
 
-    Raises ReservationExpired, ReservationClosed, UnknownReservation.
+    This never fails for lack of stock. The reference defaults to that of the reservation.
+
+    Args:
+        reservation: The reservation or its id.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The fulfilled reservation.
+
+    Raises:
+        ReservationExpired: The reservation has expired.
+        ReservationClosed: The reservation was already fulfilled or released.
+        UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Fulfill(number_of(reservation), about_of(options))
+    operation = commands.Fulfill(id_of(reservation), about_of(options))
     return _call(operation, options, last_reservation)
 
 
-# --- stocktake --------------------------------------------------------------------------------
+# --- Stocktakes -------------------------------------------------------------------------------
 
 
 def open_count(*, location: str = MAIN, **options: Unpack[CommandOptions]) -> Call[Count]:
-    """Begin a stocktake of one location. Nothing is closed for it. Raises UnknownLocation."""
+    """Start a stocktake of one location.
+
+    Sales and other commands can continue during the stocktake.
+
+    Args:
+        location: Name of the location.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The new stocktake, to pass to `record_count` and `apply_count`.
+
+    Raises:
+        UnknownLocation: The location does not exist.
+        Rejected: `Limits.counts_max` stocktakes are already open.
+    """
     return _call(commands.OpenCount(text(location), about_of(options)), options, last_count)
 
 
 def record_count(
     count: int | Count, lines: Lines, **options: Unpack[CommandOptions]
 ) -> Call[tuple[CountLine, ...]]:
-    """Say what was counted of some skus, 0 included, right when it was counted.
+    """Record counted quantities in an open stocktake.
 
-    It is compared with what is on hand at this place in the order. What is recorded again
-    replaces what was. Raises UnknownCount, UnknownItem, AlreadyExists when it is closed.
+    Each quantity is compared with the stock on hand when this command is applied, so record it
+    right after counting. Recording a SKU again replaces its earlier quantity.
+
+    Args:
+        count: The stocktake or its id.
+        lines: Counted quantities, which may be 0, as a mapping from SKU to quantity, a `Line`, or a
+            sequence of lines. The lines must not specify a location.
+        **options: See `CommandOptions`.
+
+    Returns:
+        The lines that this command recorded, with their expected quantities and variances.
+
+    Raises:
+        UnknownCount: The stocktake does not exist.
+        UnknownItem: An item does not exist.
+        AlreadyExists: The stocktake has already been applied or discarded.
+        TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
     """
-    operation = commands.RecordCount(number_of(count), rows_of(lines), about_of(options))
+    operation = commands.RecordCount(id_of(count), rows_of(lines), about_of(options))
     return _call(operation, options, last_count_lines)
 
 
@@ -409,34 +693,70 @@ def apply_count(
     on_shortage: Literal["reject", "release_held"] = "reject",
     **options: Unpack[CommandOptions],
 ) -> Call[Receipt]:
-    """Add every variance to on_hand: what was sold since the counting stays sold.
+    """Finish a stocktake, and correct the stock by the differences that it found.
 
-    Where less than is held would be left, InsufficientStock, or with `release_held` the newest
-    held reservations are released. Raises CountBelowCommitted where less than is firm would be.
+    Each line's variance is added to `on_hand`, so sales and receipts since the count are preserved.
+    SKUs that were not recorded are unchanged.
+
+    Args:
+        count: The stocktake or its id.
+        on_shortage: Action if too few units would remain for the held reservations. "reject"
+            rejects the command. "release_held" releases held reservations, newest first, until the
+            rest are covered.
+        **options: See `CommandOptions`.
+
+    Returns:
+        A receipt with the new levels and any released reservations.
+
+    Raises:
+        InsufficientStock: Too few units would remain for the held reservations, and `on_shortage`
+            is "reject".
+        CountBelowCommitted: Too few units would remain for the committed reservations.
+        StaleVersion: An item's unit or scale has changed since it was counted.
+        UnknownCount: The stocktake does not exist.
+        AlreadyExists: The stocktake has already been applied or discarded.
     """
     if on_shortage not in ("reject", "release_held"):
         raise InvalidRequest(
             f"on_shortage must be 'reject' or 'release_held', not {on_shortage!r:.60}."
         )
-    operation = commands.ApplyCount(
-        number_of(count), on_shortage == "release_held", about_of(options)
-    )
+    operation = commands.ApplyCount(id_of(count), on_shortage == "release_held", about_of(options))
     return _call(operation, options, receipt_of)
 
 
 def discard_count(count: int | Count, **options: Unpack[CommandOptions]) -> Call[Receipt]:
-    """End a stocktake without applying it. Raises UnknownCount, AlreadyExists."""
-    operation = commands.DiscardCount(number_of(count), about_of(options))
+    """End a stocktake without changing the stock.
+
+    Args:
+        count: The stocktake or its id.
+        **options: See `CommandOptions`.
+
+    Raises:
+        UnknownCount: The stocktake does not exist.
+        AlreadyExists: The stocktake has already been applied or discarded.
+    """
+    operation = commands.DiscardCount(id_of(count), about_of(options))
     return _call(operation, options, receipt_of)
 
 
-# --- several at once --------------------------------------------------------------------------
+# --- Compound commands ------------------------------------------------------------------------
 
 
 def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call[Receipt]:
-    """Apply several `distinv.calls` as one command, all or nothing. Raises the first refusal.
+    """Apply several operations in order, as one atomic command.
 
-    `reason`, `reference`, `note` and `occurred_at` are defaults for the ops that do not give them.
+    Args:
+        ops: Calls built with the functions in `distinv.calls`. They must not have their own
+            idempotency keys.
+        **options: See `CommandOptions`. `reason`, `reference`, `note` and `occurred_at` are
+            defaults for operations that do not set them.
+
+    Returns:
+        One receipt for the whole command.
+
+    Raises:
+        DistinvError: An operation was rejected, so none was applied. This is the error of the first
+            rejected operation, whose index is in `error.operation`.
     """
     common = about_of(options)
     operations: list[Operation] = []
@@ -445,7 +765,9 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
         if not isinstance(call, Call):
             raise InvalidRequest(f"execute takes calls such as receive(...), not {call!r:.60}.")
         if call.idempotency_key is not None:
-            raise InvalidRequest("The idempotency key belongs to execute, not to one of its ops.")
+            raise InvalidRequest(
+                "Pass the idempotency key to execute, not to one of its operations."
+            )
         operations.extend(
             msgspec.structs.replace(operation, about=filled(operation.about, common))
             for operation in call.operations
@@ -459,13 +781,15 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
 
 
 def together(operations: Sequence[Operation], idempotency_key: str | None) -> Call[Accepted]:
-    """The same for operations that were checked one by one, when nobody needs a receipt of hundreds
-    of levels. Raises TooManyLines."""
+    """Combine already validated operations into one call that returns the raw outcome.
+
+    Unlike `execute`, this avoids building a receipt with hundreds of levels. Raises TooManyLines.
+    """
     commands.check_count(operations)
     return Call(tuple(operations), idempotency_key, lambda accepted, key: accepted)
 
 
-# --- what every builder ends with ------------------------------------------------------------
+# --- Helpers for the builders ----------------------------------------------------------------
 
 
 def _call(
@@ -480,11 +804,13 @@ def _call(
 
 def _check_key(key: str) -> None:
     if not is_text(key, LIMITS.key_chars, 1):
-        raise InvalidRequest(f"An idempotency key is text of 1 to {LIMITS.key_chars} characters.")
+        raise InvalidRequest(
+            f"An idempotency key must be a string of 1 to {LIMITS.key_chars} characters."
+        )
     commands.check_key(key)
 
 
-# --- the methods ------------------------------------------------------------------------------
+# --- Derived methods --------------------------------------------------------------------------
 
 BUILDERS: dict[str, Callable[..., Call[Any]]] = {
     name: globals()[name] for name in __all__ if name != "Call"
@@ -504,10 +830,10 @@ def _method(build: Callable[P, Call[T]]) -> AsyncMethod[P, T]:
             return value
         value = await self._backend.send(call, timeout)
         if isinstance(value, (Reservation, Count)) and value.replayed:
-            # A replay returns the value of the first attempt. The reservation or stocktake may
-            # have ended since, and its units may belong to somebody else.
+            # A replay returns the result of the first attempt. Read the current state, because the
+            # reservation or stocktake may have ended, and its units may have been sold since.
             get = asks.get_count if isinstance(value, Count) else asks.get_reservation
-            with read_anew(call.idempotency_key):
+            with reading_replayed_result(call.idempotency_key):
                 now: Any = await self._backend.ask(get(value.id, timeout=timeout))
             return evolve(now, replayed=True)
         return value
@@ -517,7 +843,7 @@ def _method(build: Callable[P, Call[T]]) -> AsyncMethod[P, T]:
 
 
 class AsyncCommands:
-    """The commands as methods of the asynchronous clients."""
+    """Command methods of the asynchronous clients."""
 
     _backend: Backend
 
@@ -546,7 +872,7 @@ class AsyncCommands:
 
 
 class BlockingCommands:
-    """The commands as methods of the blocking clients and the store."""
+    """Command methods of the blocking clients and the store."""
 
     put_item = blocking(AsyncCommands.put_item)
     delete_item = blocking(AsyncCommands.delete_item)

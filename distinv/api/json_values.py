@@ -1,4 +1,4 @@
-"""Values and errors of the inventory as JSON knows them: for the command line and for HTTP."""
+"""Conversion of results and errors to JSON values, for the command line and HTTP."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _field_names(kind: type) -> tuple[str, ...] | None:
 
 
 def plain(value: Any) -> Any:
-    """A value of the model as what JSON knows; times become ISO 8601."""
+    """Convert a model value to JSON-compatible types. Times become ISO 8601 strings."""
     kind: type = type(value)
     if kind in _SCALARS:
         return value
@@ -48,7 +48,7 @@ def plain(value: Any) -> Any:
 
 
 def plain_error(error: DistinvError) -> dict[str, Any]:
-    """All that an error says, besides its message."""
+    """Return an error's code and details, without its message, as a JSON-compatible dict."""
     found: dict[str, Any] = {"code": error.code, "retryable": error.retryable}
     if error.seq is not None:
         found["seq"] = error.seq

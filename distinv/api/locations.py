@@ -1,6 +1,6 @@
-"""The client's part of `put_location`: its fallback for older servers, and its warning.
+"""Client-side logic for `put_location`: the fallback for older servers, and the warning.
 
-Nothing here does I/O.
+This module does no I/O.
 """
 
 from __future__ import annotations
@@ -23,24 +23,28 @@ from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.refusals import Reason, text_of
 from distinv.model import Location
 
-if TYPE_CHECKING:  # The methods in `calls` use this module.
+if TYPE_CHECKING:  # `calls` imports this module.
     from distinv.api.calls import Call
 
 T = TypeVar("T")
 
 
 class LocationReopenedWarning(UserWarning):
-    """`put_location` was called without `sellable`, and put a closed location on sale."""
+    """`put_location` made an existing location sellable because `sellable` was omitted.
+
+    Pass `sellable=None` to leave an existing location unchanged, or `sellable=True` if the change
+    is intended.
+    """
 
 
 def needs_fallback(call: Call[Any], error: DistinvError) -> bool:
-    """Whether the command was not applied because a server does not know `EnsureLocation`."""
+    """Return whether the command failed because a server does not support `EnsureLocation`."""
     unknown = isinstance(error, VersionMismatch) or str(error) == text_of(Reason.NO_COMMAND, ())
     return unknown and any(isinstance(each, EnsureLocation) for each in call.operations)
 
 
 def without_ensure(call: Call[T], existing: Iterable[Location]) -> Call[T]:
-    """Replace each `EnsureLocation` by a `PutLocation` that repeats the location's setting."""
+    """Replace each `EnsureLocation` with a `PutLocation` that keeps the current setting."""
     sellable = {each.name: each.sellable for each in existing}
     operations: list[Operation] = []
     for each in call.operations:
@@ -56,13 +60,13 @@ def without_ensure(call: Call[T], existing: Iterable[Location]) -> Call[T]:
 
 
 def with_outcome(call: Call[T]) -> Call[tuple[T, Accepted]]:
-    """The same command, whose value comes with the outcome that it was made from."""
+    """Return a copy of the call whose result is the pair (original result, raw outcome)."""
     changed: Call[Any] = call
     return evolve(changed, read=lambda accepted, key: (call.read(accepted, key), accepted))
 
 
 def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
-    """Warn the caller of `put_location` or `execute` where the default has opened a location."""
+    """Warn about each existing location that the default of `sellable` has made sellable."""
     if accepted.replayed:
         return
     closed = {row.name for row in accepted.locations if not row.sellable}
@@ -70,15 +74,14 @@ def warn_if_reopened(call: Call[Any], accepted: Accepted) -> None:
     for name in call.sellable_by_default:
         if name in closed and sellable[name]:
             message = (
-                f"The location {name!r} was not sellable, and put_location has put it on sale. "
-                "Pass sellable=None to leave an existing location as it is, or sellable=True to "
-                "open it on purpose."
+                f"put_location made the existing location {name!r} sellable. Pass sellable=None "
+                "to leave an existing location unchanged, or sellable=True if this is intended."
             )
             warnings.warn(message, LocationReopenedWarning, stacklevel=_frames_to_caller())
 
 
 def _frames_to_caller() -> int:
-    """Return the `stacklevel` of the first frame outside this package, for any kind of method."""
+    """Return the `stacklevel` of the first frame outside this package."""
     level, frame = 0, inspect.currentframe()
     while frame is not None and frame.f_globals.get("__package__") == __package__:
         level, frame = level + 1, frame.f_back

@@ -1,7 +1,8 @@
-"""The methods of an inventory: `AsyncInventory`, and `BlockingInventory`, which is derived from it.
+"""The inventory's methods: `AsyncInventory`, and `BlockingInventory`, which is derived from it.
 
-Single commands and queries are inherited from `calls` and `asks`. The methods here take several
-steps. All but `hold` use only `self._backend`, because `self` may be a `BlockingInventory`.
+Single commands and queries are inherited from the builder modules. The methods defined here take
+several steps. Except for `hold`, they must use only `self._backend`, because `self` may be a
+`BlockingInventory`.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from distinv.api.asks import AsyncQueries, BlockingQueries, ReadOptions, checked
 from distinv.api.backend import AsyncStream, Backend
 from distinv.api.binding import Method, blocking, described_as, run_now
 from distinv.api.calls import AsyncCommands, BlockingCommands, CommandOptions
-from distinv.api.values import Refusal, over
+from distinv.api.values import Refusal, closed_error
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import (
@@ -47,7 +48,7 @@ PAGE_ROWS = LIMITS.page_rows
 
 
 class AsyncInventory(AsyncCommands, AsyncQueries):
-    """The methods of the asynchronous clients."""
+    """Methods shared by the asynchronous clients."""
 
     def iter_levels(
         self,
@@ -56,7 +57,20 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         below: int | None = None,
         **options: Unpack[ReadOptions],
     ) -> AsyncIterator[Level]:
-        """All pages of `list_levels`. Each page is a consistent cut, their sequence is not."""
+        """Iterate over all stock levels, sorted by SKU and location.
+
+        The levels are fetched one page at a time. Each page is a consistent snapshot, but the stock
+        may change between pages. Use `export` for a snapshot of all levels.
+
+        Args:
+            prefix: Include only SKUs that start with this prefix.
+            location: Include only levels at this location.
+            below: Include only levels with fewer than this many units available.
+            **options: See `ReadOptions`. They apply to each page.
+
+        Raises:
+            UnknownLocation: The location does not exist.
+        """
         checked(options)
         page: Page[Level] | None = None
 
@@ -80,11 +94,24 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         location: str = MAIN,
         **options: Unpack[CommandOptions],
     ) -> AsyncIterator[Reservation]:
-        """Reserve for the time of a block: if the block raises, the units are given back.
+        """Reserve units for a `with` block, and release them if the block raises an exception.
 
-        If it ends well the reservation is what the block made of it: commit or fulfill it there.
-        Raises what `reserve` does, and ReservationClosed for an idempotency key whose reservation
-        is over: the block would have nothing.
+        Commit or fulfill the reservation inside the block. Otherwise it stays held until it
+        expires. On an asynchronous client, use `async with`.
+
+        Args:
+            lines: Quantities to reserve, as for `reserve`.
+            ttl: Seconds until the reservation expires.
+            location: Location for lines that do not specify one.
+            **options: See `CommandOptions`.
+
+        Yields:
+            The reservation.
+
+        Raises:
+            InsufficientStock: Too few units are available. See `reserve` for its other errors.
+            ReservationClosed: The idempotency key was already used for a reservation that has since
+                ended.
         """
         reservation = _still_open(await self.reserve(lines, ttl=ttl, location=location, **options))
         try:
@@ -94,11 +121,24 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             raise
 
     async def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
-        """Look up the outcome of a command by its key: the caller's own, or one from an error.
+        """Look up the outcome of a command, typically after `OutcomeUnknown`.
 
-        The receipt; the refusal, as a value; or None: it had no effect (for a key of the caller's
-        own: so far, send it again with the key). An undecided command of another client is decided
-        by closing that client's session. Raises OutcomeUnknown when nothing is known any more.
+        If the key refers to another client's undecided command, that client's session is closed,
+        which settles the outcome.
+
+        Args:
+            key: The idempotency key that you chose, or the `idempotency_key` of an error or
+                receipt.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Returns:
+            The receipt if the command was applied, the error (returned, not raised) if it was
+            rejected, or None if it had no effect. For a key that you chose, None means "no effect
+            so far", so send the command again with the same key.
+
+        Raises:
+            OutcomeUnknown: The outcome is no longer stored, or this process still has a call with
+                the key in flight.
         """
         return await self._backend.resolve(key, timeout)
 
@@ -110,17 +150,26 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         after: str | int | None = None,
         kinds: Iterable[str] | None = None,
     ) -> AsyncIterator[Change | Progress]:
-        """Everything that happens, in order and without gaps, for as long as one iterates.
+        """Iterate over changes to the inventory as they happen, in order and without gaps.
 
-        `after`: the token of a change or of progress (from any server, and an earlier run), or the
-        seq at which the stock was read; by default what happens from now on. Only levels whose
-        sku begins with `prefix`, at `location`, and only `kinds` of changes, are reported. While
-        nothing changes, it yields `Progress` about once a second. It continues after an outage.
+        The iterator never ends, and it resumes automatically after an outage. With partitions,
+        changes are ordered only within each partition.
 
-        With partitions the order holds within each partition, and `after` is a token, or 0.
+        Args:
+            prefix: Report only changes to SKUs that start with this prefix.
+            location: Report only changes at this location.
+            after: Starting point: the token of an earlier event (from any server or process), or
+                the seq at which you read the stock. By default, only future changes are reported.
+                With partitions, this must be a token or 0.
+            kinds: Report only changes of these kinds. See `Change.kind`.
 
-        Raises WatchCompacted when it is too far behind, or the cluster is not the one it began in,
-        and InvalidRequest for a place that the history has not come to.
+        Yields:
+            A `Change` for each change, and a `Progress` about once a second while there are none.
+
+        Raises:
+            WatchCompacted: The watch is too far behind, or its token belongs to another cluster or
+                to history that a restore has replaced.
+            InvalidRequest: `after` is malformed or lies in the future, or a kind is unknown.
         """
         return self._backend.watch(prefix, location, after, kinds)
 
@@ -144,23 +193,44 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         count: int | Count | None = None,
         refused_to: str | os.PathLike[str] | None = None,
     ) -> ImportReport:
-        """Apply a file of rows, each once, however often it is imported or killed half-way.
+        """Import a CSV, JSON or spreadsheet file, applying each row exactly once.
 
-        `kind`: `items`; `receive` or `adjust` lines; `set` what is on hand, which creates items and
-        locations that there are not; `orders`, each all or nothing; `count`, what was counted for
-        the stocktake `count`. `import_id` names the import, by default by the file's content; `set`
-        takes effect each time, unless one is given.
+        It is safe to repeat an import, including one that was interrupted. The whole file is
+        validated before anything is sent. The format, encoding, separator, sheet, columns and
+        decimal mark are detected unless you specify them.
 
-        How a file is to be read is found out, or said: `columns` maps its headings to those that
-        are listed under "files" in the manual, or lists them when there are no headings;
-        `decimal` is the mark before decimals; `in_units`: 25 of an item in kg is 25 kg. `create`:
-        False for no new items and locations, True for all, also those that look like a slip.
+        Args:
+            path: The file to import.
+            kind: Meaning of the rows. "items" creates or updates items. "receive" and "adjust"
+                apply those commands. "set" overwrites the quantities on hand, and creates missing
+                items and locations. "orders" sells each order atomically. "count" records
+                quantities in the stocktake `count`.
+            format: File format.
+            import_id: Id by which a repeated import is recognized. The default is derived from the
+                file's contents, except that a "set" import without an id takes effect every time.
+            on_error: With "stop", nothing is applied if any line is invalid, and the import ends at
+                the first line that the inventory rejects. With "skip", such lines are skipped.
+            dry_run: Validate the file and report its effects, without applying it.
+            progress: Function called periodically with the number of processed lines and the total.
+            columns: Mapping from the file's headings to distinv's column names (see "Files" in the
+                manual), or a list of column names for a file without headings.
+            create: For "items" and "set", whether to create missing items and locations. By default
+                they are created unless the name looks like a typo.
+            in_units: Whether quantities are in the item's unit (25 means 25 kg) rather than in its
+                smallest unit.
+            decimal: Decimal mark.
+            encoding: Text encoding.
+            separator: Column separator of a CSV file.
+            sheet: Name of the sheet in a workbook.
+            count: For `kind="count"`, the stocktake or its id.
+            refused_to: File to write the rejected lines to, each with its error.
 
-        The file is looked through before anything is sent: with `on_error="stop"` nothing is, if a
-        line is wrong, and it ends at the first that the stock refuses. `skip` leaves such lines
-        out. Either way the report tells which, and `refused_to` names a file for them. `dry_run`
-        only looks. `progress(lines done, lines)` is called now and then. Raises InvalidRequest for
-        a file that cannot be read at all.
+        Returns:
+            A report. Check its `errors`, because rejected lines do not raise an exception.
+
+        Raises:
+            InvalidRequest: The file cannot be read, or its columns cannot be identified.
+            PermissionDenied: The credential does not permit this kind of import.
         """
         from distinv.files import exchange, table  # `files` is loaded on first use.
 
@@ -195,16 +265,30 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         for_excel: bool = False,
         separator: str | None = None,
     ) -> ExportReport:
-        """Write all stock, or all items, as they are at one moment, though others go on changing
-        it.
+        """Write a consistent snapshot of all levels or all items to a file.
 
-        Equal stock makes equal bytes. `import_file` reads it again, as `set` and as `items`. Seq
-        and digest are in the report, and in a small file beside it (`stock.csv.json`). With
-        partitions, each one is read at a moment of its own.
+        Other clients can keep changing the inventory during the export. With partitions, each
+        partition is read at a different moment.
 
-        `for_excel`: so that a spreadsheet leaves codes and names as they are, with what people want
-        to see beside them. Where decimals have a comma, spreadsheets want `separator=";"`. Raises
-        StorageError when it cannot be written.
+        Equal stock produces identical files, which `import_file` can read with `kind="set"` or
+        `kind="items"`. The seq and digest are also written to a small file next to the export, such
+        as `stock.csv.json`.
+
+        Args:
+            path: The file to write.
+            what: Whether to export levels or items.
+            format: File format.
+            for_excel: Write codes and names so that a spreadsheet does not alter them, and add
+                descriptive columns.
+            separator: Column separator of a CSV file. Use ";" for spreadsheets in locales with a
+                decimal comma.
+
+        Returns:
+            A report with the number of rows, the seq and the digest.
+
+        Raises:
+            StorageError: The file cannot be written.
+            InvalidRequest: The options conflict, or the format cannot represent the data.
         """
         from distinv.files.exporting import ConsistentExport  # `files` is loaded on first use.
 
@@ -220,7 +304,7 @@ def _blocking_iterator(method: Method[P, AsyncIterator[T]]) -> Method[P, Iterato
         async def next_or_none() -> T | None:
             return await anext(stream, None)
 
-        # Unlike a generator, this iterator can continue after an error.
+        # Unlike a generator, this iterator can be resumed after an error.
         return iter(lambda: run_now(next_or_none()), None)
 
     returns = method.__annotations__["return"].removeprefix("Async")
@@ -230,14 +314,18 @@ def _blocking_iterator(method: Method[P, AsyncIterator[T]]) -> Method[P, Iterato
 
 def _still_open(reservation: Reservation) -> Reservation:
     if reservation.state not in ("held", "committed"):
-        raise over(reservation)
+        raise closed_error(reservation)
     return reservation
 
 
 def _blocking_hold(
     method: Method[P, AbstractAsyncContextManager[Reservation]],
 ) -> Method[P, AbstractContextManager[Reservation]]:
-    """Does not run `method`: an event loop that ends closes the async generators begun in it."""
+    """Derive the blocking `hold`, taking only the signature and docstring from `method`.
+
+    Running `method` would be unsafe, because an event loop that shuts down closes all async
+    generators that were started in it.
+    """
 
     @contextmanager
     def hold(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[Reservation]:
@@ -256,7 +344,7 @@ def _blocking_hold(
 
 
 class BlockingInventory(BlockingCommands, BlockingQueries):
-    """The methods of the blocking clients and the store."""
+    """Methods shared by the blocking clients and the store."""
 
     _backend: Backend
 

@@ -1,7 +1,7 @@
-"""All items and levels in memory, filled from lists and kept up to date from the history.
+"""An in-memory copy of all items and levels, loaded from lists and updated from the history.
 
-A row of the history says what it left behind, not only what it changed. So it does no harm to apply
-one that the lists already held, as long as all later ones follow.
+History rows hold the resulting quantities, not just the differences. It is therefore harmless to
+apply a row that the lists already reflect, provided that all later rows are applied too.
 """
 
 from __future__ import annotations
@@ -29,32 +29,37 @@ _Quantities: TypeAlias = tuple[int, int, int, int]
 
 
 class StockCopy:
-    """One task changes it. `items`, `level`, `levels` and `available` may be used by any thread."""
+    """An in-memory copy of the catalogue and the stock.
+
+    Only one task may modify it. Any thread may use `items`, `level`, `levels` and `available`.
+    """
 
     def __init__(self) -> None:
         self.seq = 0
         self.cluster = 0
         self.position = (0, 0)
-        """In the history: unlike `seq` it also moves when a reservation expires."""
+        """Position in the history. Unlike `seq`, it also advances when a reservation expires."""
         self.counted_at = 0
-        """The last seq that has changed a stocktake."""
+        """Seq of the last change to any stocktake."""
         self.items: dict[str, Item] = {}
         self.locations: dict[str, Location] = {}
         self.reorder_points: dict[str, int] = {}
-        """At least of every item that is low: the history names the point when it is crossed."""
+        """Known reorder points by SKU. Every low item is included, because the history records the
+        reorder point whenever it is crossed.
+        """
         self._levels: dict[str, dict[str, _Quantities]] = {}
         self._recent: deque[HistoryRow] = deque(maxlen=RECENT_ROWS)
         self._barcodes: dict[str, list[str]] = {}
         self._short: dict[Selection, set[str]] = {"low": set(), "sold-out": set()}
         self._changed: dict[str, None] = {}
-        """Skus whose place in `_short` has to be looked at again."""
+        """SKUs whose membership in `_short` must be recomputed."""
         self._searches: dict[str, list[str]] = {}
-        """Sorted skus by search text, until the catalogue changes."""
+        """Cache of sorted SKUs by search text, cleared when the catalogue changes."""
 
-    # --- writing ------------------------------------------------------------------------------
+    # --- Writing ------------------------------------------------------------------------------
 
     def add(self, rows: Iterable[Item | Location | Level | LowStock]) -> None:
-        """A page of a list."""
+        """Add the rows from one page of a list."""
         for row in rows:
             if isinstance(row, Item):
                 self._put_item(row)
@@ -67,7 +72,7 @@ class StockCopy:
                 self.reorder_points[row.sku] = row.reorder_point
 
     def apply(self, history: History) -> None:
-        """The next part of the history. Raises VersionMismatch."""
+        """Apply the next history rows. Raises VersionMismatch if a row cannot be decoded."""
         for row in history.rows:
             for effect in effects_of(row):
                 for line in effect.lines:
@@ -97,7 +102,7 @@ class StockCopy:
         elif place is not None:
             self.locations[place.name] = location_of(place)
             self._changed |= dict.fromkeys(self.items)
-        if isinstance(subject, ThresholdRow):  # also beside an item whose scale has changed
+        if isinstance(subject, ThresholdRow):  # A change of an item's scale can carry one too.
             self._changed[subject.sku] = None
             self.reorder_points[subject.sku] = subject.reorder_point
             if subject.reorder_point < 0:
@@ -110,7 +115,7 @@ class StockCopy:
             self._barcodes.setdefault(code, []).append(item.sku)
 
     def _unindex(self, sku: str) -> None:
-        """The item is about to change."""
+        """Remove an item from the indexes before it changes."""
         self._changed[sku] = None
         self._searches.clear()
         for code in _barcodes_of(self.items[sku]) if sku in self.items else ():
@@ -118,18 +123,18 @@ class StockCopy:
             if not self._barcodes[code]:
                 del self._barcodes[code]
 
-    # --- reading ------------------------------------------------------------------------------
+    # --- Reading ------------------------------------------------------------------------------
 
     def level(self, sku: str, location: str) -> Level:
         quantities = self._levels.get(sku, {}).get(location, (0, 0, 0, 0))
         return Level(sku, location, *quantities, as_of=self.seq)
 
     def levels(self, sku: str) -> list[Level]:
-        """By location."""
+        """Return an item's levels, sorted by location."""
         return [self.level(sku, location) for location in sorted(self._levels.get(sku, ()))]
 
     def available(self, sku: str) -> int:
-        """Over all sellable locations."""
+        """Return the units available across all sellable locations."""
         return sum(
             on_hand - reserved - committed
             for name, (on_hand, reserved, committed, _) in self._levels.get(sku, {}).copy().items()
@@ -137,7 +142,7 @@ class StockCopy:
         )
 
     def shortage(self, sku: str) -> Selection | None:
-        """Whether an item needs attention; a discontinued one never does."""
+        """Return "sold-out", "low" or None for an item. A discontinued item always gives None."""
         if sku not in self.items or self.items[sku].discontinued:
             return None
         available = self.available(sku)
@@ -146,13 +151,16 @@ class StockCopy:
         return "low" if available <= self.reorder_points.get(sku, 0) else None
 
     def scanned(self, code: str) -> list[str]:
-        """The skus that a code stands for: the sku itself, else those with this barcode."""
+        """Return the SKUs for a scanned code: the code if it is a SKU, or else barcode matches."""
         return [code] if code in self.items else sorted(self._barcodes.get(_normal(code), ()))
 
     def find(
         self, text: str, selection: Selection, start: int, count: int
     ) -> tuple[int, list[Item]]:
-        """How many items have all words of `text` in sku or name, and a part of them, by sku."""
+        """Search for items whose SKU or name contains every word of `text`.
+
+        Returns the total number of matches, and up to `count` of them from `start`, sorted by SKU.
+        """
         if selection == "all":
             skus = self._search(text)
             total = len(skus)
@@ -164,7 +172,7 @@ class StockCopy:
         return total, [self.items[sku] for sku in skus[start : start + count]]
 
     def recent(self) -> Iterator[Change]:
-        """The last changes, newest first."""
+        """Yield the most recent changes, newest first."""
         for row in reversed(self._recent):
             yield from reversed([change for change, _ in changes_of(self.cluster, row)])
 
@@ -203,5 +211,5 @@ def _is_gtin(code: str) -> bool:
 
 
 def _normal(code: str) -> str:
-    """Scanners send a UPC with or without the zero that makes it an EAN."""
+    """Zero-pad a GTIN, because scanners may send a UPC with or without the EAN's leading zero."""
     return code.zfill(14) if _is_gtin(code) else code

@@ -1,4 +1,4 @@
-"""The inventory on one machine: the client's methods, blocking, on a file of one's own."""
+"""`InventoryStore`: an inventory in a local file, with the blocking client's methods."""
 
 from __future__ import annotations
 
@@ -39,17 +39,30 @@ from distinv.wire.shared_limits import told
 
 T = TypeVar("T")
 
-WATCH_PATIENCE_S = 1.0
-"""How long a watch waits before it says that nothing has happened."""
+WATCH_WAIT_S = 1.0
+"""Time that a watch waits for a change before it reports progress."""
 
 
 class InventoryStore(BlockingInventory):
-    """An inventory in one file, without a network: what a command returns is on disk.
+    """An inventory in a local file, without servers or a network.
 
-    The methods, their arguments, values and errors are the client's; `timeout` is ignored.
-    Methods may be called from several threads; they take turns. One process at a time holds the
-    file (StorageError otherwise), also when it has forked since. After a StorageError, open the
-    file again.
+    The store has the same commands, queries, results and errors as the blocking client, but ignores
+    `timeout`. A command is on disk when its method returns. Use the store as a context manager, or
+    call `close`.
+
+    The store is thread-safe, and runs one call at a time. Only the process that opened the file can
+    use it, which excludes forked children. After a `StorageError`, open the file again.
+
+    Args:
+        path: The SQLite file, which is created if necessary. By default, the inventory is kept in
+            memory.
+        name: Name to record as the `actor` of ledger entries.
+        clock: Function that returns the current time in microseconds since 1970.
+        limits: Limits to use instead of the defaults.
+
+    Raises:
+        StorageError: The file is not an inventory store, has an unsupported version, or is already
+            in use.
     """
 
     _backend: StoreBackend
@@ -62,10 +75,6 @@ class InventoryStore(BlockingInventory):
         clock: Callable[[], int] = system_clock_us,
         limits: Limits | None = None,
     ) -> None:
-        """`name` is the ledger's actor; `clock` gives microseconds since 1970.
-
-        Raises StorageError when the file is no store, is of another version, or is in use.
-        """
         self._backend = StoreBackend(os.fspath(path), name, clock, limits)
         self.machine = self._backend.machine
 
@@ -81,20 +90,25 @@ class InventoryStore(BlockingInventory):
         self.close()
 
     def close(self) -> None:
+        """Close the file, so that it can be opened again."""
         self._backend.close()
 
     @property
     def seq(self) -> int:
-        """The place of the last command in the total order."""
+        """Seq of the most recent command."""
         return self.machine.seq
 
     def state_digest(self) -> str:
-        """What servers compare: see `StateMachine.state_digest`."""
+        """Return the digest of the entire state, which servers use to compare their stores.
+
+        Unlike `digest`, it also covers the catalogue, reservations, stocktakes, sessions and
+        idempotency keys.
+        """
         return self._backend.state_digest()
 
 
 class StoreBackend(Backend):
-    """Applies commands to a state machine of its own. Its methods block, and never suspend."""
+    """Backend that applies commands to a local state machine. Its methods never suspend."""
 
     def __init__(
         self, path: str, name: str, clock: Callable[[], int], limits: Limits | None
@@ -106,31 +120,33 @@ class StoreBackend(Backend):
         self._clock = StoreClock(clock)
         self._lock = RLock()
         self._changed = Condition(self._lock)
-        """Wakes the watches. Calls take its lock directly, which is faster."""
+        """Condition that wakes up watches. Other calls acquire its lock directly, which is
+        faster.
+        """
         self._process = os.getpid()
         self._session: int | None = None
 
     def close(self) -> None:
-        if self._is_of_another_process:
+        if self._is_forked_child:
             self.machine.abandon()
             return
         with self._lock:
             self.machine.close()
 
-    def _turn(self) -> RLock:
-        """What to hold while the store is used. Raises StorageError in a forked process.
+    def _checked_lock(self) -> RLock:
+        """Return the lock that guards the store, or raise StorageError in a forked child.
 
-        There its memory is a copy that the next command of whoever opened it makes wrong.
+        The child's copy of the in-memory state would become stale with the parent's next command.
         """
-        if self._is_of_another_process:
+        if self._is_forked_child:
             raise StorageError(
                 f"The store {self.machine.path} belongs to process {self._process}, which opened "
-                "it and then forked: only one of them can have it open."
+                "it before forking. Only one process can use a store."
             )
         return self._lock
 
     @property
-    def _is_of_another_process(self) -> bool:
+    def _is_forked_child(self) -> bool:
         return os.getpid() != self._process and self.machine.path != MEMORY
 
     async def send(self, call: Call[T], timeout: float | None) -> T:
@@ -143,9 +159,9 @@ class StoreBackend(Backend):
         return begun()
 
     def _commit(self, call: Call[Any]) -> tuple[bytes, str]:
-        """Apply a command durably. Return its outcome, and the key that its session gave it."""
+        """Apply a command durably. Return its outcome and its `session:number` key."""
         command = call.encode()
-        with self._turn():
+        with self._checked_lock():
             self._tick()
             applied = self._apply(command)
             self.machine.flush()
@@ -156,14 +172,14 @@ class StoreBackend(Backend):
         read = ask.options.get("read", "linearizable")
         if read not in ("linearizable", "local"):
             raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
-        with self._turn():
+        with self._checked_lock():
             self._tick()
             answer = self.machine.query(ask.encode())
         return ask.value(answer)
 
     async def next_history(self, watch: Watch) -> History:
         ask = watch.ask()
-        with self._turn():
+        with self._checked_lock():
             self._tick()
             if watch.answered and self.machine.has_nothing_new(ask.encode()):
                 self._changed.wait(self._patience_s())
@@ -171,12 +187,12 @@ class StoreBackend(Backend):
             return ask.value(self.machine.query(ask.encode()))
 
     def state_digest(self) -> str:
-        with self._turn():
+        with self._checked_lock():
             return self.machine.state_digest()
 
     async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
         ask = asks.resolve(key)
-        with self._turn():
+        with self._checked_lock():
             found = ask.value(self.machine.query(ask.encode()))
             if found.fate is Fate.UNDECIDED:
                 self._append(CloseSession(found.session))
@@ -184,25 +200,25 @@ class StoreBackend(Backend):
                 found = ask.value(self.machine.query(ask.encode()))
         return found.conclude()
 
-    # --- how ----------------------------------------------------------------------------------
+    # --- Internals ----------------------------------------------------------------------------
 
     def _patience_s(self) -> float:
         due_us = self.machine.due_us
         if due_us is None:
-            return WATCH_PATIENCE_S
-        return min(WATCH_PATIENCE_S, max(0, due_us - self._now()) / SECOND)
+            return WATCH_WAIT_S
+        return min(WATCH_WAIT_S, max(0, due_us - self._now()) / SECOND)
 
     def _now(self) -> int:
         return self._clock.now(self.machine.time_us)
 
     def _tick(self) -> None:
-        """What is due has expired, though nobody has written since."""
+        """Expire the reservations that are due, by appending empty entries."""
         while (due_us := self.machine.due_us) is not None and due_us <= self._now():
             self._append()
             self.machine.flush()
 
     def _apply(self, command: bytes) -> Applied:
-        """Apply as the next command of this store's session; a new one when that expired."""
+        """Apply a command in this store's session, opening a new session if necessary."""
         while True:
             if self._session is None:
                 nonce = self.machine.position.index + 1
@@ -216,7 +232,8 @@ class StoreBackend(Backend):
 
     def _append(self, *commands: LogCommand) -> Sequence[Applied]:
         machine = self.machine
-        if commands and machine.agreement != self._agreement:  # there is nobody else to ask
+        # A store has no peers to agree with, so its own settings take effect immediately.
+        if commands and machine.agreement != self._agreement:
             commands = (self._agreement, *commands)
         payload = encode_batch(list(commands))
         return machine.apply(

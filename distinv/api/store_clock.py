@@ -1,7 +1,7 @@
-"""The time that an `InventoryStore` writes into its log, as a leader does for a cluster.
+"""The clock that timestamps an `InventoryStore`'s log entries, as a leader does in a cluster.
 
-It never goes back. When the clock does, it goes on from where it was, a little slower, until the
-clock has come so far (`core/clocks.py`).
+Log time never decreases. If the wall clock is set back, log time keeps advancing at a slightly
+slower rate until the wall clock catches up (see `core/clocks.py`).
 """
 
 from __future__ import annotations
@@ -14,10 +14,12 @@ from distinv.config import SECOND, Timing
 from distinv.core.clocks import LogTime, WallClock
 
 _STEP_US = 24 * 3_600 * SECOND
-"""A clock of the caller's that goes on by more between two looks was set, and not a day passed."""
+"""Largest step of a custom clock that counts as elapsed time. A larger step means that the clock
+was set.
+"""
 
 Reading = tuple[int, int]
-"""Microseconds since 1970; and how much time has passed, since any moment."""
+"""A wall-clock time and a monotonic time, both in microseconds."""
 
 
 def system_clock_us() -> int:
@@ -30,14 +32,14 @@ class StoreClock:
         self._log_time = LogTime()
 
     def now(self, last_us: int) -> int:
-        """The time of the next entry, when the last one bears `last_us`."""
+        """Return the timestamp for the next entry, given the timestamp of the previous one."""
         wall_us, passed_us = self._read()
         self._log_time.saw(last_us, passed_us)
         return max(last_us, wall_us, self._log_time.at(passed_us))
 
 
 def _machine_clock() -> Callable[[], Reading]:
-    """A jump of the machine's clock counts when it has lasted."""
+    """Return a reader for the system clock that accepts a jump only after it has persisted."""
     wall = WallClock(Timing().max_clock_skew_us)
 
     def read() -> Reading:
@@ -49,7 +51,7 @@ def _machine_clock() -> Callable[[], Reading]:
 
 
 def _given_clock(clock: Callable[[], int]) -> Callable[[], Reading]:
-    """Turned by hand, perhaps: time passes as far as it goes on."""
+    """Return a reader for a custom clock, whose forward steps count as elapsed time."""
     before_us: int | None = None
     passed_us = 0
 

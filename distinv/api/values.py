@@ -1,4 +1,4 @@
-"""From rows to what users hold: receipts, items, levels, and refusals as errors."""
+"""Conversion of protocol rows to public values, and of rejections to exceptions."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ from distinv.model import (
 T = TypeVar("T")
 
 Refusal = DistinvError
-"""What a refused command raises: a Rejected, a NotFound or an InvalidRequest, with its seq."""
+"""The error of a rejected command: Rejected, NotFound or InvalidRequest, with a seq."""
 
 
 def accepted_or_raise(outcome: Outcome) -> Accepted:
-    """The outcome when it was accepted. Raises the refusal otherwise."""
+    """Return the outcome if the command was accepted; otherwise raise the matching error."""
     match outcome:
         case Accepted():
             return outcome
@@ -48,11 +48,11 @@ def accepted_or_raise(outcome: Outcome) -> Accepted:
         case Trimmed(seq=seq, code=code):
             raise class_of(code)(seq=seq)
         case Voided():
-            raise Unavailable("The command was given up before it took effect.")
+            raise Unavailable("The command was cancelled before it took effect.")
 
 
 def refusal_of(refused: Refused) -> Refusal:
-    """The error that a refusal stands for."""
+    """Return the exception for a rejected command."""
     error = _error_of(refused)
     error.operation = refused.operation
     return error
@@ -153,17 +153,17 @@ _COUNT_STATES: dict[int, Literal["open", "applied", "discarded"]] = {
 
 
 def state_number(name: str) -> int:
-    """Raises InvalidRequest."""
+    """Return the protocol number of a reservation state, or raise InvalidRequest."""
     for number, known in _STATES.items():
         if known == name:
             return int(number)
     raise errors.InvalidRequest(
-        f"A reservation is {', '.join(_STATES.values())}, not {name!r:.60}."
+        f"The state must be one of {', '.join(_STATES.values())}, not {name!r:.60}."
     )
 
 
 def reservation_of(row: outcomes.ReservationRow, as_of: int) -> Reservation:
-    """A state of a later release is presented as an open one that sets nothing aside."""
+    """Convert a reservation row. A state from a newer release appears as held, with no lines."""
     lines = row.lines if row.state in _STATES else ()
     return Reservation(
         row.id,
@@ -211,28 +211,30 @@ def last_reservation(accepted: Accepted, key: str | None) -> Reservation:
     return evolve(reservation, replayed=True) if accepted.replayed else reservation
 
 
-def over(reservation: Reservation) -> errors.ReservationClosed:
-    """Why nothing is set aside for a key that was used before."""
+def closed_error(reservation: Reservation) -> errors.ReservationClosed:
+    """Return the error for a replayed `hold` whose reservation has already ended."""
     state = reservation.state
     kind = errors.ReservationExpired if state == "expired" else errors.ReservationClosed
     return kind(
-        f"The key was used before, for reservation {reservation.id}, which is {state}: reserve "
-        "anew with another key.",
+        f"The idempotency key was already used for reservation {reservation.id}, which is "
+        f"{state}. Reserve again with a new key.",
         state=state,
         seq=reservation.as_of,
     )
 
 
 @contextmanager
-def read_anew(key: str | None) -> Iterator[None]:
-    """While what a key had done before is read. `Unavailable` says that nothing was applied: that
-    is not so here."""
+def reading_replayed_result(key: str | None) -> Iterator[None]:
+    """Convert Unavailable to OutcomeUnknown while reading the state of a replayed command.
+
+    Unavailable would wrongly promise that the command was not applied.
+    """
     try:
         yield
     except Unavailable as error:
         raise OutcomeUnknown(
-            "The key was used before, and its command was applied then. What became of it cannot "
-            f"be read just now: {error}",
+            "The command with this idempotency key was applied earlier, but its result cannot "
+            f"be read right now: {error}",
             idempotency_key=key,
         ) from error
 
@@ -250,7 +252,8 @@ def _last(rows: Sequence[T], accepted: Accepted, key: str | None) -> T:
     if rows:
         return rows[-1]
     raise OutcomeUnknown(
-        "It was applied, but its answer is no longer kept: read it.",
+        "The command was applied, but its result is no longer stored. Query the current state "
+        "instead.",
         idempotency_key=key,
         seq=accepted.seq,
     )
@@ -265,39 +268,39 @@ _BY_CODE: dict[str, type[DistinvError]] = {
 
 
 def class_of(code: str) -> type[DistinvError]:
-    """The class of a refusal's code; one from a newer server is at least a Rejected."""
+    """Return the exception class for an error code, or Rejected if the code is unknown."""
     return _BY_CODE.get(code, errors.Rejected)
 
 
 @frozen
 class Resolution:
-    """What is known about a key, see `Fate`."""
+    """The status and outcome of a key, as a server reports them."""
 
     key: str
     fate: Fate
     session: int
-    """Of an undecided number: the session to close through the log before asking again."""
+    """For an undecided command, the session to close through the log before querying again."""
     outcome: Outcome | None
 
     def conclude(self) -> Receipt | Refusal | None:
-        """The receipt, the refusal as a value, or None: it had no effect.
+        """Return the receipt, the rejection's error, or None if the command had no effect.
 
-        For an explicit key None means "not so far". Raises OutcomeUnknown when nothing is known
-        any more, or nothing is decided yet.
+        For an explicit key, None means "no effect so far". Raises OutcomeUnknown if the outcome is
+        undecided or no longer stored.
         """
         if self.fate is Fate.ABSENT or self.fate is Fate.NEVER:
             return None
         if self.outcome is None:
             raise OutcomeUnknown(
-                f"Nothing certain is known about {self.key!r}: {self.fate}.",
+                f"The outcome of {self.key!r} cannot be determined (status: {self.fate}).",
                 idempotency_key=self.key,
             )
         if isinstance(self.outcome, Voided):
             return None
         try:
             return receipt_of(accepted_or_raise(self.outcome), self.key)
-        except DistinvError as refusal:
-            return refusal
+        except DistinvError as rejection:
+            return rejection
 
 
 def resolution_of(key: str, answer: queries.Resolved) -> Resolution:

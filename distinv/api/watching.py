@@ -1,8 +1,7 @@
-"""A watch: from the raw history, as a server sends it, to what somebody asked to be told.
+"""Conversion of the raw history that a server sends into filtered watch events.
 
-A server only copies rows; they are read and filtered here, at whoever watches, so that a watcher
-costs those who write next to nothing. A *token* names a place in one cluster's history, on any
-server.
+The server only copies rows. The client decodes and filters them, so watchers add almost no cost to
+writes. A *token* identifies a position in one cluster's history, and is valid on all its servers.
 """
 
 from __future__ import annotations
@@ -55,25 +54,28 @@ from distinv.model import (
 
 EXECUTE = "execute"
 KINDS = (*(name for kind, name in KIND_NAMES.items() if kind != Kind.KEY), EXECUTE)
-"""What a change may be."""
+"""Possible values of `Change.kind`."""
 
 Place = tuple[int, int]
-"""Seq and number of a row of the history."""
+"""Position of a history row: its seq, and its number within that seq."""
 
 _END = 1 << 62
-"""Behind everything that expired after a command."""
+"""A row number that is greater than that of any expiry following a command."""
 
 
 @frozen
 class WatchToken:
-    """Everything up to this place was told; of its last row, with `parts`, only so many."""
+    """The history position up to which a watch has reported changes.
+
+    If `parts` is set, only that many changes from the last row have been reported.
+    """
 
     cluster: int
     seq: int
     number: int
     parts: int | None = None
     checksum: int | None = None
-    """The checksum of the last row up to this place, which a restore may replace."""
+    """Checksum of the last row up to this position, to detect that a restore has replaced it."""
 
     def __str__(self) -> str:
         parts = "" if self.parts is None else f".{self.parts}"
@@ -82,14 +84,14 @@ class WatchToken:
 
     @property
     def place(self) -> tuple[int, int]:
-        """Behind which to read on: before a row of which a part is still to be told."""
+        """The position to read after. A partially reported row is read again."""
         if self.parts is None:
             return self.seq, self.number
         return (self.seq, self.number - 1) if self.number else (self.seq - 1, _END)
 
 
 def parse_token(token: str) -> WatchToken:
-    """Raises InvalidRequest."""
+    """Parse a watch token, or raise InvalidRequest."""
     place, dash, checksum = token.partition("-") if isinstance(token, str) else ("", "", "")
     try:
         cluster, seq, number, *more = place.split(".")
@@ -98,11 +100,13 @@ def parse_token(token: str) -> WatchToken:
             return evolve(WatchToken(*numbers), checksum=int(checksum, 16) if dash else None)
     except ValueError:
         pass
-    raise InvalidRequest(f"{token!r:.60} is not a watch token: give a change's, or a seq.")
+    raise InvalidRequest(
+        f"{token!r:.60} is not a watch token. Pass the token of a change, or a seq."
+    )
 
 
 class Watch:
-    """One watcher's place and filter. Asks and answers pass through it in turn."""
+    """The position and filters of one watch. Call `ask` and `read` alternately."""
 
     def __init__(
         self,
@@ -111,7 +115,7 @@ class Watch:
         after: str | int | None = None,
         kinds: Iterable[str] | None = None,
     ) -> None:
-        """`after`: a token, a seq, or None for what happens from now on. Raises InvalidRequest."""
+        """Start after a token or a seq, or from now if `after` is None. Raises InvalidRequest."""
         check_text("A prefix", prefix, LIMITS.sku_chars)
         if location is not None:
             check_location(location)
@@ -121,12 +125,12 @@ class Watch:
         self._kinds = None if names is None else frozenset(names)
         for kind in sorted(self._kinds or ()):
             if kind not in KINDS:
-                raise InvalidRequest(f"Unknown kind {kind!r:.60}: choose of {', '.join(KINDS)}.")
+                raise InvalidRequest(f"Unknown kind {kind!r:.60}. Choose from {', '.join(KINDS)}.")
         self._cluster = 0
-        """0 until a token or an answer tells; a store by itself belongs to none."""
+        """Cluster id, from the token or the first response. It stays 0 for a standalone store."""
         self._token: WatchToken | None = None
         self.answered = False
-        """Some server has told something: the next question may wait for something to happen."""
+        """Whether a response has been received. If so, the next query may wait for changes."""
         if isinstance(after, int) and not isinstance(after, bool) and 0 <= after < _END:
             self._token = WatchToken(0, after, 0)
         elif after is not None:
@@ -134,26 +138,28 @@ class Watch:
             self._cluster = self._token.cluster
 
     def ask(self) -> Ask[History]:
-        """What to ask next."""
+        """Return the next history query."""
         return asks.history(None if self._token is None else self._token.place, LIMITS.page_rows)
 
     def read(self, answer: History) -> Iterator[Change | Progress]:
-        """What the answer tells, in order. Raises WatchCompacted.
+        """Yield the events in a response, in order. Raises WatchCompacted.
 
-        The first one must be of everything that was acknowledged before: a place behind it is
-        nobody's. Raises InvalidRequest for that.
+        The first response must come from a linearizable read. A starting position beyond that
+        response does not exist, and raises InvalidRequest.
         """
-        told = False
+        reported = False
         for _, change, effects in self.read_all(answer):
             passed = self.filtered(change, effects)
             if passed is not None:
-                told = True
+                reported = True
                 yield passed
-        if not told:
+        if not reported:
             yield Progress(str(self.token), self.token.seq)
 
     def read_all(self, answer: History) -> Iterator[tuple[Place, Change, tuple[Effect, ...]]]:
-        """As `read`, without the filter: each change with the place of its row and its effects."""
+        """Like `read`, but yield every change unfiltered, with its row's position and its
+        effects.
+        """
         first, self.answered = not self.answered, True
         before = self._token
         if not self._cluster:
@@ -162,7 +168,7 @@ class Watch:
             self._check(before, answer, first=first)
             if first and before.seq > answer.seq:
                 raise InvalidRequest(
-                    f"Nothing has happened at seq {before.seq} yet: the last one is {answer.seq}."
+                    f"Seq {before.seq} does not exist yet. The latest seq is {answer.seq}."
                 )
             for row in answer.rows:
                 same = (row.seq, row.number) == (before.seq, before.number)
@@ -178,41 +184,42 @@ class Watch:
             self._token = end
 
     def skip(self, answer: History) -> None:
-        """Check the answer as `read` does and go on behind it, without decoding its rows."""
+        """Validate a response and advance past it, without decoding its rows."""
         list(self.read_all(replace(answer, rows=())))
 
     @property
     def token(self) -> WatchToken:
-        """How far it has read. Only after the first answer."""
+        """The current position. It is only available after the first response."""
         assert self._token is not None
         return self._token
 
     def _check(self, before: WatchToken, answer: History, *, first: bool) -> None:
         oldest = str(WatchToken(answer.cluster, min(answer.oldest, answer.seq), 0))
-        if answer.cluster not in (0, self._cluster):  # 0: a server that has yet to learn it
+        # A server reports 0 until it knows its cluster id.
+        if answer.cluster not in (0, self._cluster):
             raise WatchCompacted(
-                "The watch began in another cluster, or before this one was recovered: read the "
-                "stock anew, and watch from the seq at which it was read.",
+                "The watch began in another cluster, or before this cluster was recovered. Read "
+                "the stock again, and watch from the seq at which it was read.",
                 oldest_token=oldest,
                 seq=answer.seq,
             )
         if answer.lost or _has_diverged(before, answer, linearizable=first):
             raise WatchCompacted(
-                f"The history up to seq {before.seq} has been replaced by a restore: read the "
+                f"The history up to seq {before.seq} has been replaced by a restore. Read the "
                 "stock again, and watch from the seq at which it was read.",
                 oldest_token=oldest,
                 seq=answer.seq,
             )
         if before.seq < answer.oldest:
             raise WatchCompacted(
-                f"The watch is {answer.seq - before.seq} commands behind: read the stock anew, and "
-                "watch from the seq at which it was read.",
+                f"The watch is {answer.seq - before.seq} commands behind. Read the stock again, "
+                "and watch from the seq at which it was read.",
                 oldest_token=oldest,
                 seq=answer.seq,
             )
 
     def filtered(self, change: Change, effects: tuple[Effect, ...]) -> Change | None:
-        """The change with those lines that were asked for; None if it has nothing of the kind."""
+        """Return the parts of a change that match the filters, or None if nothing matches."""
         if self._kinds is not None and not (
             change.kind in self._kinds or {KIND_NAMES[each.kind] for each in effects} & self._kinds
         ):
@@ -238,7 +245,7 @@ class Watch:
         return line.sku.startswith(self._prefix) and self._location in (None, line.location)
 
     def _concerns(self, subject: Subject) -> bool:
-        """Whether a change passes that moved no stock, by what it is about."""
+        """Return whether a change's subject matches the prefix and location filters."""
         match subject:
             case Item(sku=sku) | LowStock(sku=sku):
                 return sku.startswith(self._prefix)
@@ -249,7 +256,7 @@ class Watch:
 
 
 def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> bool:
-    """Whether the server's history differs from the token's. Only a local read may lag."""
+    """Return whether the server's history differs from the token's. Only a local read may lag."""
     if token.checksum is None:
         return False
     has_not_reached = answer.start_checksum is not None and answer.end_checksum is None
@@ -257,7 +264,7 @@ def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> 
         return linearizable
     if token.parts is None:
         return answer.start_checksum not in (None, token.checksum)
-    if not answer.rows:  # the token's own row should have come again
+    if not answer.rows:  # The token's own row should have been sent again.
         return linearizable
     return row_checksum(answer.rows[0].time_us, answer.rows[0].body) != token.checksum
 
@@ -265,17 +272,17 @@ def _has_diverged(token: WatchToken, answer: History, *, linearizable: bool) -> 
 def changes_of(
     cluster: int, row: HistoryRow, known: int = 0
 ) -> Iterator[tuple[Change, tuple[Effect, ...]]]:
-    """The changes of one row with their effects, but for the first `known`."""
+    """Yield the changes in one row with their effects, skipping the first `known` changes."""
     parts = _parts(effects_of(row), expired=row.number > 0)
     checksum = row_checksum(row.time_us, row.body)
     for number, part in enumerate(parts[known:], known + 1):
-        told = None if number == len(parts) else number
-        token = WatchToken(cluster, row.seq, row.number, told, checksum)
+        reported = None if number == len(parts) else number
+        token = WatchToken(cluster, row.seq, row.number, reported, checksum)
         yield _change(str(token), row, part), part
 
 
 def _parts(effects: tuple[Effect, ...], *, expired: bool) -> list[tuple[Effect, ...]]:
-    """A command is one change, and so is each signal, and each reservation that expires."""
+    """Group effects into changes: one for the command, and one for each signal or expiry."""
     signals = [(each,) for each in effects if each.kind in SIGNALS]
     others = tuple(each for each in effects if each.kind not in (*SIGNALS, Kind.KEY))
     changes = [(each,) for each in others] if expired or not others else [others]
@@ -300,14 +307,14 @@ def _change(token: str, row: HistoryRow, effects: tuple[Effect, ...]) -> Change:
 
 
 def _operations(effects: tuple[Effect, ...]) -> Sequence[Effect]:
-    """The effects without the releases that are a part of applying a stocktake."""
+    """Return the effects, excluding releases that are part of applying a stocktake."""
     if any(effect.kind == Kind.APPLY_COUNT for effect in effects):
         return [effect for effect in effects if effect.kind != Kind.RELEASE]
     return effects
 
 
 def _shared(effects: Sequence[Effect]) -> tuple[str, str | None]:
-    """The reason and the reference, each only if all of these operations have the same."""
+    """Return the reason and reference that all effects share. Each is empty if they differ."""
     reasons = {each.about.reason or DEFAULT_REASONS.get(each.kind, "") for each in effects}
     references = {each.about.reference or None for each in effects}
     return (
@@ -317,7 +324,7 @@ def _shared(effects: Sequence[Effect]) -> tuple[str, str | None]:
 
 
 def _lines(effects: tuple[Effect, ...]) -> tuple[ChangeLine, ...]:
-    """Each level once, as the last effect left it."""
+    """Return one line per level, with the total delta and the final quantities."""
     lines: dict[tuple[str, str], ChangeLine] = {}
     for effect in effects:
         for line in effect.lines:
