@@ -1,4 +1,4 @@
-"""A client loads none of the server: every short-lived program would wait for it."""
+"""A client imports no server code, which would slow down every short-lived program."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def modules_under(prefixes: Iterable[str], loaded: str) -> list[str]:
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_a_client_loads_no_server_code_on_import_or_when_connected() -> None:
+async def test_client_loads_no_server_code_on_import_or_when_connected() -> None:
     async with ServerProcesses(1) as servers:
         host, port = servers["server-1"].address
         for program in (ASYNC, SYNC):

@@ -1,19 +1,19 @@
-"""The attempts that this process has made with each idempotency key.
+"""Process-wide tracking of the attempts made with each idempotency key.
 
-Invariant: a call with a key ends in an error that means "not applied" only if no other attempt
-with that key in this process may have been applied, or may still be.
+Invariant: a call with a key fails with a "not applied" error only if no other attempt with that key
+in this process has possibly been applied, or can still be applied.
 
-A key is *in doubt* while another call with it is in flight, and from the moment a call ends
-without its caller learning the outcome: OutcomeUnknown, or a cancellation. Only a receipt or a
-refusal settles it. Until then every failure of a call with the key becomes OutcomeUnknown.
+A key is *in doubt* while another call with it is in flight, and after a call has ended without its
+caller learning the outcome (OutcomeUnknown or cancellation). Only a receipt or a rejection settles
+the key. Until then, every failure of a call with that key becomes OutcomeUnknown.
 
-A refusal, or None from `resolve`, only says that the key is unused so far. An abandoned attempt
-of another session could still reach the leader afterwards. Both answers therefore wait for a
-*fence*: the log decides each abandoned attempt first, if necessary by closing its session.
+A rejection, or None from `resolve`, only shows that the key is unused so far. An abandoned attempt
+from another session could still reach the leader later. Both results therefore wait for a *fence*,
+which makes the log decide every abandoned attempt, closing its session if necessary.
 
-The table belongs to the process, because applications replace their clients. Keys that do not fit
-move to a Bloom filter, where they stay in doubt: an overflow can only turn "not applied" into
-"unknown", never the reverse.
+The table is process-wide because applications replace their clients. When it is full, old keys move
+to a Bloom filter and stay in doubt. An overflow can thus turn "not applied" into "unknown", but
+never the reverse.
 """
 
 from __future__ import annotations
@@ -42,23 +42,27 @@ from distinv.model import Count, Reservation
 
 T = TypeVar("T")
 _Name: TypeAlias = tuple[str, str]
-"""A cluster's name and a key."""
+"""A cluster name and an idempotency key."""
 
 KEYS_MAX = 20_000
-"""Keys in doubt that are kept exactly, besides those of calls in flight: about 15 MB."""
+"""Maximum number of keys in doubt that are tracked exactly (about 15 MB), excluding calls in
+flight.
+"""
 _FILTER_BYTES = 1 << 21
-"""With a million keys in the filter, one other key in 200 is taken for one of them."""
+"""Size of the Bloom filter. With a million keys, its false positive rate is 1 in 200."""
 
-_ADVICE = "Send it again with the same key, or ask `resolve(error.idempotency_key)`."
+_ADVICE = "Send it again with the same key, or use `resolve(error.idempotency_key)`."
 
 
 @define(eq=False)
 class _Key:
     in_flight: int = 0
     events: int = 0
-    """Counts attempts and interruptions. An answer cannot settle those that came after its own."""
+    """Number of attempts and interruptions. A result settles the key only if none has occurred
+    since its own attempt began.
+    """
     doubts: dict[int, dict[int, int]] = Factory(dict)
-    """By cluster id, or 0 if that was not known: the last abandoned number of each session."""
+    """Last abandoned command number of each session, by cluster id (0 if the id was unknown)."""
 
     def is_in_doubt(self, cluster_id: int) -> bool:
         if self.in_flight or not cluster_id:
@@ -67,7 +71,9 @@ class _Key:
 
 
 class _Table:
-    """The keys of the whole process. Every use holds `lock`: clients run in several threads."""
+    """All tracked keys of the process. Hold `lock` for every access, since clients run in
+    threads.
+    """
 
     def __init__(self) -> None:
         self.keys: OrderedDict[_Name, _Key] = OrderedDict()
@@ -76,11 +82,13 @@ class _Table:
         self.renew_lock()
 
     def renew_lock(self) -> None:
-        """A lock that another thread held during a fork would stay locked in the child."""
+        """Replace the lock, which would stay locked in a child if another thread held it at
+        fork.
+        """
         self.lock = native_lock()
 
     def enter(self, name: _Name) -> _Key:
-        """Return the entry of a key, and make room for it if it is new."""
+        """Return a key's entry, creating it and evicting old entries if necessary."""
         entry = self.keys.get(name)
         if entry is None:
             while len(self.keys) - self.in_flight >= KEYS_MAX:
@@ -106,8 +114,8 @@ class _Table:
 
 def _bits_of(name: _Name) -> list[tuple[int, int]]:
     digest = blake2b(ascii(name).encode(), digest_size=12).digest()
-    places = [int.from_bytes(digest[start : start + 4]) for start in (0, 4, 8)]
-    return [((place >> 3) % _FILTER_BYTES, 1 << (place & 7)) for place in places]
+    positions = [int.from_bytes(digest[start : start + 4]) for start in (0, 4, 8)]
+    return [((position >> 3) % _FILTER_BYTES, 1 << (position & 7)) for position in positions]
 
 
 _TABLE = _Table()
@@ -117,27 +125,27 @@ if hasattr(os, "register_at_fork"):
 
 @define(eq=False)
 class Attempt:
-    """One call with a key."""
+    """One call with an idempotency key."""
 
     key: str
     entry: _Key
     events: int
-    """The entry's count when the call began."""
+    """Value of `entry.events` when the call began."""
     was_first: bool
-    """No other call with the key was in flight when this one began."""
+    """Whether no other call with the key was in flight when this call began."""
 
 
 class Attempts:
-    """One client's view of the table. `cluster_id` returns 0 until the client knows it."""
+    """One client's view of the table. `cluster_id` returns 0 until the client knows the id."""
 
     def __init__(self, cluster_name: str, cluster_id: Callable[[], int] = lambda: 0) -> None:
         self._cluster_name = cluster_name
         self._cluster_id = cluster_id
         self._in_flight = Counter[str]()
-        """This client's own calls, by key."""
+        """Number of this client's calls in flight, by key."""
 
     def begin(self, key: str) -> Attempt:
-        """Note a call before it is sent. `end` must follow, exactly once."""
+        """Register a call before it is sent. The caller must then call `end` exactly once."""
         with _TABLE.lock:
             entry = _TABLE.enter((self._cluster_name, key))
             entry.in_flight += 1
@@ -146,9 +154,9 @@ class Attempts:
             return Attempt(key, entry, entry.events, entry.in_flight == 1)
 
     def end(self, attempt: Attempt, error: DistinvError | None) -> DistinvError | None:
-        """Note that a call is no longer in flight, and return the error that its caller gets.
+        """Record that a call is no longer in flight, and return the error to raise to its caller.
 
-        Without an `error` the key stays in doubt until the caller has the answer: see `settle`.
+        If `error` is None, the key stays in doubt until the caller has the result. See `settle`.
         """
         key, entry = attempt.key, attempt.entry
         with _TABLE.lock:
@@ -162,44 +170,49 @@ class Attempts:
             if error is None or isinstance(error, OutcomeUnknown):
                 sessions = entry.doubts.setdefault(self._cluster_id(), {})
                 if error is not None:
-                    if place := parse_session_key(error.idempotency_key or ""):
-                        sessions[place[0]] = max(place[1], sessions.get(place[0], 0))
+                    if session_number := parse_session_key(error.idempotency_key or ""):
+                        sessions[session_number[0]] = max(
+                            session_number[1], sessions.get(session_number[0], 0)
+                        )
                     error.idempotency_key = key
             else:
                 _TABLE.drop_if_settled((self._cluster_name, key), entry)
         return error
 
     def settle(self, attempt: Attempt, answer: object) -> None:
-        """Note that the caller of an ended call gets `answer`: a value, or a refusal."""
+        """Settle a key when the caller of a finished call receives its result or rejection."""
         if isinstance(answer, Reservation | Count) and answer.replayed:
-            return  # The call then reads it again, and that can still fail.
+            return  # The call still has to read the current state, which can fail.
         if attempt.was_first or not isinstance(answer, DistinvError):
             with _TABLE.lock:
                 self._settle(attempt.key, attempt.entry, attempt.events)
 
     def doubt(self, key: str) -> None:
-        """Note that a caller has not learned the outcome of its call with this key."""
+        """Mark a key as in doubt, because a caller did not learn the outcome of its call."""
         with _TABLE.lock:
             _TABLE.enter((self._cluster_name, key)).doubts.setdefault(self._cluster_id(), {})
 
     def checked(self, key: str | None, error: DistinvError) -> DistinvError:
-        """Return the error for a call that failed before `begin`: OutcomeUnknown if in doubt."""
+        """Return the error for a call that failed before `begin`.
+
+        The error becomes OutcomeUnknown if the key is in doubt.
+        """
         if key is None:
             return error
         with _TABLE.lock:
             return self._checked(key, error)
 
     def has_overtaken(self, attempt: Attempt) -> bool:
-        """Return whether an earlier call of another client may still be in flight with the key."""
+        """Return whether another client's earlier call with the same key may still be in flight."""
         with _TABLE.lock:
             return not attempt.was_first and attempt.entry.in_flight > self._in_flight[attempt.key]
 
     def abandoned(self, key: str) -> list[str]:
-        """Return the session keys of the attempts that a fence has to decide."""
+        """Return the session keys of the abandoned attempts that a fence must decide."""
         with _TABLE.lock:
             entry = _TABLE.keys.get((self._cluster_name, key))
             sessions = entry.doubts.get(self._cluster_id(), {}) if entry else {}
-            return [session_key(*place) for place in sessions.items()]
+            return [session_key(*session_number) for session_number in sessions.items()]
 
     async def run(self, key: str | None, send: Callable[[], Awaitable[T]]) -> T:
         """Run `send` as one attempt, for a client whose commands take several steps."""
@@ -216,7 +229,7 @@ class Attempts:
         except BaseException as error:
             if not isinstance(error, DistinvError):
                 self.end(attempt, None)
-            elif is_refusal(error):
+            elif is_rejection(error):
                 self.end(attempt, None)
                 self.settle(attempt, error)
             elif (checked := self.end(attempt, error)) is not None and checked is not error:
@@ -230,12 +243,12 @@ class Attempts:
         self,
         key: str,
         fence: Callable[[], Awaitable[bool]],
-        look: Callable[[], Awaitable[T | None]],
+        lookup: Callable[[], Awaitable[T | None]],
     ) -> T | None:
-        """Return what `look` finds under a key, but None only if no attempt can still be applied.
+        """Return the result of `lookup`, but None only if no attempt can still be applied.
 
-        `fence` returns whether it has decided all abandoned attempts. Raises OutcomeUnknown
-        instead of Unavailable for a key in doubt.
+        `fence` must return whether it has decided all abandoned attempts. If the key is in doubt,
+        Unavailable is converted to OutcomeUnknown.
         """
         name = self._cluster_name, key
         with _TABLE.lock:
@@ -245,7 +258,7 @@ class Attempts:
         try:
             if entry is not None:
                 is_final &= await fence()
-            found = await look()
+            found = await lookup()
         except Unavailable as error:
             if (checked := self.checked(key, error)) is error:
                 raise
@@ -254,8 +267,8 @@ class Attempts:
             if is_final:
                 return None
             raise OutcomeUnknown(
-                "The command is not applied so far, but an attempt with this idempotency key may "
-                "still be. Send it again with the same key.",
+                "The command has not been applied so far, but another attempt with this "
+                "idempotency key may still be. Send it again with the same key.",
                 idempotency_key=key,
             )
         if entry is not None:
@@ -270,7 +283,8 @@ class Attempts:
             _TABLE.drop_if_settled((self._cluster_name, key), entry)
 
     def _checked(self, key: str, error: DistinvError) -> DistinvError:
-        if isinstance(error, ConfigError):  # A bug in the program: no retry would get past it.
+        # This is a bug in the application, which no retry would fix.
+        if isinstance(error, ConfigError):
             return error
         name = self._cluster_name, key
         entry = _TABLE.keys.get(name)
@@ -280,9 +294,9 @@ class Attempts:
 
 
 def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:
-    """Return the error of a call that failed with `cause` while its key was in doubt."""
-    advice = _ADVICE if parse_session_key(key) is None else "Ask again."
-    # "Not applied" is true of this call alone, and would contradict the first sentence.
+    """Return the error for a call that failed with `cause` while its key was in doubt."""
+    advice = _ADVICE if parse_session_key(key) is None else "Try to resolve it again."
+    # "Not applied" holds only for this call, and would contradict the message's first sentence.
     sentences = re.split(r"(?<=\.) ", str(cause))
     why = "".join(f" {each}" for each in sentences if "not applied" not in each)
     error = OutcomeUnknown(
@@ -294,8 +308,8 @@ def still_unknown(key: str, cause: DistinvError) -> OutcomeUnknown:
     return error
 
 
-def is_refusal(error: DistinvError) -> bool:
-    """Return whether the inventory itself has refused the command."""
+def is_rejection(error: DistinvError) -> bool:
+    """Return whether the error is a rejection by the inventory's state machine."""
     if isinstance(error, InvalidRequest):
         return error.seq is not None
     return isinstance(error, Rejected | NotFound)

@@ -1,4 +1,4 @@
-"""Who serves this client, or why nobody does: in a line of the log, and in the errors it raises."""
+"""Log messages and errors that explain which server serves this client, or why none does."""
 
 from __future__ import annotations
 
@@ -21,59 +21,62 @@ from distinv.errors import (
 from distinv.transport.api import Address
 from distinv.wire.endpoint import Notice
 
-TROUBLE_AFTER_US = 2_000_000
-"""What is over within that time, as an election is, is no trouble."""
+WARN_AFTER_US = 2_000_000
+"""Minimum duration of an outage before it is logged. An election takes less time."""
 
-LOOK_AGAIN_US = 100_000
-"""Between two looks at what has been told: it changes rarely."""
+CHECK_INTERVAL_US = 100_000
+"""Interval between checks of a connection state that has already been logged."""
 
 RETRY_AFTER = 0.1
-"""Seconds; what a caller is told who met with overload."""
+"""Seconds that a caller is asked to wait after `Overloaded`."""
 
 
-class Refusals:
-    """What was noticed while no server was connected, and the error that follows from it."""
+class ConnectionProblems:
+    """Problems noticed while no server was connected, and the errors that they imply."""
 
-    def __init__(self, cluster_name: str, *, sealed: bool) -> None:
-        """`sealed`: this client has a key or a credential."""
+    def __init__(self, cluster_name: str, *, has_key: bool) -> None:
+        """`has_key` is true if the client has a key or a credential."""
         self._cluster_name = cluster_name
-        self._sealed = sealed
+        self._has_key = has_key
         self._denied: Notice | None = None
         self._foreign: str = ""
         self.other_history: Address | None = None
-        """A server of this name that lacks what the client has seen, while no other answers."""
+        """Address of a server with this cluster name but a different history, if no other
+        answers.
+        """
         self.denied_since: int | None = None
-        """When a server first refused the key or the version."""
+        """Time when a server first rejected the client's key or protocol version."""
 
     def note(self, notice: Notice, now: int) -> None:
         if notice.kind not in ("wrong_key", "version_mismatch"):
             return
         if notice.kind == "wrong_key" and not notice.refused:
-            return  # perhaps a late answer to the client that had this address before
+            return  # This may be a late reply to an earlier client that used the same address.
         self._denied = notice
         if self.denied_since is None:
             self.denied_since = now
 
     def foreign(self, address: Address, cluster_id: int) -> None:
-        """A cluster of the same name, and not the one this client has joined."""
+        """Record that a different cluster with the same name has answered."""
         self._foreign = (
-            f" Another cluster of this name ({cluster_id:016x}) answers at {place(address)}."
+            f" Another cluster of this name ({cluster_id:016x}) answers at {address_text(address)}."
         )
 
     def clear(self) -> None:
-        """A server let this client in after all."""
+        """Forget the recorded problems, because a server has accepted this client."""
         self._denied = None
         self._foreign = ""
         self.denied_since = None
 
     def unavailable(self, reason: str, *, connected: bool) -> DistinvError:
-        """The error for a call of which certainly no copy was taken."""
+        """Return the error for a call that no server has accepted."""
         if self.other_history is not None and not (connected and reason):
             return HistoryMismatch(
-                f"The cluster {self._cluster_name!r} at {place(self.other_history)} lacks what "
-                "this client has seen: it was restored from a backup, or is a copy. No server with "
-                f"the client's history answers.{self._foreign} If the restore was intended, "
-                "restart this client, and check the orders confirmed since the backup."
+                f"The cluster {self._cluster_name!r} at {address_text(self.other_history)} lacks "
+                "changes that this client has seen: it was restored from a backup, or is a "
+                f"copy. No server with the client's history answers.{self._foreign} If the "
+                "restore was intended, restart this client, and check the orders confirmed "
+                "since the backup."
             )
         if connected:
             return self._not_served(reason)
@@ -81,28 +84,29 @@ class Refusals:
             return NoServer(
                 f"No server of the cluster {self._cluster_name!r} answers.{self._foreign}"
             )
-        return self._refused(self._denied)
+        return self._error_for(self._denied)
 
-    def by(self, address: Address | None) -> DistinvError | None:
-        """Why the server at this address refuses this client, if it was the last to do so."""
+    def rejection_from(self, address: Address | None) -> DistinvError | None:
+        """Return the error for the latest rejection of this client, if it came from `address`."""
         denied = self._denied
-        return None if denied is None or denied.address != address else self._refused(denied)
+        return None if denied is None or denied.address != address else self._error_for(denied)
 
-    def _refused(self, denied: Notice) -> DistinvError:
-        where = place(denied.address)
+    def _error_for(self, denied: Notice) -> DistinvError:
+        where = address_text(denied.address)
         detail = f" ({denied.detail})" if denied.detail else ""
         if denied.kind == "version_mismatch":
             return VersionMismatch(
-                f"The server at {where} speaks another version of the protocol{detail}."
+                f"The server at {where} uses an incompatible protocol version{detail}."
             )
-        if not self._sealed:
+        if not self._has_key:
             return PermissionDenied(
-                f"The server at {where} has a cluster key, and this client has none: give it the "
-                "key or a credential (`key=`, `--key FILE` or the environment's DISTINV_KEY)."
+                f"The server at {where} has a cluster key, and this client has none. Provide the "
+                "key or a credential with `key=`, `--key FILE` or the DISTINV_KEY environment "
+                "variable."
             )
         return PermissionDenied(
-            f"The server at {where} has another cluster key{detail}. Was the key changed, or is "
-            "this file for another cluster? Then ask for a new one."
+            f"The server at {where} has another cluster key{detail}. If the key was changed, or "
+            "this file belongs to another cluster, get a new key or credential."
         )
 
     def _not_served(self, reason: str) -> DistinvError:
@@ -113,83 +117,94 @@ class Refusals:
         return NoQuorum() if reason == "no_quorum" else TimedOut()
 
 
-def unreachable(leader: Server, home: Server | None) -> DistinvError:
-    """The error for a call that only the leader could have taken."""
-    at = "" if leader.address is None else f" at {place(leader.address)}"
-    other = "other servers do" if home is None else f"{_name(home)} does"
+def unreachable(leader: Server, current: Server | None) -> DistinvError:
+    """Return the error for a call that needs the leader, which this client cannot reach."""
+    at = "" if leader.address is None else f" at {address_text(leader.address)}"
+    other = "other servers do" if current is None else f"{_name(current)} does"
     return LeaderUnreachable(
-        f"{_name(leader)} leads, and does not answer this client{at}, while {other}: does a "
-        "firewall or a route keep the two apart?"
+        f"The leader {_name(leader)} does not answer this client{at}, but {other}. Check for a "
+        "firewall or routing problem."
     )
 
 
-class Standing(NamedTuple):
-    """How a client stands with its cluster; equal for as long as there is nothing new to say."""
+class ConnectionState(NamedTuple):
+    """A client's connection to its cluster. A change in this value is worth a log message."""
 
-    home: Server | None
-    """Who answers."""
+    current: Server | None
+    """The current server, or None if no server answers."""
     leader: Server | None
-    """Who leads, as far as anybody says."""
+    """The reported leader, or None."""
     reached: bool
-    """The leader answers this client."""
+    """Whether the leader answers this client."""
     shared_log: bool = False
-    """Nobody leads: `leader` is the home, while that serves."""
+    """Whether the cluster uses a shared log. If so, `leader` is the current server while it is
+    ready.
+    """
 
 
-class StandingLog:
-    """Turns what the standing is now into a line of the log for each change."""
+class ConnectionLog:
+    """Produces one log message for each change in the connection state."""
 
     def __init__(self, cluster_name: str) -> None:
-        self.look_at = 0
-        """When to look at it again."""
+        self.next_check_at = 0
+        """Time of the next check."""
         self._cluster = f"the cluster {cluster_name!r}"
-        self._now: Standing | None = None
+        self._state: ConnectionState | None = None
         self._since = 0
-        self._told = False
-        self._said = ""
+        self._logged = False
+        self._last_message = ""
 
-    def look(self, standing: Standing, now: int) -> tuple[int, str] | None:
-        """The level and the line to write, if there is one."""
-        if standing != self._now:
-            self._now, self._since, self._told = standing, now, False
-        if not self._told and not standing.reached and now - self._since < TROUBLE_AFTER_US:
+    def check(self, state: ConnectionState, now: int) -> tuple[int, str] | None:
+        """Return the level and text of the message to log, or None if there is nothing new."""
+        if state != self._state:
+            self._state, self._since, self._logged = state, now, False
+        if not self._logged and not state.reached and now - self._since < WARN_AFTER_US:
             return None
-        self.look_at = now + LOOK_AGAIN_US
-        if self._told:
+        self.next_check_at = now + CHECK_INTERVAL_US
+        if self._logged:
             return None
-        self._told = True
-        level, line = self._describe(standing)
-        if line == self._said:
+        self._logged = True
+        level, line = self._describe(state)
+        if line == self._last_message:
             return None
-        self._said = line
+        self._last_message = line
         return level, line
 
-    def _describe(self, standing: Standing) -> tuple[int, str]:
-        home, leader, reached, shared_log = standing
-        if shared_log and home is not None:
+    def _describe(self, state: ConnectionState) -> tuple[int, str]:
+        current, leader, reached, shared_log = state
+        if shared_log and current is not None:
             if reached:
-                return logging.INFO, f"{_named(home)} serves {self._cluster}"
-            return logging.WARNING, f"{_named(home)} waits for the shared log of {self._cluster}"
+                return logging.INFO, f"{_name_and_address(current)} serves {self._cluster}"
+            return (
+                logging.WARNING,
+                f"{_name_and_address(current)} is waiting for the shared log of {self._cluster}",
+            )
         if reached and leader is not None:
-            return logging.INFO, f"{_named(leader)} leads {self._cluster}, and answers"
-        if home is None:
+            return (
+                logging.INFO,
+                f"{_name_and_address(leader)} leads {self._cluster} and is reachable",
+            )
+        if current is None:
             return logging.WARNING, f"no server of {self._cluster} answers"
         if leader is None:
-            return logging.WARNING, f"{self._cluster} has no leader; {_named(home)} answers"
+            return (
+                logging.WARNING,
+                f"{self._cluster} has no leader; connected to {_name_and_address(current)}",
+            )
         return logging.WARNING, (
-            f"{_named(leader)} leads {self._cluster}, and does not answer this client; "
-            f"{_named(home)} does"
+            f"{_name_and_address(leader)} leads {self._cluster} but is unreachable from this "
+            f"client; connected to {_name_and_address(current)}"
         )
 
 
-def _named(server: Server) -> str:
+def _name_and_address(server: Server) -> str:
     name = _name(server)
-    return name if server.address is None else f"{name} at {place(server.address)}"
+    return name if server.address is None else f"{name} at {address_text(server.address)}"
 
 
 def _name(server: Server) -> str:
     return server.name or f"{server.node:016x}"
 
 
-def place(address: Address) -> str:
+def address_text(address: Address) -> str:
     return f"{address[0]}:{address[1]}"

@@ -1,6 +1,6 @@
-"""`ClientBackend`: sends the commands and queries of an `InventoryClient` through its session.
+"""`ClientBackend`, which sends an `InventoryClient`'s commands and queries through its session.
 
-It also keeps the promise about idempotency keys that `attempts` describes.
+It also enforces the invariant on idempotency keys that is described in `attempts`.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from distinv.api.calls import Call
 from distinv.api.locations import needs_fallback, without_ensure
 from distinv.api.values import Refusal, Resolution
 from distinv.api.watching import Watch
-from distinv.client.attempts import Attempt, Attempts, is_refusal, still_unknown
+from distinv.client.attempts import Attempt, Attempts, is_rejection, still_unknown
 from distinv.client.availability import RETRY_AFTER
 from distinv.client.driver import ClientDriver, Waiter
 from distinv.config import SECOND, Timing
@@ -46,22 +46,24 @@ from distinv.wire.endpoint import Endpoint
 
 T = TypeVar("T")
 _Begun: TypeAlias = tuple[Call[T], Waiter, Attempt | None, int]
-"""A command that was taken in; the last part is its deadline."""
+"""A submitted command: the call, its waiter, its attempt (if it has a key) and its deadline."""
 
 _TIMEOUT_US_MAX = 10 * 365 * 24 * 3600 * SECOND
 
 
 class Tracer(Protocol):
-    """Records the commands of a client."""
+    """Interface for tracing a client's commands."""
 
     def command(self, cluster_name: str, kind: str) -> AbstractContextManager[bytes]:
-        """Entered for the time of a command. Its value, at most 64 bytes, goes to the observers
-        of the leader."""
+        """Return a context manager that is active for the duration of one command.
+
+        Its value (at most 64 bytes) is passed to the leader's observers.
+        """
         ...
 
 
 class ClientBackend(Backend):
-    """The backend of one cluster. Its client sets the attributes that say whether it is open."""
+    """Backend for one cluster. The client sets `driver`, `endpoint` and `is_closed`."""
 
     def __init__(
         self,
@@ -79,14 +81,16 @@ class ClientBackend(Backend):
         self.endpoint: Endpoint | None = None
         self.is_closed = False
         self.is_called_inside: Callable[[], bool] = lambda: True
-        """Whether the caller is a task of the event loop in which the client was opened."""
+        """Function that returns whether the caller runs in the event loop that opened the
+        client.
+        """
         self._timing = timing
         self._tracer = tracer
 
     async def send(self, call: Call[T], timeout: float | None) -> T:
-        """Also works where a server is too old for `put_location(sellable=None)`.
+        """Send a command, with a fallback for servers too old for `put_location(sellable=None)`.
 
-        There the locations are read first, so the command is no longer atomic.
+        The fallback reads the locations first, so it is not atomic.
         """
         try:
             if self._tracer is None:
@@ -109,7 +113,8 @@ class ClientBackend(Backend):
             raise checked from error
         body, deadline, submit = call.encode(), self.deadline(timeout), driver.session.submit
         attempt = attempts.begin(key) if key else None
-        # The session is not given the key, so that an unknown outcome names its session and number.
+        # The key is withheld from the session, so that OutcomeUnknown carries the session and
+        # number of this attempt.
         waiter = await driver.begin(
             lambda now: submit(body, now, deadline, None, trace),
             None if attempt is None else partial(attempts.end, attempt),
@@ -120,7 +125,7 @@ class ClientBackend(Backend):
         call, waiter, attempt, deadline = begun
         assert self.driver is not None
         try:
-            completion = await self.driver.end(waiter)  # it tells, also when the client is closed
+            completion = await self.driver.end(waiter)  # This returns even if the client is closed.
         except OutcomeUnknown as error:
             if attempt is None and error.idempotency_key:
                 self.attempts.doubt(error.idempotency_key)
@@ -131,22 +136,23 @@ class ClientBackend(Backend):
         try:
             value = call.value(completion.value)
         except DistinvError as error:
-            if is_refusal(error):
+            if is_rejection(error):
                 await self._confirm(error, attempt, deadline)
                 self.attempts.settle(attempt, error)
             raise
         self.attempts.settle(attempt, value)
         return value
 
-    async def _confirm(self, refusal: Refusal, attempt: Attempt, deadline: int) -> None:
-        """Raise OutcomeUnknown if an earlier attempt may be applied after this refusal."""
+    async def _confirm(self, rejection: Refusal, attempt: Attempt, deadline: int) -> None:
+        """Raise OutcomeUnknown if an earlier attempt may be applied despite this rejection."""
         key = attempt.key
-        if isinstance(refusal, IdempotencyKeyReused):
+        if isinstance(rejection, IdempotencyKeyReused):
             return
         if self.attempts.has_overtaken(attempt):
-            while self.attempts.has_overtaken(attempt):  # that call may be in another event loop
+            # Poll, because the other call may be in another event loop.
+            while self.attempts.has_overtaken(attempt):
                 if monotonic_us() >= deadline:
-                    raise still_unknown(key, refusal) from refusal
+                    raise still_unknown(key, rejection) from rejection
                 await anyio.sleep(RETRY_AFTER / 10)
         elif not self.attempts.abandoned(key):
             return
@@ -157,24 +163,25 @@ class ClientBackend(Backend):
             raise still_unknown(key, error) from error
         if found.fate is not Fate.ABSENT:
             raise OutcomeUnknown(
-                "This call was refused, but another attempt with its idempotency key was applied "
-                "meanwhile. Send it again with the same key to get the result.",
+                "This call was rejected, but another attempt with its idempotency key was "
+                "applied in the meantime. Send it again with the same key to get the result.",
                 idempotency_key=key,
             )
 
     async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
         deadline = self.deadline(timeout)
         self.require_driver()
-        asks.resolve(key)  # raises InvalidRequest
+        asks.resolve(key)  # Validates the key.
 
-        async def look() -> Receipt | Refusal | None:
+        async def lookup() -> Receipt | Refusal | None:
             return (await self._decide(key, deadline)).conclude()
 
-        return await self.attempts.resolve(key, partial(self.fence, key, deadline), look)
+        return await self.attempts.resolve(key, partial(self.fence, key, deadline), lookup)
 
     async def fence(self, key: str, deadline: int) -> bool:
-        """Have the log decide the abandoned attempts with a key; False if that is not permitted."""
-        if not self.cluster_id():  # Session ids mean something only in their own cluster.
+        """Make the log decide a key's abandoned attempts. Return False if that is not permitted."""
+        # Session ids are only meaningful within one cluster, so learn its id first.
+        if not self.cluster_id():
             await self._ask_until(asks.resolve(key), deadline)
         try:
             for abandoned in self.attempts.abandoned(key):
@@ -187,7 +194,7 @@ class ClientBackend(Backend):
         return True
 
     async def _decide(self, key: str, deadline: int) -> Resolution:
-        """Look a key up. For a session's key, first have the log decide its number."""
+        """Look up a key. For a session key, first make the log decide the command."""
         driver = self.require_driver()
         session = driver.session
         own = parse_session_key(key)
@@ -204,7 +211,7 @@ class ClientBackend(Backend):
         return found
 
     def cluster_id(self) -> int:
-        """Return the id of the cluster that the client talks to, or 0 if it is not known yet."""
+        """Return the id of the connected cluster, or 0 if it is not known yet."""
         return 0 if self.endpoint is None else self.endpoint.cluster_id
 
     async def ask(self, ask: Ask[T]) -> T:
@@ -213,15 +220,17 @@ class ClientBackend(Backend):
         if read not in ("linearizable", "local"):
             raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
         if min_seq is not None and (type(min_seq) is not int or not 0 <= min_seq < 1 << 63):
-            raise InvalidRequest(f"min_seq must be a seq, not {min_seq!r}.")
+            raise InvalidRequest(f"min_seq must be a non-negative integer, not {min_seq!r}.")
         deadline = self.deadline(options.get("timeout"))
         return await self._ask_until(ask, deadline, read == "linearizable", min_seq or 0)
 
     async def next_history(self, watch: Watch) -> History:
-        """Once it was answered it outlasts whatever happens to the servers."""
+        """Return the next history rows. After its first response, a watch retries through
+        outages.
+        """
         if not watch.answered:
             return await self.ask(watch.ask())
-        half_us = self.timeout_us // 2  # the answer has to come within all of it
+        half_us = self.timeout_us // 2  # Leave time for the response to arrive before the deadline.
         patience_us = min(self._timing.watch_patience_us, half_us)
         while True:
             try:
@@ -230,7 +239,7 @@ class ClientBackend(Backend):
             except HistoryMismatch:
                 raise
             except Unavailable:
-                await anyio.sleep(RETRY_AFTER)  # it may have been refused at once
+                await anyio.sleep(RETRY_AFTER)  # Avoid a busy loop if the query fails immediately.
 
     async def run_blocking(self, work: Callable[[], T]) -> T:
         return await anyio.to_thread.run_sync(work)
@@ -248,10 +257,10 @@ class ClientBackend(Backend):
         patience_us: int = 0,
     ) -> T:
         driver = self.require_driver()
-        question = ask.encode()
+        encoded = ask.encode()
         completion = await driver.call(
             lambda now: driver.session.query(
-                question,
+                encoded,
                 now,
                 deadline,
                 linearizable=linearizable,
@@ -263,23 +272,23 @@ class ClientBackend(Backend):
         return ask.value(completion.value)
 
     def deadline(self, timeout: float | None) -> int:
-        """By the clock that the session lives by. Raises InvalidRequest."""
+        """Convert a timeout to a deadline on the monotonic clock. Raises InvalidRequest."""
         return monotonic_us() + (self.timeout_us if timeout is None else span_us(timeout))
 
     def require_driver(self) -> ClientDriver:
-        """For whoever is about to send something."""
+        """Return the driver, checking that the client is open and used from its own event loop."""
         driver = self.opened()
         if not self.is_called_inside():
-            raise called_outside()
+            raise wrong_event_loop()
         return driver
 
     def opened(self) -> ClientDriver:
         driver = self.driver
         if self.is_closed:
-            raise ConfigError("this InventoryClient is closed: make another one")
+            raise ConfigError("this InventoryClient is closed; create a new one")
         if driver is None:
             raise ConfigError(
-                "use the client inside its context, async with InventoryClient(…), or open() it"
+                "the client is not open; use `async with InventoryClient(...)` or call open()"
             )
         if driver.failure is not None:
             raise driver.failure
@@ -287,14 +296,14 @@ class ClientBackend(Backend):
 
 
 def span_us(timeout: float) -> int:
-    """Of a time-out in seconds, at most ten years. Raises InvalidRequest."""
+    """Convert a timeout in seconds to microseconds, capped at ten years. Raises InvalidRequest."""
     if isinstance(timeout, bool) or not isinstance(timeout, int | float) or not timeout > 0:
         raise InvalidRequest(f"timeout must be a positive number of seconds, not {timeout!r}.")
     return int(min(timeout * SECOND, _TIMEOUT_US_MAX))
 
 
-def called_outside() -> WrongEventLoop:
-    """A call from another loop could be sent, but its answer would never get there."""
+def wrong_event_loop() -> WrongEventLoop:
+    """Return the error for a call from another event loop, which could never receive its reply."""
     return WrongEventLoop(
         "This InventoryClient was opened in another event loop; nothing was sent. Open one in the "
         "loop that calls it, or use distinv.sync.InventoryClient, which may be called from "

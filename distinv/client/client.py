@@ -1,13 +1,4 @@
-"""`InventoryClient`: the inventory for an application, wherever in the network it is kept.
-
-    async with InventoryClient("shop", key="shop.key") as inventory:
-        await inventory.receive({"85123A": 100}, idempotency_key="PO-7")
-        receipt = await inventory.ship({"85123A": 6}, idempotency_key="order-1")
-
-It finds the servers by itself, retries, and follows the leader. Every call may be made from any
-task of the event loop that entered the context; from another loop it is refused before anything is
-sent. Commands take effect in the order in which they were called, each at most once.
-"""
+"""`InventoryClient`, the asynchronous client of a cluster."""
 
 from __future__ import annotations
 
@@ -26,11 +17,10 @@ from distinv._util.clock import monotonic_us
 from distinv._util.entropy import random_id, randomness
 from distinv._util.eventloop import Detached, close_stack, task_check
 from distinv.api.methods import AsyncInventory
-from distinv.client.backend import ClientBackend, called_outside
+from distinv.client.backend import ClientBackend, wrong_event_loop
 from distinv.client.backend import Tracer as Tracer
-from distinv.client.driver import ClientDriver, complain
-from distinv.client.key_change import Ask as AskServer
-from distinv.client.key_change import KeyChange
+from distinv.client.driver import ClientDriver, log_plugin_error
+from distinv.client.key_change import BuildRequest, KeyChange
 from distinv.client.session import ClientSession
 from distinv.client.status import (
     ClusterStatus,
@@ -69,25 +59,50 @@ _NO_COMMIT = "The cluster did not commit a log entry in time."
 
 
 class InventoryClient(AsyncInventory):
-    """A client of the cluster `cluster_name`: an async context manager, entered once.
+    """Asynchronous client of a cluster.
 
-    Where no `async with` block fits, as in a notebook, use `open` and `aclose`.
+    The client discovers the servers, follows the leader and retries automatically. Commands take
+    effect at most once, in the order in which they were called. Use the client as an async context
+    manager, which can be entered only once::
 
-    It belongs to the event loop in which it was entered. From another one, such as that of a
-    second `asyncio.run`, every call raises `WrongEventLoop`, and nothing is sent.
+        async with InventoryClient("shop", key="shop.key") as inventory:
+            await inventory.ship({"MUG": 6}, idempotency_key="order-1")
 
-    Every command also takes `reason`, `reference`, `note`, `occurred_at`, `idempotency_key` and
-    `timeout` (seconds); every question `read`, `min_seq` and `timeout`. A question with
-    `read="linearizable"` sees everything acknowledged before it was asked; with `read="local"`
-    one server answers at once from what it has, which is at least at `min_seq`.
+    Where `async with` is impractical, as in a notebook, use `open` and `aclose`. Any task in the
+    event loop that opened the client may call it. A call from another loop, such as a second
+    `asyncio.run`, raises `WrongEventLoop` without sending anything.
 
-    A call ends in its value, in what the inventory refuses (`Rejected`, `NotFound`,
-    `InvalidRequest`), in `Unavailable` (certainly not applied), or in `OutcomeUnknown`, whose
-    `idempotency_key` is for `resolve`. While no server can be reached because of its key or
-    version, that is `PermissionDenied` or `VersionMismatch`.
+    Every command accepts the keywords in `CommandOptions`, and every query those in `ReadOptions`.
+    A call returns its result or raises one of these errors:
 
-    After an unknown outcome only a receipt or a refusal settles an idempotency key. Until then a
-    retry with the key that fails raises `OutcomeUnknown` again, in every client of this process.
+    - `Rejected`, `NotFound` or `InvalidRequest` if the inventory rejects it.
+    - `Unavailable` if it was definitely not applied.
+    - `OutcomeUnknown` if it may have been applied. Pass the error's `idempotency_key` to `resolve`.
+      Until a receipt or a rejection settles the key, any failed retry with it raises
+      `OutcomeUnknown` again, in every client of this process.
+    - `PermissionDenied` or `VersionMismatch` if the servers do not accept the client's key,
+      credential or protocol version.
+
+    Args:
+        cluster_name: Name of the cluster.
+        key: The cluster key or a credential, or the path of a file that contains it. The default is
+            the file named by the DISTINV_KEY environment variable. Without a key, only servers on
+            this machine are found, unless `insecure` is set.
+        servers: Server addresses ("HOST:PORT") to contact, instead of discovering servers.
+        plugins: Additional plugin objects to register.
+        name: Name to record as the `actor` of ledger entries. With a credential, the name in the
+            credential is used.
+        timeout: Default timeout of a call, in seconds. It is 10 unless `config` changes it.
+        discovery: Name of a discovery plugin ("NAME" or "NAME:ARGUMENT"), or a factory.
+        transport: Name of a transport plugin, or a factory.
+        config: Timeouts, limits and network settings.
+        insecure: Allow connections to other machines without a key.
+        seed: Seed that makes random choices reproducible. Ids and sessions stay random.
+        tracer: Tracer that records a span for each command. See `distinv.telemetry.tracing`.
+
+    Raises:
+        ConfigError: An argument is invalid, or the key cannot be read.
+        PluginError: A plugin is unknown or invalid.
     """
 
     _backend: ClientBackend
@@ -108,31 +123,17 @@ class InventoryClient(AsyncInventory):
         seed: int | None = None,
         tracer: Tracer | None = None,
     ) -> None:
-        """What is not given has a working default.
-
-        `key`: the cluster key or a credential, as bytes or the file that holds it, else what the
-        environment's DISTINV_KEY names; without one only servers on this machine are found, unless
-        `insecure`.
-        `servers`: addresses ("HOST:PORT") to ask instead of looking for servers. `name`: the
-        actor in the ledger; who has a credential signs by the name in that. `timeout`: seconds that
-        a call may take, 10 by default. `discovery` and `transport` name a plugin, or are a factory;
-        a discovery that wants to be told something is named as "NAME:ARGUMENT". `seed` makes what
-        is random reproducible, but for the ids and the session. `tracer` records a span for each
-        command: see `distinv.telemetry.tracing`.
-
-        Raises ConfigError and PluginError.
-        """
-        from distinv.plugins.manager import plugins_with  # pluggy takes long to import
+        from distinv.plugins.manager import plugins_with  # Importing pluggy is slow.
 
         self._config = config or lan()
         limits = self._config.limits
-        self._cluster_name = text_name("a cluster's name", cluster_name, limits)
-        self._name = "" if name is None else text_name("a client's name", name, limits)
+        self._cluster_name = text_name("the cluster name", cluster_name, limits)
+        self._name = "" if name is None else text_name("the client name", name, limits)
         self._key = load_secret(os.environ.get(KEY_VARIABLE) if key is None else key)
         if isinstance(self._key, Credential) and self._name not in ("", self._key.claims.name):
             raise ConfigError(
-                f"who has the credential of {self._key.claims.name!r} cannot sign as "
-                f"{self._name!r}: leave the name out"
+                f"the credential belongs to {self._key.claims.name!r} and cannot be used with "
+                f"the name {self._name!r}; omit the name"
             )
         claims = self._key.claims if isinstance(self._key, Credential) else None
         self._insecure = insecure
@@ -147,15 +148,16 @@ class InventoryClient(AsyncInventory):
         self._stack = AsyncExitStack()
         self._detached: Detached | None = None
 
-    # --- the context --------------------------------------------------------------------------
+    # --- Opening and closing ------------------------------------------------------------------
 
     async def __aenter__(self) -> Self:
-        """Open the network. Servers are looked for meanwhile; nothing waits for them.
+        """Open the client's sockets, and start discovering servers in the background.
 
-        Raises ConfigError for an address that cannot be had.
+        Raises:
+            ConfigError: An address cannot be bound, or the client has already been opened.
         """
         if self._backend.driver is not None:
-            raise ConfigError("an InventoryClient can be entered only once: make another one")
+            raise ConfigError("an InventoryClient can be entered only once; create a new one")
         self._backend.is_called_inside = task_check()
         async with AsyncExitStack() as stack:
             self._backend.driver = await self._open(stack)
@@ -169,22 +171,27 @@ class InventoryClient(AsyncInventory):
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """End the calls that are still open in other tasks, and close the network.
+        """Fail the calls that are still pending in other tasks, and close the sockets.
 
-        What the body raised is its own affair: it goes on as it is, and in no group.
+        An exception from the block propagates unchanged, not wrapped in an exception group.
         """
         if not self._backend.is_called_inside():
-            raise called_outside()
+            raise wrong_event_loop()
         self._backend.is_closed = True
         if self._backend.driver is not None:
             self._backend.driver.close()
         await close_stack(self._stack, error)
 
     async def open(self) -> Self:
-        """Open the network without `async with`, and return this client.
+        """Open the client without `async with`.
 
-        It stays open until any task of this event loop awaits `aclose`, or the loop ends. Raises
-        ConfigError for an address that cannot be bound, or if the client was opened before.
+        The client stays open until a task in this event loop awaits `aclose`, or the loop ends.
+
+        Returns:
+            This client.
+
+        Raises:
+            ConfigError: An address cannot be bound, or the client has already been opened.
         """
         detached = Detached(self)
         await detached.open()
@@ -192,16 +199,21 @@ class InventoryClient(AsyncInventory):
         return self
 
     async def aclose(self) -> None:
-        """End the open calls and close the network. Closing a closed client does nothing.
+        """Close a client that was opened with `open`, failing any pending calls.
 
-        Raises ConfigError inside `async with`, which closes the client itself.
+        Closing a client again has no effect.
+
+        Raises:
+            ConfigError: The client was opened by `async with`, which closes it automatically.
         """
         if self._backend.is_closed or self._backend.driver is None:
             return
         if self._detached is None:
-            raise ConfigError("aclose() is for a client from open(): leave `async with` instead")
+            raise ConfigError(
+                "aclose() requires a client from open(); exit the `async with` block instead"
+            )
         if not self._backend.is_called_inside():
-            raise called_outside()
+            raise wrong_event_loop()
         await self._detached.aclose()
 
     async def _open(self, stack: AsyncExitStack) -> ClientDriver:
@@ -226,7 +238,7 @@ class InventoryClient(AsyncInventory):
                 address=transport.address,
             )
         )
-        discovery = GuardedDiscovery(found, config, complain)
+        discovery = GuardedDiscovery(found, config, log_plugin_error)
         stack.push_async_callback(_close_shielded, discovery)
         endpoint = self._backend.endpoint = Endpoint(
             self_id=random_id(),
@@ -250,16 +262,21 @@ class InventoryClient(AsyncInventory):
         group = await stack.enter_async_context(anyio.create_task_group())
         stack.callback(group.cancel_scope.cancel)
         driver = ClientDriver(session, transport, group, self._cluster_name)
-        group.start_soon(discovery.listen, driver.hear)
+        group.start_soon(discovery.listen, driver.on_discovery)
         return driver
 
-    # --- the cluster --------------------------------------------------------------------------
+    # --- Cluster administration ---------------------------------------------------------------
 
     async def cluster(self, *, digest: bool = False, timeout: float | None = None) -> ClusterStatus:
-        """Who leads, who follows, how far each server has come. Raises NoServer.
+        """Query all servers, and return a summary of their roles and progress.
 
-        With `digest` that of the inventory as well, which is empty otherwise: each server reads
-        all of its stock for it, seconds for a million levels.
+        Args:
+            digest: Also compute the inventory digest, which is empty otherwise. Each server reads
+                all its stock for this, which takes seconds for a million levels.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Raises:
+            NoServer: No server answered.
         """
         replies = await self.status(digest=digest, timeout=timeout)
         known = self._backend.opened().session.servers
@@ -267,29 +284,35 @@ class InventoryClient(AsyncInventory):
 
     @property
     def servers(self) -> tuple[KnownServer, ...]:
-        """The servers as this client knows them now, by name; the cluster tells of every change.
+        """The servers that this client currently knows, sorted by name.
 
-        Nobody is asked: before the first call it may be empty, and a client that has said nothing
-        for 30 s is told again with its next call. `cluster()` asks.
+        The cluster pushes changes to this list, so reading it sends no request. It may be empty
+        before the first call. After 30 seconds of inactivity, updates stop until the next call. Use
+        `cluster` to query the servers.
         """
         session = self._backend.opened().session
         return known_servers(session.servers, session.home, monotonic_us())
 
     @property
     def noticed(self) -> tuple[Notice, ...]:
-        """What this client has heard and a person should know: other keys, versions, clusters."""
+        """Recent warnings about servers with a different key, protocol version or cluster."""
         return tuple(self._backend.opened().noticed)
 
     def counters(self) -> dict[str, int]:
-        """Counts since the start: `command_retries`, datagrams, repairs."""
+        """Return counters since the client was opened, such as `command_retries` and datagrams."""
         return (self._backend.driver or self._backend.opened()).session.counters()
 
     async def status(
         self, *, digest: bool = True, timeout: float | None = None
     ) -> tuple[StatusReply, ...]:
-        """What each server that can be reached says of itself, word for word.
+        """Return the raw status reply of each reachable server. `cluster` returns a summary.
 
-        Without the inventory's `digest` they answer at once.
+        Args:
+            digest: Include the inventory digest. Without it, the servers reply immediately.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Raises:
+            NoServer: No server answered.
         """
         driver = self._backend.require_driver()
         deadline = self._backend.deadline(timeout)
@@ -299,11 +322,20 @@ class InventoryClient(AsyncInventory):
         return completion.replies
 
     async def check_commits(self, *, timeout: float | None = None) -> bool:
-        """A health check: wait until the cluster commits a log entry, if need be an empty one.
+        """Check the cluster's health by waiting until it commits a log entry.
 
-        It changes no stock, takes no seq and opens no session; any valid credential may call it.
-        Raises Unavailable if nothing commits. A leader of an earlier release appends no entry for
-        it: then it waits only for those that the log already holds, and returns False.
+        The leader appends an empty entry if necessary. The check changes no stock, uses no seq and
+        opens no session. Any valid credential may call it.
+
+        Args:
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Returns:
+            True, or False if the leader runs an older release that appends no entry for the check.
+            In that case, the check only waits for the existing entries to commit.
+
+        Raises:
+            Unavailable: Nothing was committed in time.
         """
         deadline = self._backend.deadline(timeout)
         try:
@@ -312,9 +344,9 @@ class InventoryClient(AsyncInventory):
         except OutcomeUnknown:
             raise TimedOut(_NO_COMMIT) from None
         except PermissionDenied:
-            await self.whoami(timeout=timeout)  # raises if the credential itself is refused
+            await self.whoami(timeout=timeout)  # Raises if the credential itself is invalid.
         except InvalidRequest:
-            pass  # an earlier release does not know the request
+            pass  # Older releases do not support this request.
         replies = await self.status(digest=False, timeout=timeout)
         last = max([each.last_index for each in replies if each.role == "leader"], default=0)
         while max(each.commit for each in replies) < last:
@@ -325,59 +357,106 @@ class InventoryClient(AsyncInventory):
         return False
 
     async def promote_server(self, server: str | int, *, timeout: float | None = None) -> None:
-        """Give a server, named or by its id, a vote; with it another one, as they stay odd.
+        """Make a server a voter, and wait until a majority of the voters has the change.
 
-        Returns when a majority of the voters knows it. Raises NotFound for a server that the
-        leader does not hear, InvalidRequest when there are voters enough.
+        A second server is promoted too if that keeps the number of voters odd.
+
+        Args:
+            server: Name or id of the server.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Raises:
+            NotFound: The leader has no contact with such a server.
+            InvalidRequest: The cluster already has enough voters, or the name is ambiguous.
+            OutcomeUnknown: The request was not confirmed in time. It is safe to repeat.
         """
         await self._admin_request("promote", server, timeout)
 
     async def remove_server(
         self, server: str | int, *, confirmed: bool = False, timeout: float | None = None
     ) -> None:
-        """Take a server's vote: when this returns it may be switched off for good.
+        """Remove a server from the voters, so that it can be shut down permanently.
 
-        While it runs it goes on as a replica without a vote. Raises NotFound, and InvalidRequest
-        when nobody else could vote, or when one voter of three would be left, which has to be
-        `confirmed`. OutcomeUnknown, as every request about the cluster, when it was sent and not
-        confirmed in time: it may be carried out yet, and giving it again does no harm.
+        If the server keeps running, it remains in the cluster as a learner.
+
+        Args:
+            server: Name or id of the server.
+            confirmed: Proceed even if this leaves only one of three voters.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Raises:
+            NotFound: There is no such server.
+            InvalidRequest: No other server could vote, the removal needs `confirmed`, or the name
+                is ambiguous.
+            OutcomeUnknown: The request was not confirmed in time, but may still take effect. It is
+                safe to repeat.
         """
         await self._admin_request("remove", server, timeout, confirmed=confirmed)
 
     async def dismiss_server(
         self, server: str | int, *, confirmed: bool = False, timeout: float | None = None
     ) -> None:
-        """Take a server's vote and let it stop by itself, as `Cluster.leave` does from its side.
+        """Remove a server from the voters, and tell it to stop.
 
-        Raises what `remove_server` does.
+        This is the remote equivalent of `Cluster.leave`. The arguments and errors are those of
+        `remove_server`.
         """
         await self._admin_request("leave", server, timeout, confirmed=confirmed)
 
     async def transfer_leadership(
         self, server: str | int | None = None, *, timeout: float | None = None
     ) -> None:
-        """Let another voter lead, by default the best follower. Returns when it does."""
+        """Transfer leadership to another voter, and wait until it leads.
+
+        Args:
+            server: Name or id of the new leader. By default, the leader picks the best follower.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Raises:
+            NotFound: There is no such server.
+            InvalidRequest: The server cannot become the leader, or the name is ambiguous.
+            OutcomeUnknown: The request was not confirmed in time. It is safe to repeat.
+        """
         await self._admin_request("transfer", server, timeout)
 
     async def whoami(self, *, timeout: float | None = None) -> Claims | None:
-        """What a server takes this client for: the claims of its credential, or None with the
-        cluster key, which may do everything."""
+        """Ask the cluster how it has authenticated this client.
+
+        Returns:
+            The claims of the client's credential, or None if the client uses the cluster key, which
+            permits everything.
+        """
         return decode_claims(await self._admin_request("whoami", None, timeout))
 
     async def revoke_credentials(self, name: str, *, timeout: float | None = None) -> bool:
-        """Refuse whoever has this name, from now on and on every server.
+        """Revoke all credentials issued to a name, on every server.
 
-        What was under way may still be carried out; when this returns, nothing more is. Returns
-        whether the name has been used lately: if not, is it spelt right? Raises InvalidRequest.
+        Commands that are already in flight may still be applied, but none after this method
+        returns.
+
+        Args:
+            name: The name in the credentials.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Returns:
+            Whether the name was used recently. If not, check its spelling.
+
+        Raises:
+            InvalidRequest: The name is invalid, or the cluster cannot record the revocation.
+            OutcomeUnknown: The request was not confirmed in time. It is safe to repeat.
         """
         return await self._admin_request("revoke", None, timeout, name=name) == SEEN
 
     async def allow_credentials(self, name: str, *, timeout: float | None = None) -> None:
-        """Take a revocation back: whoever has a credential of this name may use it again."""
+        """Undo a revocation, so that credentials issued to `name` are accepted again.
+
+        Raises:
+            OutcomeUnknown: The request was not confirmed in time. It is safe to repeat.
+        """
         await self._admin_request("allow", None, timeout, name=name)
 
     async def revoked(self, *, timeout: float | None = None) -> tuple[RevokedName, ...]:
-        """The names that were revoked, the last one first."""
+        """Return the revoked names, most recent first."""
         return revoked_names(await self._admin_request("revoked", None, timeout))
 
     async def add_key(
@@ -387,11 +466,24 @@ class InventoryClient(AsyncInventory):
         confirmed: bool = False,
         timeout: float | None = None,
     ) -> tuple[str, ...]:
-        """Let every server understand another cluster key as well: the first of three steps.
+        """Make every server accept an additional cluster key.
 
-        Returns the servers that do not have it yet, as they were not reached: add it once more when
-        they are back. `confirmed`: also while another change of the key is unfinished. Raises
-        InvalidRequest, PermissionDenied.
+        This is the first step of a key rotation, followed by `use_key` and `drop_key`. Each step is
+        safe to repeat.
+
+        Args:
+            key: The new key, or the path of its file.
+            confirmed: Proceed even if another key rotation is unfinished.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Returns:
+            The names of unreachable servers that still lack the key. Add it again when they are
+            back.
+
+        Raises:
+            InvalidRequest: Another rotation is in progress, or a server cannot accept the key.
+            PermissionDenied: The client has a credential instead of the cluster key.
+            Unavailable: A server stopped answering.
         """
         new = load_key(key)
         assert new is not None
@@ -400,9 +492,18 @@ class InventoryClient(AsyncInventory):
     async def use_key(
         self, key: bytes | str | os.PathLike[str], *, timeout: float | None = None
     ) -> None:
-        """Let every server speak under a key that all of them have: the second step.
+        """Make every server encrypt with a key that was added by `add_key`.
 
-        `key` may be its fingerprint, eight hex digits. Raises InvalidRequest, PermissionDenied.
+        This is the second step of a key rotation.
+
+        Args:
+            key: The key, the path of its file, or its fingerprint (eight hex digits).
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Raises:
+            InvalidRequest: A server lacks the key or is unreachable.
+            PermissionDenied: The client has a credential instead of the cluster key.
+            Unavailable: A server stopped answering.
         """
         await self._key_change(timeout).use(fingerprint_of(key))
 
@@ -413,9 +514,19 @@ class InventoryClient(AsyncInventory):
         confirmed: bool = False,
         timeout: float | None = None,
     ) -> None:
-        """Let no server understand a key any more: the last step. It ends its credentials, too.
+        """Remove a key from every server, which also invalidates the credentials made with it.
 
-        `confirmed`: also while clients use it. Raises what `use_key` does.
+        This is the last step of a key rotation.
+
+        Args:
+            key: The key, the path of its file, or its fingerprint (eight hex digits).
+            confirmed: Proceed even if other clients still use the key.
+            timeout: Seconds to wait. The default is the client's timeout.
+
+        Raises:
+            InvalidRequest: The key is unknown or still in use, or a server is unreachable.
+            PermissionDenied: The client has a credential instead of the cluster key.
+            Unavailable: A server stopped answering.
         """
         own = seal_for(self._key).key_print.hex()
         fingerprint = fingerprint_of(key)
@@ -424,15 +535,17 @@ class InventoryClient(AsyncInventory):
 
     def _key_change(self, timeout: float | None) -> KeyChange:
         if isinstance(self._key, Credential):
-            raise PermissionDenied("Only who has the cluster key may change it.")
+            raise PermissionDenied(
+                "Changing the cluster key requires the cluster key, not a credential."
+            )
         driver, deadline = self._backend.require_driver(), self._backend.deadline(timeout)
 
-        async def survey(ask: AskServer) -> tuple[KeyAnswer, ...]:
-            ended = await driver.call(lambda now: driver.session.survey(ask, now, deadline))
+        async def poll(build_request: BuildRequest) -> tuple[KeyAnswer, ...]:
+            ended = await driver.call(lambda now: driver.session.poll(build_request, now, deadline))
             return ended.replies
 
-        look = partial(self.cluster, timeout=timeout)
-        return KeyChange(look, survey, sealed=self._key is not None)
+        get_status = partial(self.cluster, timeout=timeout)
+        return KeyChange(get_status, poll, has_key=self._key is not None)
 
     async def _admin_request(
         self,
@@ -460,9 +573,11 @@ class InventoryClient(AsyncInventory):
             return named[0]
         names = ", ".join(sorted(each.name for each in status.servers))
         if named:
-            raise InvalidRequest(f"{len(named)} servers are named {server!r}: give the id of one.")
+            raise InvalidRequest(
+                f"{len(named)} servers are named {server!r}. Specify the server by its id."
+            )
         wanted = repr(server) if isinstance(server, str) else f"{server:016x}"
-        raise NotFound(f"There is no server {wanted} in this cluster; there are {names}.")
+        raise NotFound(f"There is no server {wanted} in this cluster. Its servers are {names}.")
 
 
 async def _close_shielded(resource: Any) -> None:

@@ -1,4 +1,4 @@
-"""What a client asks of the cluster itself: to close a session, and what each server is."""
+"""Requests about the cluster itself: closing a session, and polling every server."""
 
 from __future__ import annotations
 
@@ -20,26 +20,28 @@ from distinv.wire.messages import (
     StatusRequest,
 )
 
-SurveyRequest: TypeAlias = StatusRequest | KeyRequest
-SurveyReply: TypeAlias = StatusReply | KeyAnswer
+PollRequest: TypeAlias = StatusRequest | KeyRequest
+PollReply: TypeAlias = StatusReply | KeyAnswer
 
 
 @define(eq=False)
-class Ending:
-    """One session to close. Closing is idempotent, so it is asked for until it is confirmed."""
+class SessionClose:
+    """A request to close one session. It is idempotent, so it is resent until confirmed."""
 
     deadline: int
     session: int
-    endings: Endings
+    closer: SessionCloser
     id: int = 0
 
     def expire(self, now: int) -> None:
-        self.endings.give_up(self)
+        self.closer.give_up(self)
 
 
-class Endings:
-    """Sessions of others that are closed through the log, so that their undecided numbers are
-    decided: those that are asked for and not confirmed yet."""
+class SessionCloser:
+    """Pending requests to close other clients' sessions through the log.
+
+    Closing a session settles the outcome of its undecided commands.
+    """
 
     def __init__(
         self, *, calls: OpenCalls, retry_us: int, unavailable: Callable[[str], DistinvError]
@@ -47,131 +49,133 @@ class Endings:
         self._calls = calls
         self._retry_us = retry_us
         self._unavailable = unavailable
-        self.open: dict[int, Ending] = {}
-        self._ask_at = 0
+        self.open: dict[int, SessionClose] = {}
+        self._send_at = 0
 
     def submit(self, session: int, now: int, deadline: int) -> int:
-        ending = Ending(deadline, session, self)
-        call = self._calls.enter(ending)
-        self.open[call] = ending
-        self._ask_at = now
+        close = SessionClose(deadline, session, self)
+        call = self._calls.enter(close)
+        self.open[call] = close
+        self._send_at = now
         return call
 
-    def detach(self, ending: Ending) -> None:
-        self._calls.abandon(ending.id)
-        self.open.pop(ending.id, None)
+    def detach(self, close: SessionClose) -> None:
+        self._calls.abandon(close.id)
+        self.open.pop(close.id, None)
 
-    def give_up(self, ending: Ending) -> None:
-        self.open.pop(ending.id, None)
-        self._calls.fail(ending.id, self._unavailable(""))
+    def give_up(self, close: SessionClose) -> None:
+        self.open.pop(close.id, None)
+        self._calls.fail(close.id, self._unavailable(""))
 
-    def questions(self, now: int, *, pass_on: bool = False) -> list[EndSession]:
-        """What to ask of the home now."""
-        if now < self._ask_at:
+    def due_requests(self, now: int, *, pass_on: bool = False) -> list[EndSession]:
+        """Return the requests that are due to be sent to the current server."""
+        if now < self._send_at:
             return []
-        self._ask_at = now + self._retry_us
-        return [EndSession(ending.session, pass_on) for ending in self.open.values()]
+        self._send_at = now + self._retry_us
+        return [EndSession(close.session, pass_on) for close in self.open.values()]
 
     def ended(self, message: SessionEnded) -> None:
-        for ending in list(self.open.values()):
-            if ending.session == message.session:
-                del self.open[ending.id]
-                self._calls.finish(ending.id)
+        for close in list(self.open.values()):
+            if close.session == message.session:
+                del self.open[close.id]
+                self._calls.finish(close.id)
 
-    def refused(self, message: NotTaken) -> None:
-        """It is somebody else's session."""
-        for ending in list(self.open.values()):
-            if ending.session == message.session:
-                del self.open[ending.id]
-                self._calls.fail(ending.id, PermissionDenied(message.detail))
+    def rejected(self, message: NotTaken) -> None:
+        """Fail the requests for a session that this client is not permitted to close."""
+        for close in list(self.open.values()):
+            if close.session == message.session:
+                del self.open[close.id]
+                self._calls.fail(close.id, PermissionDenied(message.detail))
 
     def rewind(self, now: int) -> None:
-        """The home is another: ask it."""
-        self._ask_at = now
+        """Resend all requests, because the current server has changed."""
+        self._send_at = now
 
     def deadline(self) -> int | None:
-        return self._ask_at if self.open else None
+        return self._send_at if self.open else None
 
 
 @define(eq=False)
-class Survey:
-    """One round of questions to every server. Its id is its number on the wire."""
+class Poll:
+    """One request to every server. `id` is the request number on the wire."""
 
     deadline: int
-    ask: Callable[[NodeId, int], SurveyRequest | None]
-    """What to ask a server, with this number; None: nothing."""
-    surveys: Surveys
+    build_request: Callable[[NodeId, int], PollRequest | None]
+    """Function that builds the request for a server and request number, or None to skip it."""
+    polls: Polls
     id: int = 0
-    asked: dict[NodeId, None] = field(factory=dict)
-    """The servers asked, as an ordered set."""
-    replies: dict[NodeId, SurveyReply] = field(factory=dict)
+    sent: dict[NodeId, None] = field(factory=dict)
+    """Servers that the request was sent to, as an ordered set."""
+    replies: dict[NodeId, PollReply] = field(factory=dict)
     settle_at: int | None = None
-    """When to be content with the replies there are; None before the first question."""
+    """Time at which to stop waiting for more replies, or None before the first request is sent."""
 
     def expire(self, now: int) -> None:
-        self.surveys.end(self)
+        self.polls.end(self)
 
 
-class Surveys:
-    """The rounds under way. A server that does not reply in time is left out."""
+class Polls:
+    """The polls in progress. A server that does not reply in time is omitted from the result."""
 
     def __init__(
-        self, *, calls: OpenCalls, patience_us: int, unavailable: Callable[[str], DistinvError]
+        self, *, calls: OpenCalls, timeout_us: int, unavailable: Callable[[str], DistinvError]
     ) -> None:
         self._calls = calls
-        self._patience_us = patience_us
+        self._timeout_us = timeout_us
         self._unavailable = unavailable
-        self.open: dict[int, Survey] = {}
+        self.open: dict[int, Poll] = {}
 
-    def submit(self, deadline: int, ask: Callable[[NodeId, int], SurveyRequest | None]) -> int:
-        survey = Survey(deadline, ask, self)
-        call = self._calls.enter(survey)
-        self.open[call] = survey
+    def submit(
+        self, deadline: int, build_request: Callable[[NodeId, int], PollRequest | None]
+    ) -> int:
+        poll = Poll(deadline, build_request, self)
+        call = self._calls.enter(poll)
+        self.open[call] = poll
         return call
 
-    def detach(self, survey: Survey) -> None:
-        self._calls.abandon(survey.id)
-        self.open.pop(survey.id, None)
+    def detach(self, poll: Poll) -> None:
+        self._calls.abandon(poll.id)
+        self.open.pop(poll.id, None)
 
-    def end(self, survey: Survey) -> None:
-        """Finish with what came, or fail when nothing did."""
-        if self.open.pop(survey.id, None) is None:
+    def end(self, poll: Poll) -> None:
+        """Finish a poll with the replies received so far, or fail it if there are none."""
+        if self.open.pop(poll.id, None) is None:
             return
-        if survey.replies:
-            self._calls.finish(survey.id, replies=tuple(survey.replies.values()))
+        if poll.replies:
+            self._calls.finish(poll.id, replies=tuple(poll.replies.values()))
         else:
-            self._calls.fail(survey.id, self._unavailable(""))
+            self._calls.fail(poll.id, self._unavailable(""))
 
-    def questions(self, servers: list[NodeId], now: int) -> list[tuple[NodeId, SurveyRequest]]:
-        """Whom to ask now, and what."""
-        asked: list[tuple[NodeId, SurveyRequest]] = []
-        for survey in self.open.values():
+    def due_requests(self, servers: list[NodeId], now: int) -> list[tuple[NodeId, PollRequest]]:
+        """Return the (server, request) pairs to send now."""
+        sent: list[tuple[NodeId, PollRequest]] = []
+        for poll in self.open.values():
             for node in servers:
-                question = None if node in survey.asked else survey.ask(node, survey.id)
-                if question is not None:
-                    survey.asked[node] = None
-                    asked.append((node, question))
-            if survey.settle_at is None and survey.asked:
-                survey.settle_at = now + self._patience_us
-        return asked
+                request = None if node in poll.sent else poll.build_request(node, poll.id)
+                if request is not None:
+                    poll.sent[node] = None
+                    sent.append((node, request))
+            if poll.settle_at is None and poll.sent:
+                poll.settle_at = now + self._timeout_us
+        return sent
 
-    def reply(self, source: NodeId, message: SurveyReply, servers: list[NodeId]) -> None:
-        survey = self.open.get(message.number)
-        if survey is None or source not in survey.asked:
+    def reply(self, source: NodeId, message: PollReply, servers: list[NodeId]) -> None:
+        poll = self.open.get(message.number)
+        if poll is None or source not in poll.sent:
             return
-        survey.replies[source] = message
-        if all(node in survey.replies for node in servers if survey.ask(node, 0) is not None):
-            self.end(survey)
+        poll.replies[source] = message
+        if all(node in poll.replies for node in servers if poll.build_request(node, 0) is not None):
+            self.end(poll)
 
     def on_deadline(self, now: int) -> None:
-        for survey in list(self.open.values()):
-            if survey.settle_at is None or now < survey.settle_at:
+        for poll in list(self.open.values()):
+            if poll.settle_at is None or now < poll.settle_at:
                 continue
-            if survey.replies:
-                self.end(survey)
+            if poll.replies:
+                self.end(poll)
             else:
-                survey.asked.clear()
-                survey.settle_at = None
+                poll.sent.clear()
+                poll.settle_at = None
 
     def deadline(self) -> int | None:
         times = [item.settle_at for item in self.open.values() if item.settle_at is not None]

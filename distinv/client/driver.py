@@ -1,9 +1,8 @@
-"""The loop of a client: it drives the session in turns, and hands out how calls ended.
+"""The client's I/O loop, which drives the session and delivers the results of calls.
 
-Two tasks take turns, and each turn lies between two awaits: one task whenever datagrams have
-arrived, the other when callers have come or something is due. Callers that come together share
-one turn, and with it its datagrams; but of many the first are sent before the last have come, so
-that the servers work meanwhile.
+Two tasks run turns, and a turn never awaits. One task runs when datagrams arrive, and the other
+when calls are submitted or a timer is due. Calls submitted together share a turn, and therefore
+datagrams. In a large burst, the first calls are sent early, so that the servers can start working.
 """
 
 from __future__ import annotations
@@ -19,7 +18,7 @@ from anyio.abc import TaskGroup
 
 from distinv._util.clock import monotonic_us
 from distinv._util.eventloop import Alarm, Future, future_maker
-from distinv.client.availability import StandingLog
+from distinv.client.availability import ConnectionLog
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.config import SECOND
@@ -31,87 +30,89 @@ LOGGER = logging.getLogger("distinv.client")
 
 
 NOTICED_MAX = 20
-_SENT_TOGETHER = 32
-"""Calls that share a turn, at most."""
+_CALLS_PER_TURN = 32
+"""Maximum number of calls that share a turn."""
 
 
-def complain(text: str, error: Exception) -> None:
-    """A plugin has failed, and the client goes on."""
+def log_plugin_error(text: str, error: Exception) -> None:
+    """Log a plugin failure that does not stop the client."""
     LOGGER.error("%s: %r", text, error, exc_info=error)
 
 
 OnEnd: TypeAlias = Callable[[DistinvError | None], DistinvError | None]
-"""Takes the error that a call ends with, None for an answer, and returns the error to report."""
+"""Callback that receives a call's error (None on success), and returns the error to report."""
 
 
 class Waiter(NamedTuple):
-    """Somebody waits for the end of a call."""
+    """A call's id, and the future for its completion."""
 
     call: int
     completion: Future[Completion]
 
 
 class ClientDriver:
-    """Runs one session on one transport. Belongs to one event loop."""
+    """Runs one session on one transport, in a single event loop."""
 
     def __init__(
         self, session: ClientSession, transport: Transport, group: TaskGroup, cluster_name: str
     ) -> None:
         self.session = session
         self.failure: Exception | None = None
-        """Why the loop has ended, when it was not stopped."""
+        """The error that ended the loop, or None."""
         self.left: DistinvError | None = None
-        """How the command would have ended whose caller was the last to leave before the answer."""
+        """Error describing the outcome of the most recently cancelled command."""
         self.noticed: dict[Notice, None] = {}
-        """What a person should know, the last of it."""
+        """The most recent warnings, as an ordered set."""
         self._pid = os.getpid()
         self._transport = transport
         self._group = group
         self._new_future = future_maker()
         self._begun = 0
-        """Calls since the last turn."""
+        """Number of calls submitted since the last turn."""
         self._waiters: dict[int, Future[Completion]] = {}
         self._on_end: dict[int, OnEnd] = {}
         self._probing: dict[Address, None] = {}
-        self._standing = StandingLog(cluster_name)
+        self._connection_log = ConnectionLog(cluster_name)
         self._alarm = Alarm()
         self._due = 0
-        """When the session has something to do by itself."""
+        """Time of the session's next timer."""
 
     def start(self) -> None:
-        """Begin to look for servers."""
+        """Start the background tasks, which begin by discovering servers."""
         self._group.start_soon(self._listen)
         self._group.start_soon(self._tick)
 
     def stop(self) -> None:
-        """End every open call. The tasks are the group's to cancel."""
+        """Fail all pending calls. The owner of the task group cancels the tasks."""
         self.session.end_all(monotonic_us())
-        self._hand_out()
+        self._deliver_completions()
 
     def close(self) -> None:
-        """`stop`, and tell the servers so. A forked child must not: it would reuse a nonce."""
+        """Stop, and say goodbye to the servers unless in a forked child, which would reuse a
+        nonce.
+        """
         self.stop()
         if self.failure is None and os.getpid() == self._pid:
-            with self._ending_calls():
+            with self._failing_calls_on_error():
                 self._transport.send(self.session.goodbye(monotonic_us()))
 
-    async def call(self, take_in: Callable[[int], int]) -> Completion:
-        """See `begin` and `end`."""
-        return await self.end(await self.begin(take_in))
+    async def call(self, submit: Callable[[int], int]) -> Completion:
+        """Submit a call and wait for its completion. See `begin` and `end`."""
+        return await self.end(await self.begin(submit))
 
-    async def begin(self, take_in: Callable[[int], int], on_end: OnEnd | None = None) -> Waiter:
-        """Have a call taken in and sent; `end` waits for it, whenever that is.
+    async def begin(self, submit: Callable[[int], int], on_end: OnEnd | None = None) -> Waiter:
+        """Submit a call, and return a waiter to pass to `end`.
 
-        `take_in` gets the time and calls a method of the session. `Overloaded` comes after the
-        other tasks have had their turn: somebody who tries again at once would else keep the loop
-        from ending the calls that are too many.
+        `submit` receives the current time and calls a method of the session. `Overloaded` is
+        raised only after yielding to other tasks. Otherwise, a caller that retries immediately
+        would prevent the loop from completing the backlog.
 
-        `on_end` is called exactly once, also if the call is not taken in, is cancelled, or is
-        never waited for.
+        `on_end` is called exactly once, even if the call is not accepted, is cancelled, or is never
+        awaited.
         """
         now = monotonic_us()
         try:
-            call = take_in(now)
+            call = submit(now)
         except DistinvError as error:
             reported = error if on_end is None else on_end(error) or error
             if isinstance(error, Overloaded):
@@ -124,20 +125,20 @@ class ClientDriver:
         completion = self._waiters[call] = self._new_future()
         self._begun += 1
         if self._begun == 1:
-            self._alarm.ring()  # and nobody has to for those that come until it is heard
-        elif self._begun == _SENT_TOGETHER:
-            with self._ending_calls():
+            self._alarm.ring()  # One wakeup covers all calls submitted before the next turn.
+        elif self._begun == _CALLS_PER_TURN:
+            with self._failing_calls_on_error():
                 self._turn(now)
         return Waiter(call, completion)
 
     async def end(self, waiter: Waiter) -> Completion:
-        """Wait for the end of a call; when cancelled, detach from it.
+        """Wait for a call to complete, and raise its error if it failed.
 
-        Raises the error that it ended with.
+        If the wait is cancelled, the call is detached from the session.
         """
         try:
             completion = await waiter.completion
-        except BaseException:  # cancelled
+        except BaseException:  # Cancellation.
             if self._waiters.pop(waiter.call, None) is not None:
                 error = self.session.detach(waiter.call)
                 if (on_end := self._on_end.pop(waiter.call, None)) is not None:
@@ -149,17 +150,17 @@ class ClientDriver:
             raise completion.error
         return completion
 
-    def hear(self, datagram: Datagram) -> None:
-        """What a discovery has heard."""
+    def on_discovery(self, datagram: Datagram) -> None:
+        """Process a datagram received by the discovery plugin."""
         data, address = datagram
         self.session.receive(data, address, monotonic_us())
         self._alarm.ring()
 
-    # --- tasks --------------------------------------------------------------------------------
+    # --- Tasks --------------------------------------------------------------------------------
 
     @contextmanager
-    def _ending_calls(self) -> Iterator[None]:
-        """A transport that fails ends the calls, and not the application around them."""
+    def _failing_calls_on_error(self) -> Iterator[None]:
+        """Turn a transport failure into failed calls, instead of crashing the application."""
         try:
             yield
         except Exception as error:
@@ -170,7 +171,7 @@ class ClientDriver:
 
     async def _listen(self) -> None:
         receive, session = self._transport.receive, self.session
-        with self._ending_calls():
+        with self._failing_calls_on_error():
             while True:
                 batch = await receive()
                 now = monotonic_us()
@@ -179,14 +180,14 @@ class ClientDriver:
                 self._turn(now)
 
     async def _tick(self) -> None:
-        with self._ending_calls(), closing(self._alarm):
+        with self._failing_calls_on_error(), closing(self._alarm):
             while True:
                 now = monotonic_us()
                 if now >= self._due:
                     self._on_deadline(now)
                 self._turn(now)
-                if now >= self._standing.look_at:
-                    self._log_standing(now)
+                if now >= self._connection_log.next_check_at:
+                    self._log_connection_state(now)
                 await self._alarm.wait()
 
     def _on_deadline(self, now: int) -> None:
@@ -196,19 +197,19 @@ class ClientDriver:
                 self._probing[address] = None
                 self._group.start_soon(self._probe, address)
 
-    def _log_standing(self, now: int) -> None:
-        news = self._standing.look(self.session.standing, now)
-        if news is not None:
-            LOGGER.log(*news)
+    def _log_connection_state(self, now: int) -> None:
+        message = self._connection_log.check(self.session.connection_state, now)
+        if message is not None:
+            LOGGER.log(*message)
 
     def _turn(self, now: int) -> None:
-        """Send what is to be sent, and hand out what has ended."""
+        """Send pending datagrams, deliver completions, and set the next timer."""
         session, self._begun = self.session, 0
         datagrams = session.flush(now)
         if datagrams:
             self._transport.send(datagrams)
         if session.completions:
-            self._hand_out()
+            self._deliver_completions()
         if session.notices:
             for notice in session.take_notices():
                 self._note(notice)
@@ -216,7 +217,7 @@ class ClientDriver:
         self._alarm.set(max(0, self._due - now) / SECOND)
 
     def _note(self, notice: Notice) -> None:
-        """Say it once: it goes on for as long as it is so."""
+        """Log a notice only once, since it recurs for as long as its cause persists."""
         if notice in self.noticed:
             return
         host, port = notice.address
@@ -227,7 +228,7 @@ class ClientDriver:
         if len(self.noticed) > NOTICED_MAX:
             del self.noticed[next(iter(self.noticed))]
 
-    def _hand_out(self) -> None:
+    def _deliver_completions(self) -> None:
         for completion in self.session.take_completions():
             on_end = self._on_end.pop(completion.call, None)
             if on_end is not None and (error := on_end(completion.error)) is not completion.error:

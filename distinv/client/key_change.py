@@ -1,9 +1,12 @@
-"""Changing the cluster key while everything runs: three steps, each on every server.
+"""Rotation of the cluster key without downtime, in three steps on every server.
 
-`add`: open with the new key as well. `use`: seal with it. `drop`: open nothing with the old one any
-more. A step that would cut somebody off is refused before any server is asked. Each step may be
-given again. A second change is refused while one is unfinished. Two that begin at the same moment
-do no harm, as servers that have any key in common understand each other; who ends last is told.
+`add` makes the servers accept the new key, `use` makes them encrypt with it, and `drop` removes the
+old key. Each step can be repeated. A step that would lock out a server or a client is rejected
+before it is sent to any server.
+
+A second rotation is rejected while one is unfinished. Two rotations that start simultaneously are
+harmless, because servers can communicate as long as they share any key. The one that finishes last
+reports the conflict.
 """
 
 from __future__ import annotations
@@ -18,49 +21,50 @@ from distinv.errors import InvalidRequest, Unavailable
 from distinv.wire.keyring import make_box
 from distinv.wire.messages import KeyAnswer, KeyRequest
 
-_WAY_ON = (
-    "start it, or remove it and wait half a minute. If it runs, it may have another key: give it "
-    "the new one by `distinv key add` with --key of that one"
+_UNREACHABLE_ADVICE = (
+    "start it, or remove it and wait 30 seconds. If it is running, it may have a different key. "
+    "In that case, run `distinv key add` with --key set to that server's key"
 )
 
-_LOOKS = 3
-"""For a server that does not answer at once."""
+_STATUS_ATTEMPTS = 3
+"""Number of status polls before a server counts as unreachable."""
 
-Ask: TypeAlias = Callable[[int, int], KeyRequest | None]
-"""What to ask a server, with this number; None: nothing."""
+BuildRequest: TypeAlias = Callable[[int, int], KeyRequest | None]
+"""Function that builds the request for a server and request number, or None to skip it."""
 
 
 class KeyChange:
-    """What one client wants of all servers."""
+    """The steps of a key rotation, as run by one client."""
 
     def __init__(
         self,
-        look: Callable[[], Awaitable[ClusterStatus]],
-        survey: Callable[[Ask], Awaitable[Sequence[KeyAnswer]]],
+        get_status: Callable[[], Awaitable[ClusterStatus]],
+        poll: Callable[[BuildRequest], Awaitable[Sequence[KeyAnswer]]],
         *,
-        sealed: bool,
+        has_key: bool,
     ) -> None:
-        """`survey` asks every server that is there; it raises Unavailable when its time is over.
+        """`poll` polls every reachable server, and raises Unavailable on timeout.
 
-        `sealed`: this client has a key itself."""
-        self._sealed = sealed
-        self._look = look
-        self._survey = survey
+        `has_key` is true if this client has a key.
+        """
+        self._has_key = has_key
+        self._get_status = get_status
+        self._poll = poll
 
     async def add(self, key: bytes, *, confirmed: bool) -> tuple[str, ...]:
-        """Returns who does not have it yet."""
+        """Add a key, and return the names of the servers that still lack it."""
         status = await self._whole_cluster()
-        check_releases(status, sealed=self._sealed)
+        check_releases(status, has_key=self._has_key)
         check_add(status, key_print(key), confirmed=confirmed)
-        offers = await self._ask_all(lambda node: ("offer", b""))
+        offers = await self._send_to_all(lambda node: ("offer", b""))
         publics = {node: answer.public for node, answer in offers.items()}
-        await self._ask_all(
+        await self._send_to_all(
             lambda node: ("add", make_box(publics[node], key)) if node in publics else None
         )
         after = await self._whole_cluster()
         if not confirmed:
-            check_alone(status, after, key_print(key))
-        return tuple(lacks(after, key_print(key)))
+            check_no_concurrent_add(status, after, key_print(key))
+        return tuple(servers_without(after, key_print(key)))
 
     async def use(self, key: str) -> None:
         check_use(await self._whole_cluster(), key)
@@ -69,38 +73,41 @@ class KeyChange:
     async def drop(
         self, key: str, own: str, record: Callable[[], Awaitable[object]], *, confirmed: bool
     ) -> None:
-        """`own`: the key of this client. `record` puts the drop into the log."""
+        """Drop a key. `own` is this client's key, and `record` writes the removal to the log."""
         check_drop(await self._whole_cluster(), key, own, confirmed=confirmed)
         try:
             await record()
         except InvalidRequest as error:
             LOGGER.warning(
-                "the drop of the key %s cannot be recorded in the log (%s): a server that is "
-                "stopped now keeps the key",
+                "cannot record the removal of key %s in the log (%s); a server that is "
+                "currently stopped will keep the key",
                 key,
                 error,
             )
         await self._change("drop", key)
 
     async def _change(self, step: str, key: str) -> None:
-        answers = await self._ask_all(lambda node: (step, bytes.fromhex(key)))
+        answers = await self._send_to_all(lambda node: (step, bytes.fromhex(key)))
         check_done(await self._whole_cluster(), step, key, answers)
 
     async def _whole_cluster(self) -> ClusterStatus:
-        """With every server that is there: where one has moved to, the first answers may tell."""
-        for _ in range(_LOOKS):
-            status = await self._look()
-            if not _away(status):
+        """Return the cluster status, polling again if a server is unreachable.
+
+        The first replies may reveal the new address of a server that has moved.
+        """
+        for _ in range(_STATUS_ATTEMPTS):
+            status = await self._get_status()
+            if not _unreachable(status):
                 break
         return status
 
-    async def _ask_all(
+    async def _send_to_all(
         self, what: Callable[[int], tuple[str, bytes] | None]
     ) -> dict[int, KeyAnswer]:
-        """Ask for one step, until every server that is there has answered.
+        """Send one step to every reachable server, until all of them have answered.
 
-        Raises Unavailable when one does not: then the others have done it. Raises InvalidRequest
-        when one refuses.
+        Raises Unavailable if a server does not answer, in which case the others have applied the
+        step. Raises InvalidRequest if a server rejects the step.
         """
         answers: dict[int, KeyAnswer] = {}
         while True:
@@ -114,24 +121,27 @@ class KeyChange:
                 check_answers([*answers.values()])
                 return answers
 
-            def ask(node: int, number: int, among: dict[int, str] = missing) -> KeyRequest | None:
+            def build_request(
+                node: int, number: int, among: dict[int, str] = missing
+            ) -> KeyRequest | None:
                 chosen = what(node) if node in among else None
                 return None if chosen is None else KeyRequest(number, *chosen)
 
             try:
-                answers |= {answer.node: answer for answer in await self._survey(ask)}
+                answers |= {answer.node: answer for answer in await self._poll(build_request)}
             except Unavailable:
                 names = ", ".join(missing.values())
-                raise Unavailable(f"{names} did not answer: give the command again.") from None
+                raise Unavailable(f"{names} did not answer. Run the command again.") from None
 
 
-# --- what would cut somebody off --------------------------------------------------------------
+# --- Checks against locking out a server or a client ------------------------------------------
 
 
-def check_done(status: ClusterStatus, step: str, key: str, taken_by: Container[int] = ()) -> None:
-    """Whether a server was away just then, and has not taken the step. Raises Unavailable.
+def check_done(status: ClusterStatus, step: str, key: str, applied_by: Container[int] = ()) -> None:
+    """Check that every server has applied a step.
 
-    Raises InvalidRequest when it was `taken_by` a server, and somebody else has undone it since.
+    Raises Unavailable if a server missed the step. Raises InvalidRequest if a server in
+    `applied_by` applied it, but a concurrent rotation has since undone it.
     """
     found = _find(status, key)
     having = frozenset[int]() if found is None else found.having
@@ -140,111 +150,116 @@ def check_done(status: ClusterStatus, step: str, key: str, taken_by: Container[i
         left = [server for server in status.servers if server.node in having]
     else:
         left = [server for server in status.servers if server.node not in sealing]
-    if any(server.node in taken_by and server.role != UNREACHABLE for server in left):
+    if any(server.node in applied_by and server.role != UNREACHABLE for server in left):
         raise InvalidRequest(
-            "somebody else changes the key at the same time, and has undone this step: agree on "
-            "one key, and go on with that. `distinv key` lists them"
+            "a concurrent key change has undone this step; agree on one key and continue with "
+            "it (`distinv key` lists the keys)"
         )
-    names = ", ".join(dict.fromkeys([*_away(status), *[server.name for server in left]]))
+    names = ", ".join(dict.fromkeys([*_unreachable(status), *[server.name for server in left]]))
     if names:
         raise Unavailable(
-            f"{names} may not have done it, and all others have: give the command again when all "
-            "are there"
+            f"{names} may have missed this step, which all other servers have applied; run the "
+            "command again when all servers are reachable"
         )
 
 
-def check_releases(status: ClusterStatus, *, sealed: bool) -> None:
-    """Whether every server may have several keys. Raises InvalidRequest."""
+def check_releases(status: ClusterStatus, *, has_key: bool) -> None:
+    """Raise InvalidRequest if a server's release does not support multiple keys."""
     able = {node for key in status.keys for node in key.having}
     there = [each for each in status.servers if each.role != UNREACHABLE]
-    earlier = [each.name for each in there if sealed and each.node not in able]
+    earlier = [each.name for each in there if has_key and each.node not in able]
     if earlier:
         raise InvalidRequest(
-            f"{', '.join(earlier)}: this release can have one key only. Upgrade it first"
+            f"{', '.join(earlier)}: this release supports only one key; upgrade it first"
         )
 
 
 def check_add(status: ClusterStatus, key: str, *, confirmed: bool) -> None:
-    """Whether it would begin a second change. Raises InvalidRequest."""
+    """Raise InvalidRequest if adding the key would start a second rotation."""
     if len(status.keys) > 1 and _find(status, key) is None and not confirmed:
         having = " and ".join([each.fingerprint for each in status.keys])
         raise InvalidRequest(
-            f"another change of the key is not finished: the servers have {having}. Finish it with "
-            "`distinv key use` and `drop`, or confirm that you want one more key (--yes)"
+            f"another key change is not finished: the servers have {having}. Finish it with "
+            "`distinv key use` and `drop`, or confirm that you want an additional key (--yes)"
         )
 
 
-def check_alone(before: ClusterStatus, after: ClusterStatus, key: str) -> None:
-    """Whether somebody else has added a key while this one was added. Raises InvalidRequest."""
+def check_no_concurrent_add(before: ClusterStatus, after: ClusterStatus, key: str) -> None:
+    """Raise InvalidRequest if another key was added concurrently with this one."""
     known = {key, *[each.fingerprint for each in before.keys]}
     others = [each.fingerprint for each in after.keys if each.fingerprint not in known]
     if others:
         raise InvalidRequest(
-            f"somebody else has added the key {' and '.join(others)} at the same time as you "
-            f"{key}: agree on one, and `distinv key drop` the other"
+            f"the key {' and '.join(others)} was added at the same time as your key {key}; agree "
+            "on one, and remove the other with `distinv key drop`"
         )
 
 
 def check_use(status: ClusterStatus, key: str) -> None:
-    """Whether every server has it. Raises InvalidRequest."""
-    if away := _away(status):
+    """Raise InvalidRequest unless every server is known to have the key."""
+    if unreachable := _unreachable(status):
         raise InvalidRequest(
-            f"{', '.join(away)} cannot be reached, and may not have the key {key}: {_WAY_ON}"
+            f"{', '.join(unreachable)} cannot be reached, and may not have the key {key}: "
+            f"{_UNREACHABLE_ADVICE}"
         )
-    lacking = lacks(status, key)
+    lacking = servers_without(status, key)
     if lacking:
         raise InvalidRequest(
-            f"{_names(lacking)} not have the key {key} yet: `distinv key add` gives it to them"
+            f"{_names(lacking)} not have the key {key} yet; run `distinv key add` first"
         )
 
 
-def lacks(status: ClusterStatus, key: str) -> list[str]:
-    """The servers that are not known to have a key."""
+def servers_without(status: ClusterStatus, key: str) -> list[str]:
+    """Return the names of the servers that are not known to have a key."""
     found = _find(status, key)
     having = frozenset[int]() if found is None else found.having
     return [server.name for server in status.servers if server.node not in having]
 
 
 def check_drop(status: ClusterStatus, key: str, own: str, *, confirmed: bool) -> None:
-    """Whether nobody needs it any more. Raises InvalidRequest."""
+    """Raise InvalidRequest if the key is unknown, or a server or client still needs it."""
     found = _find(status, key)
     if found is None:
         having = ", ".join([each.fingerprint for each in status.keys]) or "none"
-        raise InvalidRequest(f"no server has the key {key}, or none any more: they have {having}")
+        raise InvalidRequest(f"no server has the key {key}; their keys are: {having}")
     if len(status.keys) == 1:
-        raise InvalidRequest(f"{key} is the only key: `distinv key add` and `use` another first")
-    if own == key:
-        raise InvalidRequest(f"you use the key {key} yourself: give the new one (--key)")
-    if away := _away(status):
         raise InvalidRequest(
-            f"{', '.join(away)} cannot be reached, and may know only the key {key}: {_WAY_ON}"
+            f"{key} is the only key; run `distinv key add` and `use` with a new key first"
+        )
+    if own == key:
+        raise InvalidRequest(f"this client is using the key {key}; pass the new key with --key")
+    if unreachable := _unreachable(status):
+        raise InvalidRequest(
+            f"{', '.join(unreachable)} cannot be reached, and may have only the key {key}: "
+            f"{_UNREACHABLE_ADVICE}"
         )
     others = {node for each in status.keys if each is not found for node in each.having}
     alone = [server.name for server in status.servers if server.node not in others]
     if alone:
         raise InvalidRequest(
-            f"{', '.join(alone)} has no other key than {key}: `distinv key add` another one first"
+            f"{key} is the only key on {', '.join(alone)}; run `distinv key add` with another "
+            "key first"
         )
     if found.sealed_by:
         raise InvalidRequest(
-            f"{', '.join(found.sealed_by)} still speaks under the key {key}: `distinv key use` "
-            "another one first"
+            f"the key {key} is still used for encryption by {', '.join(found.sealed_by)}; run "
+            "`distinv key use` with another key first"
         )
     if found.clients and not confirmed:
         raise InvalidRequest(
-            f"clients still use the key {key}: {found.clients_text}. Give them the new one, or "
-            "credentials made with it; or confirm that they may stop (--yes)"
+            f"clients still use the key {key}: {found.clients_text}. Give them the new key or "
+            "credentials made with it, or confirm that they may lose access (--yes)"
         )
 
 
 def check_answers(answers: Sequence[KeyAnswer]) -> None:
-    """Raises InvalidRequest when a server has not done its part."""
-    refusals = [f"{each.server_name}: {each.refusal}" for each in answers if each.refusal]
-    if refusals:
-        raise InvalidRequest("; ".join(refusals))
+    """Raise InvalidRequest if any server rejected the step."""
+    rejections = [f"{each.server_name}: {each.refusal}" for each in answers if each.refusal]
+    if rejections:
+        raise InvalidRequest("; ".join(rejections))
 
 
-def _away(status: ClusterStatus) -> list[str]:
+def _unreachable(status: ClusterStatus) -> list[str]:
     return [server.name for server in status.servers if server.role == UNREACHABLE]
 
 

@@ -1,11 +1,8 @@
-"""`LiveStock`: a copy of all items and levels that keeps itself up to date.
+"""`LiveStock`, an in-memory copy of all items and levels that updates itself.
 
-    async with InventoryClient("shop") as inventory, LiveStock(inventory) as stock:
-        await stock.wait()
-        print(stock.available("85123A"))  # asks no server
-
-A new copy is filled beside the one in use, and replaces it only when the history has been applied
-up to its newest page. So readers always see the stock of one moment.
+When the stock is reloaded, a new copy is built alongside the one in use. It replaces the old copy
+only after the history has been applied up to its most recently read page, so readers always see a
+consistent state.
 """
 
 from __future__ import annotations
@@ -45,71 +42,101 @@ from distinv.errors import (
 from distinv.model import MAIN, Item, Level
 
 STALE_AFTER_S = 3.0
-"""A server answers a watch at least once a second."""
+"""Silence after which the copy counts as stale. Servers answer a watch at least once a second."""
 _RETRY_S = 1.0
 _PAUSE_S = 0.1
-"""Between two questions once it has caught up: an answer costs more than the changes in it."""
+"""Pause between queries once the copy has caught up. Each response costs more than its changes."""
 _LEADER_CHANGES_KEPT = 3
 
 
 class LiveReads(ABC):
-    """Reads from memory. They raise Unavailable until the stock has been loaded once."""
+    """Read methods that use the in-memory copy. They raise Unavailable until it is first loaded."""
 
     @property
     @abstractmethod
     def copy(self) -> StockCopy:
-        """The data, for distinv's own views.
+        """The underlying data, for internal use.
 
         :meta private:
         """
 
     @property
     def seq(self) -> int:
-        """The last command that the copy holds."""
+        """Seq of the last command that the copy reflects."""
         return self.copy.seq
 
     def get_item(self, sku: str) -> Item:
-        """The catalogue entry. Raises UnknownItem."""
+        """Return an item from the catalogue.
+
+        Raises:
+            UnknownItem: The item does not exist.
+        """
         item = self.copy.items.get(sku)
         if item is None:
             raise UnknownItem(f"There is no item {sku!r:.80}.")
         return item
 
     def level(self, sku: str, location: str = MAIN) -> Level:
-        """The stock of one sku at one location. Raises UnknownItem, UnknownLocation."""
+        """Return the stock of one SKU at one location.
+
+        Raises:
+            UnknownItem: The item does not exist.
+            UnknownLocation: The location does not exist.
+        """
         self.get_item(sku)
         if location not in self.copy.locations:
             raise UnknownLocation(f"There is no location {location!r:.80}.")
         return self.copy.level(sku, location)
 
     def available(self, sku: str, *, location: str | None = None) -> int:
-        """The units that may be sold, at `location` or over all locations.
+        """Return the number of units of an item that can be sold.
 
-        A location that is not sellable counts as 0. Raises UnknownItem, UnknownLocation.
+        Args:
+            sku: SKU of the item.
+            location: Count only this location, instead of all. A location that is not sellable
+                counts as 0.
+
+        Raises:
+            UnknownItem: The item does not exist.
+            UnknownLocation: The location does not exist.
         """
         if location is None:
             self.get_item(sku)
             return self.copy.available(sku)
-        level, place = self.level(sku, location), self.copy.locations.get(location)
-        return level.available if place is not None and place.sellable else 0
+        level, location_row = self.level(sku, location), self.copy.locations.get(location)
+        return level.available if location_row is not None and location_row.sellable else 0
 
     def iter_levels(self) -> Iterator[Level]:
-        """All levels that have something on hand, by sku and location."""
+        """Iterate over all levels with stock on hand, sorted by SKU and location."""
         copy = self.copy
         return (level for sku in sorted(copy.items) for level in copy.levels(sku) if level.on_hand)
 
 
 class LiveStock(LiveReads):
-    """All items and levels of the cluster of `client`, in memory: an async context manager.
+    """An in-memory copy of a cluster's items and levels that keeps itself up to date.
 
-    Enter it inside the client's context. It does not wait for the servers, and keeps the last known
-    stock when they are gone.
+    Use it as an async context manager while the client is open::
+
+        async with InventoryClient("shop") as inventory, LiveStock(inventory) as stock:
+            await stock.wait()
+            print(stock.available("MUG"))  # Does not contact a server.
+
+    Entering the context does not wait for the servers, and reads raise `Unavailable` until the
+    stock has been loaded. During an outage, reads return the last known stock.
+
+    Args:
+        client: Client of the cluster to copy.
+
+    Raises:
+        ConfigError: The client is a `PartitionedClient`.
     """
 
     def __init__(self, client: InventoryClient) -> None:
         self._backend = backend_of(client)
         if self._backend.is_partitioned:
-            raise ConfigError("a LiveStock copies one cluster: make one for each of .partitions")
+            raise ConfigError(
+                "a LiveStock copies a single cluster; create one for each client in .partitions"
+            )
         self._client = client
         self._copy: StockCopy | None = None
         self._refusal: DistinvError | None = None
@@ -119,9 +146,9 @@ class LiveStock(LiveReads):
         self._stack = AsyncExitStack()
         self._ended = False
         self.heard_at = 0.0
-        """When a server last answered, by the clock of the event loop."""
+        """Event loop time of the last response from a server."""
         self.leader_changes: deque[tuple[datetime, str]] = deque(maxlen=_LEADER_CHANGES_KEPT)
-        """When another server became the leader, and its name: the last few, newest first."""
+        """Time and new leader's name for the last few leader changes, newest first."""
 
     async def __aenter__(self) -> Self:
         self._backend.require_driver()
@@ -143,33 +170,44 @@ class LiveStock(LiveReads):
 
     @property
     def is_current(self) -> bool:
-        """A server that has a leader has confirmed the copy in the last three seconds."""
+        """Whether a server with a leader has confirmed the copy within the last three seconds."""
         return self._current
 
     @property
     def servers(self) -> tuple[KnownServer, ...]:
-        """The client's list of servers; while none answers, all of them as unreachable."""
+        """The client's known servers. All are marked unreachable while none of them answers."""
         servers = self._client.servers
-        heard = self._current or self._backend.opened().session.home is not None
+        is_connected = self._current or self._backend.opened().session.home is not None
         return tuple(
             [
                 each
-                if heard and each.reachable
+                if is_connected and each.reachable
                 else evolve(each, role=UNREACHABLE, reachable=False, lag=None)
                 for each in servers
             ]
         )
 
     async def wait(self, seq: int = 0, *, timeout: float = 10.0) -> None:
-        """Wait until the copy is loaded, and holds the command at `seq`. Raises Unavailable."""
+        """Wait until the copy is loaded and reflects a given command.
+
+        Args:
+            seq: Seq to wait for, such as that of a receipt.
+            timeout: Seconds to wait.
+
+        Raises:
+            Unavailable: The copy did not reach `seq` in time.
+            ConfigError: The client is closed or has failed.
+        """
         with anyio.move_on_after(timeout):
             while self._refusal is None and (self._copy is None or self._copy.seq < seq):
                 if self._ended:
-                    raise ConfigError("the client of this LiveStock is closed, or has failed")
+                    raise ConfigError("the client of this LiveStock is closed or has failed")
                 self._changed = self._changed or anyio.Event()
                 await self._changed.wait()
         if self.seq < seq:
-            raise TimedOut(f"The copy of the stock is at seq {self.seq}, and not yet at {seq}.")
+            raise TimedOut(
+                f"The copy of the stock is at seq {self.seq}, and has not reached {seq} yet."
+            )
 
     def _wake(self) -> None:
         if self._changed is not None:
@@ -177,7 +215,7 @@ class LiveStock(LiveReads):
             self._changed = None
 
     async def _follow(self) -> None:
-        """Runs until it is cancelled, or the client has ended."""
+        """Load the copy and keep it up to date, until cancelled or the client is closed."""
         while True:
             try:
                 copy, watch = await self._load()
@@ -189,9 +227,9 @@ class LiveStock(LiveReads):
             except (HistoryMismatch, PermissionDenied, VersionMismatch) as error:
                 self._refusal = error
             except (Unavailable, WatchCompacted):
-                pass  # the client logs outages
+                pass  # The client already logs outages.
             except DistinvError as error:
-                LOGGER.warning("cannot copy the stock, and tries again: %s", error)
+                LOGGER.warning("cannot copy the stock, retrying: %s", error)
             finally:
                 self._current = False
                 self._wake()
@@ -207,7 +245,7 @@ class LiveStock(LiveReads):
             while page.next is not None:
                 page = await listing(after=page.next, limit=PAGE_ROWS)
                 copy.add(page)
-        # From a little earlier, so that there are recent changes to show at once.
+        # Start a little earlier, so that there are recent changes to display immediately.
         earlier = min(RECENT_ROWS, (start.seq - start.oldest) // (2 if start.oldest else 1))
         watch = Watch(after=str(WatchToken(start.cluster, start.seq - earlier, 0)))
         end = (await self._backend.next_history(Watch())).end
@@ -230,7 +268,9 @@ class LiveStock(LiveReads):
             self._backend.opened().session.check_history()
 
     async def _advance(self, copy: StockCopy, watch: Watch) -> bool:
-        """Apply the next part of the history. True if it was all that the server has."""
+        """Apply the next history rows, and return whether the copy has caught up with the
+        server.
+        """
         history = await self._backend.next_history(watch)
         self.heard_at = anyio.current_time()
         watch.skip(history)
@@ -238,16 +278,16 @@ class LiveStock(LiveReads):
         return copy.seq == history.seq
 
     def _has_leader(self) -> bool:
-        """Also notes when it is another one."""
-        standing = self._backend.opened().session.standing
-        leader = standing.leader
+        """Return whether the cluster has a leader, and record any change of leader."""
+        connection_state = self._backend.opened().session.connection_state
+        leader = connection_state.leader
         if leader is not None and leader.node != self._leader:
-            if self._leader is not None and not standing.shared_log:
+            if self._leader is not None and not connection_state.shared_log:
                 self.leader_changes.appendleft((datetime.now(UTC), leader.name))
             self._leader = leader.node
         return leader is not None
 
 
 async def follow(stock: LiveStock) -> None:
-    """Keep a `LiveStock` that is not entered up to date, until its client has ended."""
+    """Keep a `LiveStock` up to date without entering it, until its client is closed."""
     await stock._follow()

@@ -1,7 +1,7 @@
-"""An event loop in a thread of its own, which blocking callers hand their coroutines to.
+"""An event loop in a dedicated thread, which runs coroutines for blocking callers.
 
-anyio's `BlockingPortal` does the same, but waits with the locks of `threading`, which gevent
-replaces. Nothing here takes a lock, so a caller can be interrupted at any point.
+anyio's `BlockingPortal` does the same, but waits on `threading` locks, which gevent replaces. This
+module takes no locks, so a caller can be interrupted at any point.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ T = TypeVar("T")
 
 
 class _Job:
-    """A function to call in the loop, with the context variables of its caller."""
+    """A function to call in the loop, with its caller's context variables."""
 
     def __init__(self, function: Callable[[], Any], done: Signal | None) -> None:
         self.context = copy_context()
@@ -59,7 +59,7 @@ class _Job:
 
 
 class LoopThread:
-    """Keeps the async context manager `resource` entered, from `start` until `stop`."""
+    """A thread that keeps the async context manager `resource` entered from `start` to `stop`."""
 
     def __init__(
         self,
@@ -68,12 +68,13 @@ class LoopThread:
         *,
         on_end: Callable[[], object],
     ) -> None:
-        """`on_end` is called when the loop has ended or cannot start, before callers learn it."""
+        """`on_end` is called when the loop ends or fails to start, before callers are notified."""
         self._on_end = on_end
         self._failure: BaseException | None = None
-        """The error of every call, once the loop has ended."""
+        """Error that every call raises once the loop has ended."""
         self._resource = resource
-        self._backend = "asyncio" if uses_gevent() else backend  # gevent removes trio's epoll.
+        # gevent removes the epoll that trio needs.
+        self._backend = "asyncio" if uses_gevent() else backend
         self._inbox: deque[_Job] = deque()
         self._wake: Callable[[], object] = lambda: None
         self._stopping = False
@@ -81,16 +82,16 @@ class LoopThread:
         self._ident: int | None = None
 
     def start(self) -> None:
-        """Start the thread. Calls wait until the resource is entered, or raise its error."""
+        """Start the thread. Calls then wait until the resource is entered, or raise its error."""
         try:
             self._thread = start_native_thread(self._run, "distinv client")
-        except RuntimeError as error:  # The system has no thread to spare.
+        except RuntimeError as error:  # The system cannot create another thread.
             self._end(error)
 
     def stop(self) -> None:
-        """Leave the resource, and wait until all calls and the loop have ended."""
+        """Exit the resource's context, and wait until all calls and the loop have ended."""
         self._stopping = True
-        self._wait_for(lambda: None)  # This job is not run any more: `_end` finishes it.
+        self._wait_for(lambda: None)  # This job never runs; `_end` completes it.
         if self._thread is not None:
             self._thread.join()
 
@@ -99,14 +100,14 @@ class LoopThread:
     @overload
     def call(self, function: Callable[..., T], /, *arguments: Any) -> T: ...
     def call(self, function: Callable[..., Any], /, *arguments: Any) -> Any:
-        """Call a function in the loop and wait for it. It continues if the wait is interrupted."""
+        """Call a function in the loop and wait for it. Interrupting the wait does not cancel it."""
         job = self._wait_for(partial(function, *arguments))
         if job.error is not None:
             raise job.error
         return job.value
 
     def start_task_soon(self, function: Callable[[], Awaitable[object]], /) -> None:
-        """Call a function in the loop without waiting for it. Its result is dropped."""
+        """Call a function in the loop without waiting for it. Its result is discarded."""
         self._submit(_Job(function, None))
 
     def _wait_for(self, function: Callable[[], Any]) -> _Job:
@@ -118,7 +119,7 @@ class LoopThread:
         return job
 
     def _submit(self, job: _Job) -> None:
-        # The loop sets `_wake` or `_failure` before it empties the inbox, so no job is lost.
+        # The loop sets `_wake` or `_failure` before it drains the inbox, so no job is lost.
         self._inbox.append(job)
         with suppress(RuntimeError):  # The loop has just ended.
             self._wake()
@@ -140,7 +141,7 @@ class LoopThread:
         for job in self._take_jobs():
             job.finish(self._failure)
 
-    # --- in the thread ------------------------------------------------------------------------
+    # --- Code that runs in the thread ---------------------------------------------------------
 
     def _run(self) -> None:
         self._ident = native_ident()
@@ -153,7 +154,7 @@ class LoopThread:
             self._end(error)
         else:
             name = type(self._resource).__name__
-            self._end(ConfigError(f"this {name} is closed: make another one"))
+            self._end(ConfigError(f"this {name} is closed; create a new one"))
 
     async def _serve(self) -> None:
         stopped = anyio.Event()
@@ -164,7 +165,7 @@ class LoopThread:
             if self._stopping:
                 stopped.set()
 
-        # The resource is left first: that ends the calls that the group waits for.
+        # The resource exits first, which fails the pending calls that the group waits for.
         async with anyio.create_task_group() as group, self._resource:
             self._wake = partial(threadsafe_scheduler(), start_jobs)
             start_jobs()
@@ -172,13 +173,13 @@ class LoopThread:
 
     def _start(self, group: TaskGroup, job: _Job) -> None:
         if (sniffio := sys.modules.get("sniffio")) is not None:
-            # The context of a caller that runs an event loop itself may name another library.
+            # A caller that runs its own event loop may have another async library in its context.
             sniffio.current_async_library_cvar.set(self._backend)
         group.start_soon(job.run)
 
 
 def _gevent_loop() -> asyncio.AbstractEventLoop:
-    """Return a loop that lets other greenlets run: threads started from it are greenlets."""
+    """Return a loop that yields to other greenlets, since threads that it starts are greenlets."""
     import asyncio
 
     return asyncio.SelectorEventLoop(import_module("gevent.selectors").GeventSelector())

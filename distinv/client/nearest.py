@@ -1,8 +1,8 @@
-"""On a shared log every server takes commands: which of them a client talks to.
+"""Server selection on a shared log, where every server accepts commands.
 
-Now and then all are pinged. Of those that are about as near as the nearest, each client takes the
-one with its own highest random rank (rendezvous hashing). So clients spread evenly, and a server
-that comes or goes moves only its share of them.
+The client pings all servers periodically. Among those with about the lowest latency, it picks the
+one to which it has assigned the highest random rank (rendezvous hashing). Clients therefore spread
+evenly, and adding or removing a server moves only that server's share of them.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from distinv.config import Timing
 from distinv.entry import NodeId
 
 _PINGS = 3
-"""To each server in a round. The first may only open the link."""
+"""Number of pings per server in a round. The first may only establish the link."""
 
 
 class Nearest:
-    """The router sends the pings."""
+    """Latency measurement and server choice. The router sends the pings."""
 
     def __init__(self, random: Random, timing: Timing) -> None:
         self.due_at: int | None = None
-        """The next step of the round, while one goes on."""
+        """Time of the current round's next step, or None between rounds."""
         self._random = random
         self._timing = timing
         self._left = 0
@@ -31,10 +31,12 @@ class Nearest:
         self._avoid: NodeId | None = None
         self._avoid_until = 0
         self._sent: dict[int, int] = {}
-        """When each ping of this round was sent, by its number."""
+        """Send time of each ping in this round, by ping number."""
 
     def begin(self, now: int, avoid: NodeId | None = None) -> None:
-        """`avoid`: a home that was just left. It may answer pings, and nothing else."""
+        """Start a round, excluding `avoid`, a server that was just left and may only answer
+        pings.
+        """
         if avoid is not None:
             self._avoid, self._avoid_until = avoid, now + self._timing.client_deadline_us
         elif now >= self._avoid_until:
@@ -44,7 +46,7 @@ class Nearest:
             self.due_at = self._began = now
 
     def pings_again(self, now: int) -> bool:
-        """Called when due. False: the round is over, and it is time to `choose`."""
+        """Advance the round. Return True to ping again, or False if it is time to call `choose`."""
         self._left -= 1
         self.due_at = now + self._timing.client_ping_us if self._left >= 0 else None
         oldest = now - _PINGS * self._timing.client_ping_us
@@ -66,7 +68,7 @@ class Nearest:
         serving = [
             server
             for server in servers
-            if server.follows and server.round_trip_us and server.heard_since(self._began)
+            if server.follows and server.round_trip_us and server.seen_since(self._began)
             if server.node != self._avoid
         ]
         nearest_us = min([server.round_trip_us for server in serving], default=0)

@@ -1,4 +1,4 @@
-"""The calls a client has not finished: their ids, their deadlines, and how they ended."""
+"""Bookkeeping for a client's pending calls: ids, deadlines and completions."""
 
 from __future__ import annotations
 
@@ -8,44 +8,44 @@ from typing import Any, NamedTuple, Protocol
 from distinv.errors import DistinvError
 
 COMPACT_AT = 1_024
-"""Deadlines of finished calls that may lie in the heap besides one per open call."""
+"""Number of stale deadlines allowed in the heap, in addition to one per pending call."""
 
 
 class Completion(NamedTuple):
-    """How a call ended: with a value or with an error, never both."""
+    """The result of a call: either a value or an error, never both."""
 
     call: int
     value: bytes | None
-    """An encoded outcome or answer; empty where there is nothing to say."""
+    """Encoded outcome or query result, or empty if the call has no result."""
     error: DistinvError | None
     session: int = 0
     number: int = 0
-    """Of a command that was answered: its place in the client's stream."""
+    """For an answered command, its number within the session."""
     replies: tuple[Any, ...] = ()
-    """Of a survey: what each server said of itself."""
+    """For a poll of all servers, their replies."""
 
 
 class OpenCall(Protocol):
-    """Whoever asked it ends it when its time is up."""
+    """A pending call. Its `expire` method must end it, and is called at its deadline."""
 
     id: int
-    """0 until it is entered."""
+    """Id of the call, or 0 until it is registered."""
     deadline: int
 
     def expire(self, now: int) -> None: ...
 
 
 class OpenCalls:
-    """Every open call, and each one's single completion."""
+    """Registry of pending calls, which completes each call at most once."""
 
     __slots__ = ("_compact_at", "_deadlines", "_next", "completions", "open")
 
     def __init__(self) -> None:
         self.open: dict[int, OpenCall] = {}
-        """Each by its id, the oldest first."""
+        """Pending calls by id, oldest first."""
         self._deadlines: list[tuple[int, int]] = []
         self.completions: list[Completion] = []
-        """How calls ended, in that order; whoever takes them empties the list."""
+        """Completions in order of occurrence. The consumer clears the list."""
         self._next = 1
         self._compact_at = COMPACT_AT
 
@@ -53,7 +53,7 @@ class OpenCalls:
         return len(self.open)
 
     def enter(self, call: OpenCall) -> int:
-        """Keep a call until it ends, and give it its id."""
+        """Register a call, and assign and return its id."""
         call.id = self._next
         self._next += 1
         self.open[call.id] = call
@@ -75,7 +75,7 @@ class OpenCalls:
         number: int = 0,
         replies: tuple[Any, ...] = (),
     ) -> bool:
-        """End a call with an answer. False: it has ended already, and stays as it ended."""
+        """Complete a call with a result. Return False, and do nothing, if it has already ended."""
         if self.open.pop(call, None) is None:
             return False
         self.completions.append(Completion(call, value, None, session, number, replies))
@@ -86,15 +86,15 @@ class OpenCalls:
             self.completions.append(Completion(call, None, error))
 
     def abandon(self, call: int) -> OpenCall | None:
-        """Its caller has gone away: there is no completion."""
+        """Remove a cancelled call without producing a completion."""
         return self.open.pop(call, None)
 
-    def everything(self) -> list[OpenCall]:
-        """The open calls, oldest first."""
+    def all(self) -> list[OpenCall]:
+        """Return the pending calls, oldest first."""
         return list(self.open.values())
 
     def expire(self, now: int) -> None:
-        """Let every call whose time is up end itself."""
+        """Expire every call whose deadline has passed."""
         while (first := self.first_deadline()) is not None and first <= now:
             call = self.open[heappop(self._deadlines)[1]]
             call.expire(now)

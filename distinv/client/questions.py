@@ -1,7 +1,7 @@
-"""A client's reads: in no order, and asked again whenever that may help.
+"""A client's reads and admin requests, which are unordered and retried whenever that may help.
 
-Reads of what one server has go a lane of their own: they are answered where there is no leader,
-and wait for nothing that is refused there.
+Local reads have their own queue. They can be answered without a leader, so they must not wait for
+requests that need one.
 """
 
 from __future__ import annotations
@@ -28,63 +28,66 @@ from distinv.errors import (
 )
 from distinv.wire.messages import AdminRequest, Answer, Query, QueryFailed
 
-PATIENCE_DOUBLINGS = 8
+TIMEOUT_DOUBLINGS_MAX = 8
 
 _FINAL = {
     "invalid_request": InvalidRequest,
     "unknown_server": NotFound,
     "permission_denied": PermissionDenied,
 }
-"""What the answer stays, however often it is asked."""
+"""Failure reasons that a retry cannot fix, with their exception classes."""
 
-_NOT_TAKEN_UP = ("not_leader", "overloaded")
+_NOT_STARTED = ("not_leader", "overloaded")
 
 _NOT_CONFIRMED = (
-    "The cluster has not confirmed the request in time: it may have been carried out, or may be "
-    "later. `distinv status` shows who votes and who leads; it is safe to send the request again."
+    "The cluster has not confirmed the request in time. It may have taken effect, or may do so "
+    "later. `distinv status` shows the voters and the leader; it is safe to send the request "
+    "again."
 )
 
 
 @define(eq=False)
-class Question:
-    """One read. Its id is its number on the wire."""
+class PendingRead:
+    """A pending read or admin request. `id` is the request number on the wire."""
 
     linearizable: bool
     min_seq: int
     body: bytes
     deadline: int
-    questions: Questions
+    reads: Reads
     id: int = 0
     admin: tuple[str, int, bool, str] | None = None
-    """What is wished of the cluster itself, and of which server, instead of a read."""
+    """For an admin request, its (action, server, confirmed, name). None for a read."""
     patience_us: int = 0
-    """How long the answer may be put off while there is nothing new."""
+    """Time for which the server may hold the response while there are no changes."""
     begun: bool = False
-    """A leader may have taken the request up, in a try whose answer is lost or was "later"."""
+    """Whether a leader may have started on the request, in an attempt whose response was lost or
+    asked for a retry.
+    """
     unsettled: bool = False
-    """The same, but for servers that only said that they had no leader."""
-    asked_at: int = 0
-    silences: int = 0
-    """Servers that lived and let its patience run out, since one last answered."""
+    """Like `begun`, but not set by responses that only report a missing leader."""
+    sent_at: int = 0
+    timeouts: int = 0
+    """Number of timeouts on live servers since the last response."""
     reason: str = ""
-    """Why the last try failed."""
+    """Reason why the last attempt failed."""
 
     @property
-    def lets_go(self) -> bool:
-        """It is fulfilled when the server is not there any more."""
+    def removes_server(self) -> bool:
+        """Whether this request removes a server, and so has succeeded if the server is gone."""
         return self.admin is not None and self.admin[0] in ("remove", "leave")
 
     def expire(self, now: int) -> None:
-        self.questions.give_up(self)
+        self.reads.give_up(self)
 
 
 @define(eq=False)
-class _Lane:
-    """Reads that wait to be sent, and those the present server owes an answer to."""
+class _Queue:
+    """A queue of unsent reads, and the reads that await a response from the current server."""
 
     backoff: Backoff
-    waiting: OrderedDict[int, Question] = field(factory=OrderedDict)
-    asked: OrderedDict[int, Question] = field(factory=OrderedDict)
+    waiting: OrderedDict[int, PendingRead] = field(factory=OrderedDict)
+    sent: OrderedDict[int, PendingRead] = field(factory=OrderedDict)
     resume_at: int = 0
     paused: bool = False
 
@@ -97,14 +100,14 @@ class _Lane:
             self.paused = True
             self.resume_at = now + self.backoff.pause_us()
 
-    def ask_again(self, question: Question) -> None:
-        del self.asked[question.id]
-        self.waiting[question.id] = question
-        self.waiting.move_to_end(question.id, last=False)
+    def requeue(self, read: PendingRead) -> None:
+        del self.sent[read.id]
+        self.waiting[read.id] = read
+        self.waiting.move_to_end(read.id, last=False)
 
 
-class Questions:
-    """All reads of one client."""
+class Reads:
+    """All pending reads and admin requests of one client."""
 
     def __init__(
         self,
@@ -115,19 +118,19 @@ class Questions:
         limits: Limits,
         unavailable: Callable[[str], DistinvError],
     ) -> None:
-        self.open: dict[int, Question] = {}
-        """Those that somebody waits for."""
+        self.open: dict[int, PendingRead] = {}
+        """Pending reads by id."""
         self._calls = calls
         self._timing = timing
         self._limits = limits
         self._unavailable = unavailable
         floor_us, ceiling_us = timing.client_backoff_floor_us, timing.client_backoff_ceiling_us
-        self._local = _Lane(Backoff(random, floor_us, ceiling_us))
-        self._strict = _Lane(Backoff(random, floor_us, ceiling_us))
-        """What needs a leader: linearizable reads, and admin requests."""
-        self._lanes = (self._local, self._strict)
-        self._impatient_at = 0
-        """Not later than the first that was asked is overdue; put right when it is reached."""
+        self._local = _Queue(Backoff(random, floor_us, ceiling_us))
+        self._strict = _Queue(Backoff(random, floor_us, ceiling_us))
+        """Queue for requests that need a leader: linearizable reads and admin requests."""
+        self._queues = (self._local, self._strict)
+        self._timeout_at = 0
+        """Lower bound on the time of the next timeout. It is recomputed when it is reached."""
 
     def submit(
         self,
@@ -138,151 +141,160 @@ class Questions:
         admin: tuple[str, int, bool, str] | None = None,
         patience_us: int = 0,
     ) -> int:
-        """Take a read in, or an admin request. Raises Overloaded."""
+        """Queue a read or an admin request, and return its id. Raises Overloaded."""
         if len(self.open) >= self._limits.pending_reads:
-            raise Overloaded("This client has too many open reads.", retry_after=RETRY_AFTER)
-        question = Question(
+            raise Overloaded("This client has too many pending reads.", retry_after=RETRY_AFTER)
+        read = PendingRead(
             linearizable, min_seq, body, deadline, self, admin=admin, patience_us=patience_us
         )
-        call = self._calls.enter(question)
-        self.open[call] = self._lane_of(question).waiting[call] = question
+        call = self._calls.enter(read)
+        self.open[call] = self._queue_of(read).waiting[call] = read
         return call
 
-    def _lane_of(self, question: Question) -> _Lane:
-        return self._strict if question.linearizable else self._local
+    def _queue_of(self, read: PendingRead) -> _Queue:
+        return self._strict if read.linearizable else self._local
 
-    def detach(self, question: Question) -> DistinvError | None:
-        """The caller has gone. Returns how an admin request would end now; a read has no effect."""
-        end = None if question.admin is None else self._unanswered(question)
-        self._calls.abandon(question.id)
-        self._drop(question)
+    def detach(self, read: PendingRead) -> DistinvError | None:
+        """Drop a cancelled request. For an admin request, return the error describing its
+        outcome.
+        """
+        end = None if read.admin is None else self._unanswered(read)
+        self._calls.abandon(read.id)
+        self._drop(read)
         return end
 
-    def give_up(self, question: Question) -> None:
-        """Its time is over."""
-        self._calls.fail(question.id, self._unanswered(question))
-        self._drop(question)
+    def give_up(self, read: PendingRead) -> None:
+        """Fail a request whose deadline has passed."""
+        self._calls.fail(read.id, self._unanswered(read))
+        self._drop(read)
 
-    def _drop(self, question: Question) -> _Lane:
-        del self.open[question.id]
-        lane = self._lane_of(question)
-        if lane.asked.pop(question.id, None) is None:
-            del lane.waiting[question.id]
-        return lane
+    def _drop(self, read: PendingRead) -> _Queue:
+        del self.open[read.id]
+        queue = self._queue_of(read)
+        if queue.sent.pop(read.id, None) is None:
+            del queue.waiting[read.id]
+        return queue
 
-    def _unanswered(self, question: Question) -> DistinvError:
-        """A read is `Unavailable` however often it was sent; an admin request may take effect."""
-        under_way = question.unsettled or question.id in self._lane_of(question).asked
-        if question.admin is not None and under_way:
+    def _unanswered(self, read: PendingRead) -> DistinvError:
+        """Return the error for an unanswered request.
+
+        A read is always `Unavailable`, but an admin request that was sent may still take effect.
+        """
+        in_flight = read.unsettled or read.id in self._queue_of(read).sent
+        if read.admin is not None and in_flight:
             return OutcomeUnknown(_NOT_CONFIRMED)
-        error = self._unavailable(question.reason)
-        if question.min_seq and not question.reason and isinstance(error, TimedOut):
-            return Unavailable(f"The server asked has not come to seq {question.min_seq} in time.")
+        error = self._unavailable(read.reason)
+        if read.min_seq and not read.reason and isinstance(error, TimedOut):
+            return Unavailable(f"The server did not reach seq {read.min_seq} in time.")
         return error
 
     @property
-    def under_way(self) -> bool:
-        """The present server owes an answer."""
-        return bool(self._local.asked or self._strict.asked)
+    def in_flight(self) -> bool:
+        """Whether any request awaits a response from the current server."""
+        return bool(self._local.sent or self._strict.sent)
 
     def next_query(self, now: int, *, local_only: bool = False) -> Query | AdminRequest | None:
-        """The next read to send, as far as the window of its lane allows."""
-        for lane in (self._local,) if local_only else self._lanes:
-            window = len(lane.asked) < self._limits.session_window
-            if lane.waiting and window and not lane.pausing(now):
-                return self._take(lane, now)
+        """Return the next request to send, or None if every queue is empty, paused or at its
+        limit.
+        """
+        for queue in (self._local,) if local_only else self._queues:
+            window = len(queue.sent) < self._limits.session_window
+            if queue.waiting and window and not queue.pausing(now):
+                return self._take(queue, now)
         return None
 
-    def _take(self, lane: _Lane, now: int) -> Query | AdminRequest:
-        _, question = lane.waiting.popitem(last=False)
-        question.asked_at = now
-        overdue_at = self._overdue_at(question)
-        if not self.under_way or overdue_at < self._impatient_at:
-            self._impatient_at = overdue_at
-        lane.asked[question.id] = question
-        if question.admin is not None:
-            return AdminRequest(question.id, *question.admin)
+    def _take(self, queue: _Queue, now: int) -> Query | AdminRequest:
+        _, read = queue.waiting.popitem(last=False)
+        read.sent_at = now
+        overdue_at = self._overdue_at(read)
+        if not self.in_flight or overdue_at < self._timeout_at:
+            self._timeout_at = overdue_at
+        queue.sent[read.id] = read
+        if read.admin is not None:
+            return AdminRequest(read.id, *read.admin)
         return Query(
-            question.id,
-            question.linearizable,
-            question.min_seq,
-            question.body,
-            question.patience_us,
+            read.id,
+            read.linearizable,
+            read.min_seq,
+            read.body,
+            read.patience_us,
         )
 
     def answer(self, message: Answer) -> None:
-        """An answer counts whoever gives it, also to a try that was given up."""
-        question = self.open.get(message.number)
-        if question is not None:
-            self._drop(question).backoff.failures = 0
-            self._calls.finish(question.id, message.result)
+        """Complete a request. A response is accepted from any server, even for an earlier
+        attempt.
+        """
+        read = self.open.get(message.number)
+        if read is not None:
+            self._drop(read).backoff.failures = 0
+            self._calls.finish(read.id, message.result)
 
     def failed(self, message: QueryFailed, now: int) -> None:
-        for lane in self._lanes:
-            question = lane.asked.get(message.number)
-            if question is not None:
-                self._fail(lane, question, message, now)
+        for queue in self._queues:
+            read = queue.sent.get(message.number)
+            if read is not None:
+                self._fail(queue, read, message, now)
                 return
 
-    def _fail(self, lane: _Lane, question: Question, message: QueryFailed, now: int) -> None:
-        question.reason = message.reason
-        question.silences = 0
-        if message.reason == "unknown_server" and question.lets_go and question.begun:
-            self._drop(question)
-            self._calls.finish(question.id)  # it is gone, as was wished
+    def _fail(self, queue: _Queue, read: PendingRead, message: QueryFailed, now: int) -> None:
+        read.reason = message.reason
+        read.timeouts = 0
+        if message.reason == "unknown_server" and read.removes_server and read.begun:
+            self._drop(read)
+            self._calls.finish(read.id)  # The server is gone, as requested.
             return
         final = _FINAL.get(message.reason)
         if final is not None:
-            self._drop(question)
-            self._calls.fail(question.id, final(message.detail))
+            self._drop(read)
+            self._calls.fail(read.id, final(message.detail))
             return
-        question.begun |= message.reason not in _NOT_TAKEN_UP
-        question.unsettled |= message.reason == "not_yet"
-        lane.ask_again(question)
-        lane.pause(now)
+        read.begun |= message.reason not in _NOT_STARTED
+        read.unsettled |= message.reason == "not_yet"
+        queue.requeue(read)
+        queue.pause(now)
 
     def rewind(self) -> None:
-        """The server is another, or the link was reset: ask it all again, oldest first."""
-        for lane in self._lanes:
-            for question in reversed(list(lane.asked.values())):
-                question.begun = question.unsettled = True
-                lane.ask_again(question)
+        """Queue all sent requests again, oldest first, after a server change or a link reset."""
+        for queue in self._queues:
+            for read in reversed(list(queue.sent.values())):
+                read.begun = read.unsettled = True
+                queue.requeue(read)
 
     def resume(self) -> None:
-        """There is a new leader: what waits for one need not wait longer."""
-        for lane in self._lanes:
-            lane.paused = False
+        """End any backoff, because there is a new leader."""
+        for queue in self._queues:
+            queue.paused = False
 
-    def forgive(self, now: int) -> None:
-        """This process stood still: a silence until now proves nothing."""
-        for question in self._asked():
-            question.asked_at = now
+    def on_paused(self, now: int) -> None:
+        """Restart the timeouts, because this process was paused and may have missed responses."""
+        for read in self._sent():
+            read.sent_at = now
 
-    def lose_patience(self, now: int) -> bool:
-        """Whether an answer is overdue, so that another server is to be asked.
+    def check_timeout(self, now: int) -> bool:
+        """Return whether a response is overdue, so that another server should be tried.
 
-        What is overdue waits twice as long the next time; it does not hold back the others.
+        The timeout doubles for each overdue request, but not for the other requests.
         """
-        if not self.under_way or now < self._impatient_at:
+        if not self.in_flight or now < self._timeout_at:
             return False
-        asked = self._asked()
-        overdue = [each for each in asked if now >= self._overdue_at(each)]
-        for question in overdue:
-            question.silences += 1
-        self._impatient_at = min(map(self._overdue_at, asked))
+        sent = self._sent()
+        overdue = [each for each in sent if now >= self._overdue_at(each)]
+        for read in overdue:
+            read.timeouts += 1
+        self._timeout_at = min(map(self._overdue_at, sent))
         return bool(overdue)
 
-    def _asked(self) -> list[Question]:
-        return [*self._local.asked.values(), *self._strict.asked.values()]
+    def _sent(self) -> list[PendingRead]:
+        return [*self._local.sent.values(), *self._strict.sent.values()]
 
-    def _overdue_at(self, question: Question) -> int:
-        doublings = min(question.silences, PATIENCE_DOUBLINGS)
-        return question.asked_at + (self._timing.client_read_us << doublings)
+    def _overdue_at(self, read: PendingRead) -> int:
+        doublings = min(read.timeouts, TIMEOUT_DOUBLINGS_MAX)
+        return read.sent_at + (self._timing.client_read_us << doublings)
 
     def deadline(self, *, paused: bool = True) -> int | None:
-        """When an answer may be overdue, or something that is `paused` is to be sent again."""
-        first = self._impatient_at if self.under_way else None
-        for lane in self._lanes if paused else ():
-            if lane.paused and lane.waiting:
-                first = lane.resume_at if first is None else min(first, lane.resume_at)
+        """Return the time of the next timeout or, if `paused` is set, of an earlier retry."""
+        first = self._timeout_at if self.in_flight else None
+        for queue in self._queues if paused else ():
+            if queue.paused and queue.waiting:
+                first = queue.resume_at if first is None else min(first, queue.resume_at)
         return first

@@ -1,4 +1,4 @@
-"""When to try again, when to ask a server whether it lives, and when to wait for it no longer."""
+"""Timers for retries, for detecting an unresponsive server, and for probing a new leader."""
 
 from __future__ import annotations
 
@@ -10,23 +10,27 @@ DOUBLINGS_MAX = 3
 
 
 class Backoff:
-    """Exponential, with full jitter (Brooker, "Exponential Backoff and Jitter", AWS 2015)."""
+    """Exponential backoff with full jitter (Brooker, "Exponential Backoff and Jitter", AWS
+    2015).
+    """
 
     __slots__ = ("_ceiling_us", "_floor_us", "_random", "failures")
 
     def __init__(self, random: Random, floor_us: int, ceiling_us: int) -> None:
         self.failures = 0
-        """Tries since the last success; whoever sees one sets it to 0."""
+        """Number of attempts since the last success. The owner resets it to 0."""
         self._random = random
         self._floor_us = floor_us
         self._ceiling_us = ceiling_us
 
     def pause_us(self) -> int:
-        """Wait between nothing and the present span, which doubles each time."""
+        """Return a random delay between zero and the current limit, which doubles with each
+        call.
+        """
         return self._random.randrange(self._span_us() + 1)
 
     def interval_us(self) -> int:
-        """The same for what must not be asked in quick succession: at least half the span."""
+        """Like `pause_us`, but at least half the limit, to avoid retries in quick succession."""
         span = self._span_us()
         return span // 2 + self._random.randrange(span // 2 + 1)
 
@@ -36,21 +40,21 @@ class Backoff:
         return span
 
 
-class Silence:
-    """The home owes an answer and says nothing: when to ask it again, and when it counts as gone.
+class SilenceDetector:
+    """Failure detector for the current server, active while a response is pending.
 
-    Of one home after the other; the router does the asking.
+    It decides when to ping the server and when to give up on it. The router sends the pings.
 
-    A home that was left for its silence and then answered after all has too much to do: with each
-    time it is given twice as long, and asked half as often. Otherwise thousands of clients that
-    begin at once would keep it busy with their questions.
+    A server that was abandoned as silent but later answers is overloaded. Each time this happens,
+    the timeout and the ping interval double. Otherwise, thousands of clients that start at once
+    would keep the server busy with their pings.
     """
 
     def __init__(self, timing: Timing) -> None:
-        self.owed_since: int | None = None
-        """Since when an answer has been owed, whatever was heard meanwhile."""
-        self.patience_us = timing.client_silence_us
-        """For so long a home may be silent."""
+        self.pending_since: int | None = None
+        """Time since which a response has been pending, regardless of other traffic, or None."""
+        self.timeout_us = timing.client_silence_us
+        """Time for which the current server may be silent."""
         self._timing = timing
         self._interval_us = timing.client_ping_us
         self._pinged_at = 0
@@ -58,130 +62,146 @@ class Silence:
         self._doublings = 0
 
     def was_busy(self) -> None:
-        """The home that was silent lives."""
+        """Double the timeouts, because a server that was abandoned as silent is alive."""
         self._double(min(self._doublings + 1, DOUBLINGS_MAX))
 
     def answered(self) -> None:
-        """The home owes nothing any more: bit by bit it counts as quick again."""
-        self.owed_since = None
+        """Record that no response is pending, and move the timeouts one step back toward normal."""
+        self.pending_since = None
         if self._doublings:
             self._double(self._doublings - 1)
 
     def _double(self, times: int) -> None:
         self._doublings = times
-        self.patience_us = self._timing.client_silence_us << times
+        self.timeout_us = self._timing.client_silence_us << times
         self._interval_us = self._timing.client_ping_us << times
 
-    def owe(self, now: int) -> None:
-        """From now on the home owes an answer."""
-        self.owed_since = now
+    def start(self, now: int) -> None:
+        """Record that a response from the current server is now pending."""
+        self.pending_since = now
         self._probed = False
 
     def end(self) -> None:
-        """The home is another."""
-        self.owed_since = None
+        """Stop the timer, because the current server has changed."""
+        self.pending_since = None
 
-    def forgive(self, now: int) -> None:
-        """This process itself stood still: a silence until now proves nothing (Dadgar, Phillips
-        and Currey, "Lifeguard", 2017)."""
-        if self.owed_since is not None:
-            self.owed_since = now
+    def on_paused(self, now: int) -> None:
+        """Restart the timer, because this process was paused and may have missed the response.
+
+        See Dadgar, Phillips and Currey, "Lifeguard", 2017.
+        """
+        if self.pending_since is not None:
+            self.pending_since = now
 
     def probes(self, since: int, now: int) -> bool:
-        """The kernel should be asked whether anybody listens there; true once in a silence."""
+        """Return whether to probe if the server's port is still open. True once per silence."""
         if now - since < 2 * self._timing.client_ping_us:
             self._probed = False
             return False
         first, self._probed = not self._probed, True
         return first
 
-    def is_too_long(self, since: int, now: int) -> bool:
-        return now - since >= self.patience_us
+    def has_timed_out(self, since: int, now: int) -> bool:
+        return now - since >= self.timeout_us
 
-    def pings(self, since: int, now: int) -> bool:
-        """It should be asked whether it lives."""
+    def should_ping(self, since: int, now: int) -> bool:
+        """Return whether to ping the server now."""
         if now < self._ping_at(since):
             return False
         self._pinged_at = now
         return True
 
     def _ping_at(self, since: int) -> int:
-        """Twice as often once a ping was not answered: on a lossy line it was probably lost."""
+        """Return the time of the next ping, which is sooner after an unanswered (likely lost)
+        ping.
+        """
         if self._pinged_at > since:
             return self._pinged_at + self._interval_us // 2
         return since + self._interval_us
 
     def due_at(self, since: int) -> int:
-        """When any of this is to be looked at again."""
-        first = min(self._ping_at(since), since + self.patience_us)
+        """Return the time of the next ping, probe or timeout."""
+        first = min(self._ping_at(since), since + self.timeout_us)
         return first if self._probed else min(first, since + 2 * self._timing.client_ping_us)
 
 
-class Approach:
-    """The way to the leader that somebody named last: ask it for a sign of life, and ask on.
+class LeaderProbe:
+    """Timers for pinging the most recently reported leader until it answers.
 
-    The router does the asking.
+    The router sends the pings.
     """
 
     def __init__(self, ping_us: int, named_us: int) -> None:
         self.waits_until: int | None = None
-        """Until when to wait for it to answer before staying with the present home."""
-        self.ask_at: int | None = None
-        """When to ask it again: the home refused what only a leader takes."""
-        self.is_news = False
-        """It has not been the home since it was named, so it has refused nothing yet."""
-        self.question_at: int | None = None
-        """When to ask whom somebody named; only the last one named meanwhile is asked."""
-        self._questions_after = 0
+        """Deadline for the leader's reply, after which the client stays with its current server."""
+        self.ping_at: int | None = None
+        """Time to ping the leader again, after the current server rejected a request that needs
+        it.
+        """
+        self.is_untried = False
+        """Whether the leader has not been tried since it was reported, and so has rejected
+        nothing.
+        """
+        self.first_ping_at: int | None = None
+        """Time to send the first ping. If several leaders are reported by then, only the last gets
+        it.
+        """
+        self._next_ping_after = 0
         self.resend = False
-        """If it does not answer, what the home took in is to be sent again."""
+        """Whether to resend pending requests to the current server if the leader does not
+        answer.
+        """
         self._ping_us = ping_us
         self._named_us = named_us
         self._hint_at = 0
-        """When to take a hint for news again."""
+        """Earliest time at which another unverified hint counts as new."""
 
-    def named(self, now: int, *, certain: bool) -> bool:
-        """Another leader was named; whether that is news.
+    def on_hint(self, now: int, *, certain: bool) -> bool:
+        """Record that a different leader was reported, and return whether to treat this as new.
 
-        A hint without a ballot (not `certain`) may be old: two servers that name each other must
-        not have everything sent to and fro at the speed of the network.
+        A hint without a ballot (not `certain`) may be stale, so such hints are rate-limited.
+        Otherwise, two servers that name each other would bounce requests back and forth at network
+        speed.
         """
         if not certain:
             if now < self._hint_at:
                 return False
             self._hint_at = now + self._ping_us
-        self.is_news = True
+        self.is_untried = True
         return True
 
-    def ask_soon(self, now: int) -> None:
-        """Ask the one named, at the end of this turn. Who names others all the time, at addresses
-        of third parties, does not make this client send as often."""
-        if self.question_at is None:
-            self.question_at = max(now, self._questions_after)
+    def schedule_ping(self, now: int) -> None:
+        """Schedule a ping to the reported leader for the end of this turn.
 
-    def asks(self, now: int) -> bool:
-        """Now is the time to ask."""
-        if self.question_at is None or now < self.question_at:
+        Pings are rate-limited, so a server that keeps reporting third-party addresses cannot use
+        this client to flood them.
+        """
+        if self.first_ping_at is None:
+            self.first_ping_at = max(now, self._next_ping_after)
+
+    def take_due_ping(self, now: int) -> bool:
+        """Return whether the scheduled ping is due, and clear it if so."""
+        if self.first_ping_at is None or now < self.first_ping_at:
             return False
-        self.question_at = None
-        self._questions_after = now + self._named_us
+        self.first_ping_at = None
+        self._next_ping_after = now + self._named_us
         return True
 
     def wait(self, now: int, *, resend: bool) -> None:
-        """See `resend`."""
+        """Start waiting for the leader's reply."""
         self.waits_until = now + self._ping_us
         self.resend = resend
 
-    def ask_on(self, now: int) -> None:
-        """On a lossy line one question is probably lost: ask until it answers."""
-        self.ask_at = now + self._ping_us // 2
+    def schedule_next_ping(self, now: int) -> None:
+        """Schedule another ping, since a single ping may be lost."""
+        self.ping_at = now + self._ping_us // 2
 
     def stop(self) -> None:
-        """The home is another, or there is none."""
-        self.waits_until = self.ask_at = None
+        """Stop waiting and pinging, because the current server has changed or was lost."""
+        self.waits_until = self.ping_at = None
 
-    def gives_up(self, now: int) -> bool:
-        """The wait is over, and it has not answered."""
+    def has_timed_out(self, now: int) -> bool:
+        """Return whether the wait has just expired without a reply from the leader."""
         if self.waits_until is None or now < self.waits_until:
             return False
         self.waits_until = None

@@ -1,4 +1,4 @@
-"""What a client knows of the servers: where they are, which of them lives, who leads."""
+"""A client's knowledge of the servers: their addresses, their liveness, and the leader."""
 
 from __future__ import annotations
 
@@ -9,58 +9,63 @@ from distinv.transport.api import Address
 from distinv.wire.messages import ServerInfo
 
 WILDCARDS = ("", "0.0.0.0", "::")
-"""Hosts a server may be bound to and nobody can reach it at."""
+"""Wildcard hosts, which a server can bind to but a client cannot connect to."""
 
 
 @define(eq=False)
 class Server:
-    """One server of the cluster, as far as this client knows."""
+    """The client's knowledge of one server."""
 
     node: NodeId
     name: str = ""
-    heard_from: Address | None = None
-    """Where its own datagrams came from; better than what others say."""
-    told: Address | None = None
+    source_address: Address | None = None
+    """Source address of the server's own datagrams. It is preferred to a reported address."""
+    reported_address: Address | None = None
     seek_after: int = 0
-    """When it may be sought at `told` again, should it speak from somewhere else."""
+    """Earliest time of the next discovery request to `reported_address`."""
     heard_at: int | None = None
-    """When it last proved to live."""
+    """Time of the last fresh message from the server."""
     follows: int | None = None
-    """The leader it names, 0 for none; None while it has not said."""
+    """Id of the server's leader, 0 if it has none, or None if it has not reported one way or the
+    other.
+    """
     role: str = ""
-    """leader, follower, learner, unreachable, …, as the servers say."""
+    """Role as reported by the servers, such as leader, follower, learner or unreachable."""
     votes: bool | None = None
     lag: int | None = None
-    alone_since: int | None = None
-    """Since when it has known of no leader, by this client's clock; None when it has one, or has
-    not said."""
+    leaderless_since: int | None = None
+    """Time, on the client's clock, since which the server has had no leader. None if it has a
+    leader or this is unknown.
+    """
     round_trip_us: int = 0
-    """The shortest that was measured, 0 for none. For `Nearest`, as is `rank`."""
+    """Shortest measured round-trip time, or 0. This field and `rank` are used by `Nearest`."""
     rank: float = 0.0
 
     @property
     def address(self) -> Address | None:
-        return self.heard_from or self.told
+        return self.source_address or self.reported_address
 
-    def heard_since(self, time: int) -> bool:
+    def seen_since(self, time: int) -> bool:
         return self.heard_at is not None and self.heard_at >= time
 
-    def is_alone_for(self, no_quorum_us: int, now: int) -> None:
-        """Somebody says for how long it has known of no leader; 0: it has one."""
-        self.alone_since = now - no_quorum_us if no_quorum_us else None
+    def set_time_without_leader(self, no_quorum_us: int, now: int) -> None:
+        """Record a report of how long the server has had no leader (0 if it has one)."""
+        self.leaderless_since = now - no_quorum_us if no_quorum_us else None
 
 
 class ServerTable:
-    """The live list, bounded, and the leader hint. Discovery and the servers' own lists fill it."""
+    """A bounded table of known servers and the leader hint, filled from beacons and server
+    lists.
+    """
 
     def __init__(self, servers_max: int) -> None:
         self._servers_max = servers_max
         self._servers: dict[NodeId, Server] = {}
         self.leader: NodeId | None = None
-        """Whom somebody last named as the leader; it may be gone since."""
+        """The most recently reported leader, which may have failed since."""
         self.ballot: Ballot = NO_BALLOT
         self._commit = 0
-        """The furthest that any server said to know the log committed."""
+        """Highest commit index that any server has reported."""
 
     def __len__(self) -> int:
         return len(self._servers)
@@ -68,17 +73,17 @@ class ServerTable:
     def get(self, node: NodeId) -> Server | None:
         return self._servers.get(node)
 
-    def everything(self) -> list[Server]:
-        """All servers, in the order they became known."""
+    def all(self) -> list[Server]:
+        """Return all servers, in order of discovery."""
         return list(self._servers.values())
 
     def at(self, address: Address) -> list[Server]:
         return [server for server in self._servers.values() if server.address == address]
 
-    def heard(self, node: NodeId, address: Address, name: str, now: int) -> Server:
-        """A server's own datagram came from `address`."""
+    def add_seen(self, node: NodeId, address: Address, name: str, now: int) -> Server:
+        """Record that a server's own datagram arrived from `address`."""
         server = self._enter(node)
-        server.heard_from = address
+        server.source_address = address
         server.name = name or server.name
         return server
 
@@ -87,32 +92,32 @@ class ServerTable:
         if self.leader == node:
             self.leader = None
 
-    def at_commit(self, server: Server, commit: int) -> None:
-        """It says how far it knows the log to be committed."""
+    def update_lag(self, server: Server, commit: int) -> None:
+        """Update a server's lag from the commit index that it reports."""
         self._commit = max(self._commit, commit)
         server.lag = self._commit - commit
 
-    def told(self, node: NodeId, address: Address | None, name: str = "") -> Server:
-        """Somebody says that `node` lives at `address`."""
+    def add_reported(self, node: NodeId, address: Address | None, name: str = "") -> Server:
+        """Record an address that another server reports for `node`."""
         server = self._enter(node)
         if address is not None and address[0] not in WILDCARDS and 0 < address[1] < 65536:
-            server.told = address
+            server.reported_address = address
         server.name = name or server.name
         return server
 
     def replace(
         self, infos: tuple[ServerInfo, ...], keep: tuple[NodeId | None, ...], now: int
     ) -> None:
-        """The cluster's own list: those it does not name any more are forgotten."""
+        """Apply the cluster's server list, forgetting servers that are not in it or in `keep`."""
         named = {info.node for info in infos}
         gone = [node for node in self._servers if node not in named and node not in keep]
         for node in gone if named else ():
             del self._servers[node]
         for info in infos[: self._servers_max]:
-            server = self.told(NodeId(info.node), info.address, info.name)
+            server = self.add_reported(NodeId(info.node), info.address, info.name)
             server.role, server.votes, server.lag = info.role, info.votes, info.lag
             if info.no_quorum_us is not None:
-                server.is_alone_for(info.no_quorum_us, now)
+                server.set_time_without_leader(info.no_quorum_us, now)
 
     def _enter(self, node: NodeId) -> Server:
         server = self._servers.get(node)
@@ -123,13 +128,16 @@ class ServerTable:
         return server
 
     def _evict(self) -> None:
-        """Forget the one that was silent for the longest time."""
+        """Forget the server, other than the leader, that has been silent the longest."""
         candidates = [node for node in self._servers if node != self.leader]
         if candidates:
             del self._servers[min(candidates, key=lambda node: self._servers[node].heard_at or 0)]
 
     def learn_leader(self, leader: NodeId, ballot: Ballot | None) -> bool:
-        """Take a hint; a hint without a ballot is believed. True when it changes anything."""
+        """Apply a leader hint, and return whether anything changed.
+
+        A hint without a ballot is always accepted.
+        """
         if ballot is None:
             changed = leader != self.leader
         elif ballot < self.ballot:
@@ -141,8 +149,12 @@ class ServerTable:
         return changed
 
     def best_alive(self, since: int, avoid: NodeId | None) -> Server | None:
-        """Of those heard since then: the leader, one with a leader, not `avoid`, any."""
-        alive = [server for server in self._servers.values() if server.heard_since(since)]
+        """Return the best server seen since `since`, or None.
+
+        In order of importance, prefer a server that is not `avoid`, is the leader, and has a
+        leader.
+        """
+        alive = [server for server in self._servers.values() if server.seen_since(since)]
         return max(alive, key=lambda server: self._merit(server, avoid), default=None)
 
     def _merit(self, server: Server, avoid: NodeId | None) -> tuple[bool, bool, bool]:

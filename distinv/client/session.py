@@ -1,15 +1,15 @@
-"""The client as a machine without I/O: datagrams, calls and the time in, datagrams and ends out.
+"""The client's protocol logic, as a state machine without I/O.
 
-A driver hands in what was received and the calls of its users, and after every turn sends what
-`flush` returns and hands out what `take_completions` returns; it calls `on_deadline` when the
-time that `deadline` names has come. Nothing here reads a clock, a socket or a global.
+A driver feeds in received datagrams and its users' calls. After every turn, it sends the datagrams
+from `flush` and delivers the results from `take_completions`. It calls `on_deadline` at the time
+that `deadline` returns. This module reads no clock, socket or global state.
 
-How a call ends, exactly once (`docs/protocol`: clients):
+Every call ends exactly once, in one of three ways (see "Clients" in `docs/protocol.md`):
 
-- with an answer;
-- with `Unavailable`, when no copy of it was sent or every copy was answered "not taken"
-  (also `PermissionDenied` and `VersionMismatch`, when that is why no server could be reached);
-- with `OutcomeUnknown`, which carries the key to ask again with.
+- With a response.
+- With `Unavailable`, if it was never sent or every attempt was answered "not appended". The error
+  is `PermissionDenied` or `VersionMismatch` if that is why no server could be reached.
+- With `OutcomeUnknown`, which carries the key to resolve.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from typing import Any
 
 from attrs import asdict
 
-from distinv.client.availability import RETRY_AFTER, Standing
-from distinv.client.cluster_requests import Ending, Endings, Survey, SurveyRequest, Surveys
+from distinv.client.availability import RETRY_AFTER, ConnectionState
+from distinv.client.cluster_requests import Poll, PollRequest, Polls, SessionClose, SessionCloser
 from distinv.client.history import HistoryCheck
 from distinv.client.open_calls import Completion, OpenCalls
-from distinv.client.questions import Question, Questions
+from distinv.client.questions import PendingRead, Reads
 from distinv.client.router import Router
 from distinv.client.servers import Server
 from distinv.client.stream import CommandStream, PendingCommand
@@ -54,13 +54,13 @@ from distinv.wire.messages import (
 )
 
 NOTICES_MAX = 16
-"""Between two `take_notices`; they repeat themselves."""
+"""Maximum number of notices buffered between calls to `take_notices`. Dropped notices recur."""
 GOODBYE_SINCE = 3
-"""The protocol since which servers understand `Goodbye`."""
+"""Protocol version that introduced `Goodbye`."""
 
 
 class ClientSession:
-    """One client of one cluster. Times are microseconds of any clock that does not go back."""
+    """State machine of one client of one cluster. Times are microseconds on a monotonic clock."""
 
     def __init__(
         self,
@@ -74,11 +74,11 @@ class ClientSession:
         targets: Callable[[], Sequence[Address]],
         nonces: Random | None = None,
     ) -> None:
-        """`name` is the actor in the ledger; `targets` tells where to look for servers.
+        """`name` is the ledger's actor, and `targets` returns the addresses to search for servers.
 
-        `nonces` draws what names a session to be opened, `random` by default. Two clients that
-        draw the same share one session and its numbers, so outside a simulation these must not
-        follow from a seed.
+        `nonces` generates the nonce that identifies a new session, and defaults to `random`. Two
+        clients with the same nonce would share a session and its command numbers, so `nonces` must
+        not be seeded outside a simulation.
         """
         self._endpoint = endpoint
         self._timing = timing
@@ -86,7 +86,7 @@ class ClientSession:
         self._calls = OpenCalls()
         self._history = HistoryCheck(endpoint, timing)
         self._checking = False
-        """Calls wait for the history check of the current server."""
+        """Whether calls are waiting for the history check of the current server."""
         self._router = Router(
             cluster_name=cluster_name,
             endpoint=endpoint,
@@ -105,33 +105,33 @@ class ClientSession:
             name=name,
             unavailable=self._unavailable,
         )
-        self._questions = Questions(
+        self._reads = Reads(
             calls=self._calls,
             random=random,
             timing=timing,
             limits=limits,
             unavailable=self._unavailable,
         )
-        self._surveys = Surveys(
+        self._polls = Polls(
             calls=self._calls,
-            patience_us=timing.client_silence_us,
+            timeout_us=timing.client_silence_us,
             unavailable=self._unavailable,
         )
-        self._endings = Endings(
+        self._closer = SessionCloser(
             calls=self._calls,
             retry_us=timing.client_silence_us,
             unavailable=self._unavailable,
         )
         self.completions = self._calls.completions
-        """What `take_completions` returns."""
+        """Buffer for `take_completions`."""
         self.notices: list[Notice] = []
-        """What `take_notices` returns."""
+        """Buffer for `take_notices`."""
         self._expected_at: int | None = None
-        """The last `deadline`: coming much later means that this process stood still."""
+        """Last value of `deadline`. Being called much later means that this process was paused."""
         self._handlers: dict[type, Callable[[Server, Any, int], None]] = {
             Reply: self._on_reply,
             Answer: self._on_answer,
-            NotTaken: self._on_not_taken,
+            NotTaken: self._on_not_appended,
             QueryFailed: self._on_query_failed,
             HistoryAnswer: self._on_history_answer,
             SessionOpened: self._on_opened,
@@ -142,16 +142,15 @@ class ClientSession:
             KeyAnswer: self._on_key_answer,
         }
 
-    # --- calls --------------------------------------------------------------------------------
+    # --- Calls --------------------------------------------------------------------------------
 
     def submit(
         self, command: bytes, now: int, deadline: int, key: str | None = None, trace: bytes = b""
     ) -> int:
-        """Take in a command, to be applied once and after those submitted before it.
+        """Submit a command, to be applied once and after all earlier commands. Return the call id.
 
-        `key` is the caller's own idempotency key, named by `OutcomeUnknown`. The completion's
-        value is an encoded `distinv.inventory.protocol.outcomes.Outcome`. Raises InvalidRequest and
-        Overloaded.
+        `key` is the caller's idempotency key, for use in `OutcomeUnknown`. The completion's value
+        is an encoded `Outcome`. Raises InvalidRequest or Overloaded.
         """
         self._router.wake(now)
         return self._stream.submit(command, deadline, key, trace)
@@ -166,15 +165,13 @@ class ClientSession:
         min_seq: int = 0,
         patience_us: int = 0,
     ) -> int:
-        """Take in a read; it has no order. The completion's value is the encoded answer.
+        """Submit a read, which is unordered. The completion's value is the encoded result.
 
-        A read that is not linearizable is answered from what one server has, which is at least
-        at `min_seq`; with `patience_us` it waits so long for news. Raises Overloaded.
+        A read that is not linearizable is answered from one server's state, once that has reached
+        `min_seq`. The server waits up to `patience_us` for new changes. Raises Overloaded.
         """
         self._router.wake(now)
-        return self._questions.submit(
-            query, linearizable, min_seq, deadline, patience_us=patience_us
-        )
+        return self._reads.submit(query, linearizable, min_seq, deadline, patience_us=patience_us)
 
     def admin_request(
         self,
@@ -186,47 +183,50 @@ class ClientSession:
         confirmed: bool = False,
         name: str = "",
     ) -> int:
-        """Take in a request about the cluster itself; the completion's value is the answer.
+        """Submit an admin request. The completion's value is the server's response.
 
-        It is sent again until it is so, or the time is over. Raises Overloaded.
+        The request is resent until it succeeds or its deadline passes. Raises Overloaded.
         """
         self._router.wake(now)
-        return self._questions.submit(b"", True, 0, deadline, (what, server, confirmed, name))
+        return self._reads.submit(b"", True, 0, deadline, (what, server, confirmed, name))
 
     def status(self, now: int, deadline: int, *, digest: bool = True) -> int:
-        """Ask every server what it is. The completion has the `replies`.
+        """Request every server's status, to be returned in the completion's `replies`.
 
-        Without the inventory's `digest` they answer at once. Raises Overloaded.
+        Without `digest`, the servers reply immediately. Raises Overloaded.
         """
-        return self.survey(lambda node, number: StatusRequest(number, digest), now, deadline)
+        return self.poll(lambda node, number: StatusRequest(number, digest), now, deadline)
 
-    def survey(
-        self, ask: Callable[[NodeId, int], SurveyRequest | None], now: int, deadline: int
+    def poll(
+        self, build_request: Callable[[NodeId, int], PollRequest | None], now: int, deadline: int
     ) -> int:
-        """Ask every server something, by what `ask` makes for it and a number. The completion has
-        the `replies`. Raises Overloaded."""
+        """Send every server a request, built from the server's id and a request number.
+
+        The results are in the completion's `replies`. Raises Overloaded.
+        """
         self._check_room()
         self._router.wake(now)
-        return self._surveys.submit(deadline, ask)
+        return self._polls.submit(deadline, build_request)
 
     def end_session(self, session: int, now: int, deadline: int) -> int:
-        """Close another client's session through the log; the completion's value is empty.
+        """Close another client's session through the log. The completion's value is empty.
 
         Raises Overloaded.
         """
         self._check_room()
         self._router.wake(now)
-        return self._endings.submit(session, now, deadline)
+        return self._closer.submit(session, now, deadline)
 
     def knows(self, session: int, number: int) -> bool:
-        """This client remembers what became of a number, or is going to learn it.
+        """Return whether this client knows a command's outcome, or is going to learn it.
 
-        Otherwise it was another's, or is forgotten: ask the cluster.
+        If not, the command belongs to another client or has been forgotten, and the cluster must be
+        queried.
         """
         return self._stream.knows(session, number)
 
     def outcome_of(self, session: int, number: int, deadline: int) -> int:
-        """A call that ends with the outcome of a number that this client `knows`.
+        """Start a call that completes with the outcome of a command that this client `knows`.
 
         Raises Overloaded.
         """
@@ -234,7 +234,7 @@ class ClientSession:
         return self._stream.outcome_of(session, number, deadline)
 
     def check_history(self) -> None:
-        """Raise HistoryMismatch if only servers with another history answer."""
+        """Raise HistoryMismatch if the only servers that answer have a different history."""
         error = self._unavailable("")
         if isinstance(error, HistoryMismatch):
             raise error
@@ -244,33 +244,36 @@ class ClientSession:
 
     def _check_room(self) -> None:
         if len(self._calls) >= self._calls_max:
-            raise Overloaded("This client has too many open calls.", retry_after=RETRY_AFTER)
+            raise Overloaded("This client has too many pending calls.", retry_after=RETRY_AFTER)
 
     def detach(self, call: int) -> DistinvError | None:
-        """The caller has gone: there will be no completion.
+        """Drop a cancelled call, without producing a completion.
 
-        Of a command or an admin request: OutcomeUnknown if it may take effect, else Unavailable.
+        For a command or an admin request, return OutcomeUnknown if it may still take effect, and
+        Unavailable otherwise.
         """
         match self._calls.get(call):
             case PendingCommand() as command:
                 return self._stream.detach(command)
-            case Question() as question:
-                return self._questions.detach(question)
-            case Survey() as survey:
-                self._surveys.detach(survey)
-            case Ending() as ending:
-                self._endings.detach(ending)
+            case PendingRead() as request:
+                return self._reads.detach(request)
+            case Poll() as poll:
+                self._polls.detach(poll)
+            case SessionClose() as ending:
+                self._closer.detach(ending)
             case _:
                 self._calls.abandon(call)
         return None
 
     def end_all(self, now: int) -> None:
-        """This client stops: end every open call by the rule above."""
-        for call in self._calls.everything():
+        """Fail all pending calls as if their deadlines had passed."""
+        for call in self._calls.all():
             call.expire(now)
 
     def goodbye(self, now: int) -> list[tuple[Address, bytes]]:
-        """The last datagrams of a client that closes: servers then stop sending to it."""
+        """Return the final datagrams of a closing client, which tell servers to stop sending to
+        it.
+        """
         for server in self.servers:
             if self._endpoint.protocol_of(server.node) >= GOODBYE_SINCE:
                 self._endpoint.send_now(server.node, encode(Goodbye()), now)
@@ -278,49 +281,49 @@ class ClientSession:
         return self._endpoint.flush(now)
 
     def take_completions(self) -> list[Completion]:
-        """How calls ended since the last time."""
+        """Return and clear the completions since the previous call."""
         ended = self.completions[:]
         self.completions.clear()
         return ended
 
     def take_notices(self) -> list[Notice]:
-        """What a person should know: other keys, versions, clusters."""
+        """Return and clear the warnings about mismatched keys, versions and clusters."""
         notices, self.notices = self.notices, []
         return notices
 
-    # --- what is known ------------------------------------------------------------------------
+    # --- State --------------------------------------------------------------------------------
 
     @property
     def session(self) -> int:
-        """The id of the open session, 0 before the first command."""
+        """Id of the open session, or 0 before the first command."""
         return self._stream.session
 
     @property
     def home(self) -> NodeId | None:
-        """The server talked to."""
-        return self._router.home
+        """Id of the server that the client currently talks to, or None."""
+        return self._router.current
 
     @property
     def leader(self) -> NodeId | None:
         return self._router.table.leader
 
     @property
-    def standing(self) -> Standing:
-        return self._router.standing
+    def connection_state(self) -> ConnectionState:
+        return self._router.connection_state
 
     @property
     def servers(self) -> list[Server]:
-        """The servers known, in the order they became known."""
-        return self._router.table.everything()
+        """The known servers, in order of discovery."""
+        return self._router.table.all()
 
     def counters(self) -> dict[str, int]:
-        """Counts since the start."""
+        """Return the endpoint's counters and the number of command retries."""
         return asdict(self._endpoint.stats) | {"command_retries": self._stream.retries}
 
-    # --- the network --------------------------------------------------------------------------
+    # --- Network ------------------------------------------------------------------------------
 
     def receive(self, data: bytes, address: Address, now: int) -> None:
-        """Take one datagram. Raises nothing, whatever it holds."""
+        """Process one datagram. This never raises, whatever the datagram contains."""
         incoming = self._endpoint.receive_untrusted(data, address, now)
         if self._endpoint.events:
             self._take_events(now)
@@ -328,38 +331,38 @@ class ClientSession:
             self._deliver(item, now)
 
     def on_refused(self, address: Address, now: int) -> None:
-        """The kernel says that nobody listens at an address: whoever lived there is gone."""
+        """Handle "connection refused" from an address, which means that its server is gone."""
         self._router.on_refused(address, now)
 
     def probes(self) -> list[Address]:
-        """Addresses to ask the kernel about, since nothing was heard from there for a while."""
+        """Return the silent addresses that the driver should probe for a closed port."""
         return self._router.probes()
 
     def on_deadline(self, now: int) -> None:
         expected, self._expected_at = self._expected_at, None
         if expected is not None and now - expected > self._timing.client_ping_us:
-            self._router.forgive(now)
-            self._stream.forgive(now)
-            self._questions.forgive(now)
-            self._history.forgive(now)
+            self._router.on_paused(now)
+            self._stream.on_paused(now)
+            self._reads.on_paused(now)
+            self._history.on_paused(now)
         self._endpoint.on_deadline(now)
         self._take_events(now)
         self._calls.expire(now)
-        self._surveys.on_deadline(now)
+        self._polls.on_deadline(now)
         self._retry_unanswered(now)
         self._router.on_deadline(now)
 
     def deadline(self) -> int:
-        """When to call `on_deadline`, unless something happens before. Call after `flush`."""
+        """Return the time at which to call `on_deadline`. Call this after `flush`."""
         first = self._router.deadline()
         if (due := self._endpoint.deadline()) is not None and due < first:
             first = due
         if self._calls.open:
             if (due := self._calls.first_deadline()) is not None and due < first:
                 first = due
-            if self._surveys.open and (due := self._surveys.deadline()) is not None:
+            if self._polls.open and (due := self._polls.deadline()) is not None:
                 first = min(first, due)
-        if self._stream.held or self._questions.open or self._endings.open:
+        if self._stream.held or self._reads.open or self._closer.open:
             due = self._sending_due() if self._router.ready else None
             if due is not None and due < first:
                 first = due
@@ -369,34 +372,34 @@ class ClientSession:
     def _sending_due(self) -> int | None:
         parts: tuple[int | None, ...]
         if self._checking:
-            parts = self._history.deadline(), self._questions.deadline(paused=False)
+            parts = self._history.deadline(), self._reads.deadline(paused=False)
         else:
             parts = (
                 self._stream.deadline() if self._stream.held else None,
-                self._questions.deadline() if self._questions.open else None,
-                self._endings.deadline() if self._endings.open else None,
+                self._reads.deadline() if self._reads.open else None,
+                self._closer.deadline() if self._closer.open else None,
             )
         return min([due for due in parts if due is not None], default=None)
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:
-        """The datagrams to send now."""
-        if self._stream.held or self._questions.open or self._endings.open or self._surveys.open:
+        """Return the datagrams to send now."""
+        if self._stream.held or self._reads.open or self._closer.open or self._polls.open:
             self._pump(now)
         if self._endpoint.events:
             self._take_events(now)
-        owed = (
-            self._stream.under_way
-            or (self._checking and self._history.under_way and bool(self._calls.open))
-            or bool(self._surveys.open or self._endings.open)
-            or (bool(self._questions.open) and self._questions.under_way)
+        awaiting_reply = (
+            self._stream.in_flight
+            or (self._checking and self._history.in_flight and bool(self._calls.open))
+            or bool(self._polls.open or self._closer.open)
+            or (bool(self._reads.open) and self._reads.in_flight)
         )
-        self._router.update(now, owed=owed, wanted=bool(self._calls.open))
+        self._router.update(now, awaiting_reply=awaiting_reply, has_calls=bool(self._calls.open))
         return self._endpoint.flush(now)
 
-    # --- what the router asks and tells -------------------------------------------------------
+    # --- The `Requests` interface, used by the router -----------------------------------------
 
     @property
-    def wanted(self) -> bool:
+    def has_calls(self) -> bool:
         return bool(self._calls.open)
 
     @property
@@ -409,100 +412,103 @@ class ClientSession:
     def rewind(self, now: int, *, pause: bool = False) -> None:
         self._history.restart()
         self._stream.rewind(now, pause=pause)
-        self._questions.rewind()
-        self._endings.rewind(now)
+        self._reads.rewind()
+        self._closer.rewind(now)
 
     def silent(self, now: int) -> None:
         self._history.restart()
         self._stream.silent(now)
-        self._questions.rewind()
-        self._endings.rewind(now)
+        self._reads.rewind()
+        self._closer.rewind(now)
 
     def resume(self) -> None:
         self._history.resume()
         self._stream.resume()
-        self._questions.resume()
+        self._reads.resume()
 
-    # --- inside a turn ------------------------------------------------------------------------
+    # --- Sending ------------------------------------------------------------------------------
 
     def _retry_unanswered(self, now: int) -> None:
-        impatient_at = self._stream.impatient_at()
-        if impatient_at is not None and now >= impatient_at:
+        timeout_at = self._stream.timeout_at()
+        if timeout_at is not None and now >= timeout_at:
             self._router.leave(now, silent=True)
-        if self._questions.lose_patience(now) or self._history.lose_patience(now):
+        if self._reads.check_timeout(now) or self._history.check_timeout(now):
             self._router.leave(now, silent=False)
 
     def _pump(self, now: int) -> None:
-        """Hand to the link what may be sent to the home now."""
-        home = self._router.home
-        if home is None or not self._router.ready:
+        """Pass to the link all requests that can be sent to the current server now."""
+        server_id = self._router.current
+        if server_id is None or not self._router.ready:
             return
-        if self._history.allows(home):
+        if self._history.allows(server_id):
             self._checking = False
             self._router.on_own_history()
             cut_off = self._router.cut_off(now)
-            sent = self._stream.held > 0 and self._pump_commands(home, now, cut_off)
-            if self._questions.open:
-                sent |= self._pump_queries(home, now)
-            if self._endings.open:
-                sent |= self._pump_endings(home, now, cut_off)
+            sent = self._stream.held > 0 and self._pump_commands(server_id, now, cut_off)
+            if self._reads.open:
+                sent |= self._pump_queries(server_id, now)
+            if self._closer.open:
+                sent |= self._pump_session_closes(server_id, now, cut_off)
         else:
             self._checking = True
-            sent = self._pump_history_check(home, now)
-        if self._surveys.open:
+            sent = self._pump_history_check(server_id, now)
+        if self._polls.open:
             sent = True
-            self._pump_surveys(now)
-        if sent and not self._endpoint.connected(home):
-            self._router.touch(home, now)  # its link was idle, and has been forgotten
+            self._pump_polls(now)
+        if sent and not self._endpoint.connected(server_id):
+            self._router.ping(server_id, now)  # The link was idle and has been discarded.
 
-    def _pump_history_check(self, home: NodeId, now: int) -> bool:
+    def _pump_history_check(self, server_id: NodeId, now: int) -> bool:
         history, stream = self._history, self._stream
-        begun = history.begin(home, now)
-        if begun and self._endpoint.connected(home):
-            self._endpoint.send(home, encode(history.query(*stream.progress)), now)
+        begun = history.begin(server_id, now)
+        if begun and self._endpoint.connected(server_id):
+            self._endpoint.send(server_id, encode(history.query(*stream.progress)), now)
         if history.undecided:
-            begun |= self._pump_queries(home, now, local_only=True)
+            begun |= self._pump_queries(server_id, now, local_only=True)
         return begun
 
-    def _pump_commands(self, home: NodeId, now: int, cut_off: bool) -> bool:
+    def _pump_commands(self, server_id: NodeId, now: int, cut_off: bool) -> bool:
         if not self._stream.session:
             opening = self._stream.next_open(now, pass_on=cut_off)
             if opening is not None:
-                self._endpoint.send(home, encode(opening), now)
+                self._endpoint.send(server_id, encode(opening), now)
             return opening is not None
         sent = False
         send = self._endpoint.send
         for request in self._stream.requests(now, pass_on=cut_off):
             sent = True
-            if not send(home, encode(request), now):
+            if not send(server_id, encode(request), now):
                 break
         return sent
 
-    def _pump_queries(self, home: NodeId, now: int, *, local_only: bool = False) -> bool:
+    def _pump_queries(self, server_id: NodeId, now: int, *, local_only: bool = False) -> bool:
         sent = False
-        next_query, send = self._questions.next_query, self._endpoint.send
+        next_query, send = self._reads.next_query, self._endpoint.send
         while (query := next_query(now, local_only=local_only)) is not None:
             sent = True
-            if not send(home, encode(query), now):
+            if not send(server_id, encode(query), now):
                 break
         return sent
 
-    def _pump_endings(self, home: NodeId, now: int, cut_off: bool) -> bool:
-        """Only a leader ends sessions, and another server does not say that it cannot."""
-        endings = self._endings.questions(now, pass_on=cut_off)
-        if not endings:
+    def _pump_session_closes(self, server_id: NodeId, now: int, cut_off: bool) -> bool:
+        """Send requests to close sessions, and move to the leader.
+
+        Only the leader can close a session, and other servers ignore the request without replying.
+        """
+        requests = self._closer.due_requests(now, pass_on=cut_off)
+        if not requests:
             return False
-        for ending in endings:
-            self._endpoint.send(home, encode(ending), now)
+        for ending in requests:
+            self._endpoint.send(server_id, encode(ending), now)
         if not cut_off:
             self._router.move_to_leader(now)
         return True
 
-    def _pump_surveys(self, now: int) -> None:
-        for node, question in self._surveys.questions(self._reachable(), now):
+    def _pump_polls(self, now: int) -> None:
+        for node, request in self._polls.due_requests(self._reachable(), now):
             if not self._endpoint.connected(node):
-                self._router.touch(node, now)
-            self._endpoint.send(node, encode(question), now)
+                self._router.ping(node, now)
+            self._endpoint.send(node, encode(request), now)
 
     def _reachable(self) -> list[NodeId]:
         return [server.node for server in self.servers if server.address is not None]
@@ -519,7 +525,7 @@ class ClientSession:
                     if len(self.notices) < NOTICES_MAX:
                         self.notices.append(event)
 
-    # --- messages -----------------------------------------------------------------------------
+    # --- Incoming messages --------------------------------------------------------------------
 
     def _deliver(self, incoming: Incoming, now: int) -> None:
         try:
@@ -531,8 +537,9 @@ class ClientSession:
             if isinstance(message, Beacon):
                 self._router.on_beacon(incoming, message, now)
                 if self._router.table.get(incoming.peer) is not None:
-                    # The first relay that is heard fixes the history: a copy of a log names the
-                    # servers of the original, and one of those may be nearer.
+                    # The first relay seen determines the history. A copy of a shared log lists the
+                    # servers of the original, and the client might otherwise switch to a nearer one
+                    # of those.
                     self._history.saw(incoming.peer, message.mark, checked=False)
             elif isinstance(message, ClusterDissolved):
                 self._router.on_dissolved(message, now)
@@ -542,54 +549,54 @@ class ClientSession:
         server = self._router.table.get(incoming.peer)
         if server is not None:
             handler(server, message, now)
-            self._router.heard(server, now)
+            self._router.on_alive(server, now)
 
     def _on_reply(self, server: Server, message: Reply, now: int) -> None:
         if message.mark:
             self._history.saw(server.node, message.mark, checked=True)
         self._stream.reply(message, now)
         if self._router.leaderless:
-            self._router.served(now)
+            self._router.on_serving(now)
 
     def _on_answer(self, server: Server, message: Answer, now: int) -> None:
         self._history.saw(server.node, message.mark, checked=False)
-        self._questions.answer(message)
+        self._reads.answer(message)
 
     def _on_history_answer(self, server: Server, message: HistoryAnswer, now: int) -> None:
         if not message.held:
             self._router.on_other_history(server, now)
-        elif server.node == self._router.home:
+        elif server.node == self._router.current:
             self._history.on_answer(server.node, message)
 
     def _on_opened(self, server: Server, message: SessionOpened, now: int) -> None:
-        # A server of protocol 2 gives no mark, but later servers can still check the session.
+        # A protocol 2 server sends no mark, but newer servers can still check the session.
         self._history.saw(server.node, message.mark or BEGINNING, checked=True)
         self._stream.opened(message, now)
 
     def _on_ended(self, server: Server, message: SessionEnded, now: int) -> None:
-        self._endings.ended(message)
+        self._closer.ended(message)
 
-    def _on_not_taken(self, server: Server, message: NotTaken, now: int) -> None:
+    def _on_not_appended(self, server: Server, message: NotTaken, now: int) -> None:
         if message.session and not message.number:
-            self._endings.refused(message)
+            self._closer.rejected(message)
             return
         self._stream.not_taken(message, now)
-        self._router.on_not_taken(
+        self._router.on_not_appended(
             server, message.reason, message.leader, message.leader_address, now
         )
 
     def _on_query_failed(self, server: Server, message: QueryFailed, now: int) -> None:
-        if not message.number and server.node == self._router.home:
+        if not message.number and server.node == self._router.current:
             self._history.on_failed(message.reason, now)
-        self._questions.failed(message, now)
-        self._router.on_not_taken(
+        self._reads.failed(message, now)
+        self._router.on_not_appended(
             server, message.reason, message.leader, message.leader_address, now
         )
 
     def _on_key_answer(self, server: Server, message: KeyAnswer, now: int) -> None:
-        self._surveys.reply(server.node, message, self._reachable())
+        self._polls.reply(server.node, message, self._reachable())
 
     def _on_status(self, server: Server, message: StatusReply, now: int) -> None:
         for info in message.servers:
-            self._router.table.told(NodeId(info.node), info.address, info.name)
-        self._surveys.reply(server.node, message, self._reachable())
+            self._router.table.add_reported(NodeId(info.node), info.address, info.name)
+        self._polls.reply(server.node, message, self._reachable())

@@ -1,4 +1,4 @@
-"""The cluster as its servers describe it, put together into one picture."""
+"""The status of a cluster, assembled from the replies of its servers."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from attrs import frozen
 
-from distinv.client.availability import place
+from distinv.client.availability import address_text
 from distinv.client.servers import Server
 from distinv.entry import NodeId
 from distinv.model import datetime_of
@@ -16,144 +16,159 @@ from distinv.wire.shared_limits import differences
 
 UNREACHABLE = "unreachable"
 SERVING = ("leader", "relay")
-"""The roles that take commands."""
-_JUST_NOW_S = 30
+"""Roles in which a server accepts commands."""
+_RECENT_S = 30
 _NAMED_MAX = 12
 _LOW_DISK_BYTES = (32 << 20, 1 << 30)
-"""Space is low below a tenth of the disk, within these bounds. The alert rule has the same."""
+"""Bounds on the low-space threshold, which is a tenth of the disk. The alert rule uses the same."""
 
 
 @frozen
 class KnownServer:
-    """One server, as the servers' own list has it, or its announcement. Nobody was asked."""
+    """A server as the client knows it from beacons and server lists, without querying it."""
 
     node: int
     name: str
     address: Address | None
     role: str
-    """leader, follower, learner, candidate, blank, or unreachable; empty while nobody said."""
+    """One of leader, follower, learner, candidate, blank and unreachable, or empty if unknown."""
     votes: bool | None
     lag: int | None
-    """Committed log entries that it is not known to hold; told with the list and every 5 s."""
+    """Number of committed entries that the server is not known to have. It is updated with the
+    server list, and every 5 seconds.
+    """
     no_quorum_us: int
-    """For how long it has known of no leader; 0 when it has one, or nobody said."""
+    """Time for which the server has had no leader. It is 0 if it has one, or if this is unknown."""
     reachable: bool
-    """The others reach it, as far as is known."""
+    """Whether the other servers can reach it, as far as is known."""
     home: bool
-    """It is the one this client talks to."""
+    """Whether this is the server that the client currently talks to."""
 
 
 @frozen
 class ServerStatus:
-    """One server. Of an unreachable one only what the others say is known; the rest is None."""
+    """The status of one server.
+
+    For an unreachable server, fields that other servers do not report are None.
+    """
 
     node: int
     name: str
     address: Address | None
     role: str
-    """leader, follower, learner, candidate, blank, unreachable; on a shared log relay, waiting."""
+    """One of leader, follower, learner, candidate, blank and unreachable. On a shared log, relay or
+    waiting.
+    """
     votes: bool
-    """It is in the last voter set that is known."""
+    """Whether the server is in the latest known voter set."""
     no_quorum_us: int | None
-    """For how long it has known of no leader that a quorum stands behind; 0 when it has one."""
+    """Time for which the server has had no leader backed by a quorum, or 0 if it has one."""
     index: int | None
-    """The last log entry it has applied."""
+    """Index of the last log entry that the server has applied."""
     lag: int | None
-    """Log entries that are committed and not applied there; of an unreachable one, those that it
-    is not known to hold."""
+    """Number of committed entries that the server has not applied. For an unreachable server, the
+    number that it is not known to have.
+    """
     seq: int | None
-    """The place of the last command applied there."""
+    """Seq of the last command that the server has applied."""
     digest: str | None
-    """Of the inventory at `seq`, see `Digest`; empty when it was not computed."""
+    """Inventory digest at `seq` (see `Digest`), or empty if it was not computed."""
     state_digest: str | None
-    """Of everything replicated at `index`: equal on all servers at one index."""
+    """Digest of all replicated state at `index`. It is equal on all servers at the same index."""
     disk_free_bytes: int | None = None
-    """Free space in its data directory; None if it does not say."""
+    """Free space in the server's data directory, or None if it is not reported."""
 
 
 @frozen
 class KeyStatus:
-    """A cluster key that some server opens with."""
+    """A cluster key that at least one server accepts."""
 
     fingerprint: str
-    """Eight hex digits, as `distinv keygen` tells them."""
+    """Eight hex digits, as printed by `distinv keygen`."""
     opened_by: tuple[str, ...]
-    """The servers that have it."""
+    """Names of the servers that accept the key."""
     sealed_by: tuple[str, ...]
-    """Those that speak under it."""
+    """Names of the servers that encrypt with the key."""
     clients: tuple[str, ...]
-    """Who used it last, or a credential that was made with it: by name; of those that have the key
-    itself, their machines. Also who has not been heard for some time, which it says; among them
-    servers that are in no list any more."""
+    """Clients that last used the key or a credential made with it.
+
+    Credential holders are listed by name, and holders of the key by host. Inactive clients are
+    listed with the time since they were last seen, and so are former servers.
+    """
     having: frozenset[int] = frozenset()
-    """The ids of the servers that have it."""
+    """Ids of the servers that accept the key."""
     sealing: frozenset[int] = frozenset()
-    """The ids of those that speak under it."""
+    """Ids of the servers that encrypt with the key."""
 
     @property
     def clients_text(self) -> str:
-        """The first of them, and how many more there are."""
+        """The first few clients as text, followed by the number of others."""
         more = len(self.clients) - _NAMED_MAX
         return ", ".join(self.clients[:_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")
 
 
 @frozen
 class ClusterStatus:
-    """Who leads, who follows, and how far each server has come."""
+    """The status of a cluster: its leader, its servers and their progress."""
 
     name: str
     cluster_id: int
     leader: str | None
-    """The leader's name; None while there is none. On a shared log: a server that serves."""
+    """Name of the leader, or None if there is none. On a shared log, the name of a ready server."""
     term: int
     election: str
     seq: int
-    """The highest of any server."""
+    """Highest seq on any server."""
     digest: str
     state_digest: str
-    """Both of the server that has come furthest."""
+    """State digest of the most up-to-date server, which also provides `digest`."""
     sessions: int
     servers: tuple[ServerStatus, ...]
-    """By name."""
+    """All servers, sorted by name."""
     time_ahead_us: int | None = None
-    """How far the cluster's time, by which reservations expire, is ahead of the leader's clock;
-    negative when it is behind. Some seconds are usual; None while no leader says it."""
+    """Offset of the log time, which governs reservation expiry, from the leader's clock.
+
+    It is positive if the log time is ahead, and a few seconds are normal. None if no leader reports
+    it.
+    """
     other_limits: tuple[str, ...] = ()
-    """A line for each server that takes no part because it is configured otherwise."""
+    """One message for each server whose shared limits differ from the cluster's."""
     put_back: tuple[str, ...] = ()
-    """A line for each server whose disk had been put back to an earlier state."""
+    """One message for each server whose disk was rolled back to an earlier state."""
     keys: tuple[KeyStatus, ...] = ()
-    """The cluster keys in use: several while they are changed, none without a key."""
+    """The cluster keys in use. There are several during a rotation, and none without encryption."""
     log: str | None = None
-    """The shared log, in words. None: the servers keep the log themselves."""
+    """Description of the shared log, or None if the cluster uses the built-in log."""
     log_problems: tuple[str, ...] = ()
-    """A line for each server that cannot use it just now."""
+    """One message for each server that currently cannot use the shared log."""
     log_warnings: tuple[str, ...] = ()
-    """Settings with which its service may lose records."""
+    """Warnings about log service settings that may cause records to be lost."""
     low_disk: tuple[str, ...] = ()
-    """A line for each server whose disk is nearly full."""
+    """One message for each server whose disk is nearly full."""
     forks: tuple[str, ...] = ()
-    """A line for each server that hears others with this cluster's id but another history."""
+    """One message for each server that sees peers with the same cluster id but a different
+    history.
+    """
 
 
 def cluster_status(
     replies: Sequence[StatusReply], addresses: Mapping[int, Address | None]
 ) -> ClusterStatus:
-    """One picture of at least one reply. Servers that others name and that are silent are in it.
+    """Combine one or more replies into a status, including listed servers that did not reply.
 
-    `addresses`: where the servers were heard from, which is better than what others say.
+    `addresses` holds the addresses that the client knows, which are preferred to reported ones.
     """
     newest = max(replies, key=lambda reply: (reply.ballot, reply.role in SERVING, reply.commit))
     furthest = max(replies, key=lambda reply: reply.applied)
     commit = max(reply.commit for reply in replies)
     infos = {info.node: info for reply in (*replies, newest) for info in reply.servers}
     answered = {reply.node: reply for reply in replies}
-    told = {node: info.address for node, info in infos.items()}
+    reported = {node: info.address for node, info in infos.items()}
     voters = {info.node for info in newest.servers if info.votes}
     servers = [
         _answered(
             reply,
-            addresses.get(reply.node) or told.get(reply.node),
+            addresses.get(reply.node) or reported.get(reply.node),
             commit,
             votes=reply.node in voters,
         )
@@ -191,7 +206,7 @@ def cluster_status(
 
 
 def keys_in_use(replies: Sequence[StatusReply]) -> tuple[KeyStatus, ...]:
-    """Which there are, those first that most servers seal with."""
+    """Return the keys in use, starting with the one that most servers encrypt with."""
     found = dict.fromkeys([key.fingerprint for reply in replies for key in reply.keys])
     users = _key_users(replies)
     keys = []
@@ -203,7 +218,7 @@ def keys_in_use(replies: Sequence[StatusReply]) -> tuple[KeyStatus, ...]:
                 each.hex(),
                 tuple(sorted([reply.name for reply in having])),
                 tuple(sorted([reply.name for reply in sealing])),
-                tuple([_shown(user) for key, user in users if key == each]),
+                tuple([_describe_user(user) for key, user in users if key == each]),
                 frozenset([reply.node for reply in having]),
                 frozenset([reply.node for reply in sealing]),
             )
@@ -212,10 +227,11 @@ def keys_in_use(replies: Sequence[StatusReply]) -> tuple[KeyStatus, ...]:
 
 
 def _key_users(replies: Sequence[StatusReply]) -> list[tuple[bytes, KeyUser]]:
-    """Which keys each client uses: those that it spoke under just now, or else the last one.
+    """Return (fingerprint, user) pairs for each client's recent keys, or else its last key.
 
-    Servers have heard it at different times, and a name or a machine may stand for several. Of the
-    servers only those that are in no list any more, as they have been away for long.
+    Servers may have seen a client at different times, and several clients may share a name or a
+    host. A server counts as a user only if it has been gone for so long that no server list
+    includes it.
     """
     listed = {info.node for reply in replies for info in reply.servers}
     listed |= {reply.node for reply in replies}
@@ -230,13 +246,13 @@ def _key_users(replies: Sequence[StatusReply]) -> list[tuple[bytes, KeyUser]]:
     users: dict[tuple[str, str, int], dict[bytes, KeyUser]] = {}
     for fingerprint, user in found:
         keys = users.setdefault((user.name, user.host, user.server), {})
-        if not keys or user.silent_s <= _JUST_NOW_S:
+        if not keys or user.silent_s <= _RECENT_S:
             keys.setdefault(fingerprint, user)
     return [each for keys in users.values() for each in keys.items()]
 
 
-def _shown(user: KeyUser) -> str:
-    who = user.name or f"somebody with the key itself at {user.host}"
+def _describe_user(user: KeyUser) -> str:
+    who = user.name or f"a key holder at {user.host}"
     if user.server:
         who = f"the server {user.name}"
     minutes = user.silent_s // 60
@@ -250,7 +266,7 @@ def _shown(user: KeyUser) -> str:
 
 def _describe_forks(reply: StatusReply) -> str:
     others = ", ".join(
-        each.name if each.address is None else f"{each.name} at {place(each.address)}"
+        each.name if each.address is None else f"{each.name} at {address_text(each.address)}"
         for each in reply.forks
     )
     return (
@@ -260,12 +276,12 @@ def _describe_forks(reply: StatusReply) -> str:
 
 
 def put_back(replies: Sequence[StatusReply]) -> tuple[str, ...]:
-    """Which servers' disks had been put back to an earlier state, and when that was noticed."""
+    """Return a message for each server whose disk was rolled back, with the time of detection."""
     return tuple(
         [
-            f"the disk of {reply.name} had been put back to an earlier state "
-            f"({datetime_of(reply.put_back_us).astimezone():%Y-%m-%d %H:%M}): what it held is set "
-            "aside, and it has joined as a new server"
+            f"the disk of {reply.name} was rolled back to an earlier state "
+            f"({datetime_of(reply.put_back_us).astimezone():%Y-%m-%d %H:%M}); its data was "
+            "archived, and it has joined as a new server"
             for reply in replies
             if reply.put_back_us
         ]
@@ -273,12 +289,13 @@ def put_back(replies: Sequence[StatusReply]) -> tuple[str, ...]:
 
 
 def low_disk(replies: Sequence[StatusReply]) -> tuple[str, ...]:
-    """Which servers will soon be unable to write."""
+    """Return a message for each server whose disk is nearly full."""
     least, most = _LOW_DISK_BYTES
     return tuple(
         [
             f"the disk of {reply.name} is nearly full: {size_text(disk.free_bytes)} of "
-            f"{size_text(disk.total_bytes)} are free. Make room: a server stops when it is full"
+            f"{size_text(disk.total_bytes)} are free. Free up space, because a server stops when "
+            "its disk is full"
             for reply in replies
             if (disk := reply.disk) is not None
             and disk.free_bytes < max(least, min(disk.total_bytes // 10, most))
@@ -287,18 +304,22 @@ def low_disk(replies: Sequence[StatusReply]) -> tuple[str, ...]:
 
 
 def size_text(size: int) -> str:
-    """A number of bytes, for people."""
+    """Format a number of bytes as MB or GB."""
     return f"{size / 10**9:,.1f} GB" if size >= 10**9 else f"{size // 10**6} MB"
 
 
 def other_limits(newest: StatusReply, replies: Sequence[StatusReply]) -> tuple[str, ...]:
-    """Which servers have other shared limits than `newest`: by name and both values.
+    """Return a message, with both values, for each server whose limits differ from `newest`'s.
 
-    Those of an earlier release tell neither their clock nor their limits.
+    Servers of older releases report neither their clock nor their limits, and are skipped.
     """
     if not newest.clock_us:
         return ()
-    differs = "takes no part with" if newest.log is None else "has other limits than"
+    differs = (
+        "is excluded because its limits differ from those of"
+        if newest.log is None
+        else "has different limits from"
+    )
     return tuple(
         [
             f"{reply.name} {differs} {newest.name}: "
@@ -310,9 +331,9 @@ def other_limits(newest: StatusReply, replies: Sequence[StatusReply]) -> tuple[s
 
 
 def known_servers(
-    servers: Sequence[Server], home: NodeId | None, now: int
+    servers: Sequence[Server], current: NodeId | None, now: int
 ) -> tuple[KnownServer, ...]:
-    """A client's live list, by name."""
+    """Convert the client's server table to `KnownServer` values, sorted by name."""
     found = [
         KnownServer(
             each.node,
@@ -321,9 +342,9 @@ def known_servers(
             each.role,
             each.votes,
             each.lag,
-            0 if each.alone_since is None else now - each.alone_since,
+            0 if each.leaderless_since is None else now - each.leaderless_since,
             each.role != UNREACHABLE,
-            each.node == home,
+            each.node == current,
         )
         for each in servers
     ]

@@ -1,17 +1,17 @@
-"""A client's commands: one numbered stream, at most once each and in the order of issue.
+"""A client's numbered stream of commands, each applied at most once and in submission order.
 
-Two rules carry the promise of exactly once:
+The exactly-once guarantee rests on two rules:
 
-1. *A number once sent is never used for another command.* A caller who leaves turns the number
-   into a void, and the log decides which of the two came first.
-2. *A copy counts as open until it is answered "not taken" by its own number.* Only a command
-   without open copies is known not to have been applied.
+1. *A number that has been sent is never reused for another command.* If the caller cancels, a
+   cancellation is sent under the same number, and the log decides which of the two came first.
+2. *An attempt stays unresolved until a "not appended" reply names that attempt.* Only a command
+   without unresolved attempts is known not to have been applied.
 
-The stream goes back to the first unanswered number when a copy is lost or not taken, and sends
-all from there on again (go-back-N), each as a new copy.
+When an attempt is lost or not appended, the stream goes back to the first unanswered number, and
+resends everything from there as new attempts (go-back-N).
 
-Session states: none → opening (first command) → open → draining (the log expired it; every
-number under way is still waited for) → none.
+Session states: none → opening (on the first command) → open → draining (the session has expired,
+but commands in flight still await replies) → none.
 """
 
 from __future__ import annotations
@@ -37,44 +37,48 @@ from distinv.errors import (
 from distinv.inventory.protocol.commands import session_key
 from distinv.wire.messages import NotTaken, OpenSession, Reply, Request, SessionOpened
 
-PATIENCE_DOUBLINGS = 3
+TIMEOUT_DOUBLINGS_MAX = 3
 
-_REFUSALS: dict[str, type[DistinvError]] = {
+_FINAL_REJECTIONS: dict[str, type[DistinvError]] = {
     "invalid_request": InvalidRequest,
     "version_mismatch": VersionMismatch,
     "permission_denied": PermissionDenied,
 }
-"""Reasons that are final: the same command would not be taken a moment later."""
+"""Rejection reasons that a retry cannot fix, with their exception classes."""
 
 
 @define(eq=False)
 class PendingCommand:
-    """One ordered command on its way. An empty body is a void: the caller has gone."""
+    """A command that has not been decided yet. An empty body marks a cancelled command."""
 
     body: bytes
     deadline: int
     key: str | None
-    """The caller's own idempotency key."""
+    """The caller's idempotency key."""
     stream: CommandStream
     trace: bytes = b""
     id: int = 0
     number: int = 0
-    """0 until a copy is sent."""
-    copies: int = 0
-    open_copies: int = 0
-    """Bit n: copy n was sent and has not been answered "not taken"."""
+    """Number within the session, or 0 until the command is first sent."""
     attempts: int = 0
-    """Copies that met with silence."""
+    unresolved_attempts: int = 0
+    """Bit mask of unresolved attempts. Bit n is set from when attempt n is sent until it is
+    answered "not appended".
+    """
+    timeouts: int = 0
+    """Number of attempts that timed out."""
     reason: str = ""
-    """Why the last copy was not taken."""
-    bytes_under_way: int = 0
+    """Reason why the last attempt was not appended."""
+    bytes_in_flight: int = 0
 
     def expire(self, now: int) -> None:
         self.stream.give_up(self)
 
 
 class CommandStream:
-    """See the module. The owner sends what `next_open` and `requests` give, in order."""
+    """One client's command stream. The owner sends what `next_open` and `requests` return, in
+    order.
+    """
 
     def __init__(
         self,
@@ -88,11 +92,11 @@ class CommandStream:
         unavailable: Callable[[str], DistinvError],
     ) -> None:
         self.session = 0
-        """The id of the open session, 0 while there is none."""
+        """Id of the open session, or 0 if there is none."""
         self.held = 0
-        """How many commands wait to be sent or to be decided."""
+        """Number of commands that are waiting to be sent or decided."""
         self.retries = 0
-        """Copies of commands that were sent after the first one."""
+        """Number of times that a command was resent."""
         self._calls = calls
         self._nonces = nonces
         self._timing = timing
@@ -102,36 +106,38 @@ class CommandStream:
         self._backoff = Backoff(
             random, timing.client_backoff_floor_us, timing.client_backoff_ceiling_us
         )
-        self._untaken = UntakenOutcomes(calls, limits)
+        self._unclaimed = UnclaimedOutcomes(calls, limits)
         self._waiting: OrderedDict[int, PendingCommand] = OrderedDict()
         self._window: dict[int, PendingCommand] = {}
         self._lowest = 1
         self._next = 1
         self._cursor = 1
-        """Numbers below it are under way to the present server."""
+        """Next number to send. Lower numbers are in flight to the current server."""
         self._bytes_held = 0
-        self._bytes_under_way = 0
+        self._bytes_in_flight = 0
         self._draining = False
         self._again: list[PendingCommand] = []
-        """From the session that drains: certainly not applied, for the next session."""
+        """Commands from the draining session that were not applied, to resend in the next
+        session.
+        """
         self._nonce = self._new_nonce()
-        self._open_copies = 0
-        self._open_under_way = False
+        self._open_attempts = 0
+        self._open_in_flight = False
         self._reason = ""
         self._resume_at = 0
         self._paused = False
         self._quiet_since = 0
-        self._silences = 0
+        self._timeouts = 0
 
-    # --- callers ------------------------------------------------------------------------------
+    # --- Calls --------------------------------------------------------------------------------
 
     def submit(self, body: bytes, deadline: int, key: str | None, trace: bytes = b"") -> int:
-        """Take a command in. Raises InvalidRequest (empty, too large) and Overloaded."""
+        """Queue a command, and return its call id. Raises InvalidRequest or Overloaded."""
         limits, size = self._limits, len(body)
         if not 0 < size <= limits.client_window_bytes:
             raise InvalidRequest(
-                f"A command has {size} bytes; "
-                f"between 1 and {limits.client_window_bytes} are allowed."
+                f"The command has {size} bytes, but must have between 1 and "
+                f"{limits.client_window_bytes}."
             )
         bytes_held = self._bytes_held + size
         if self.held >= limits.pending_commands or bytes_held > limits.client_queue_bytes:
@@ -146,60 +152,62 @@ class CommandStream:
         return call
 
     def detach(self, command: PendingCommand) -> DistinvError:
-        """The caller has gone: no answer is owed, but a number already sent stays in use.
+        """Drop a cancelled call, and return the error that describes its outcome.
 
-        Returns how the call would end now.
+        If the command has been sent, its number stays in use.
         """
         self._calls.abandon(command.id)
         end = self._unanswered(command)
-        self._void(command)
+        self._cancel(command)
         return end
 
     def give_up(self, command: PendingCommand) -> None:
-        """End a call that got no answer, and void its number."""
+        """Fail an unanswered call, and cancel its command."""
         self._calls.fail(command.id, self._unanswered(command))
-        self._void(command)
+        self._cancel(command)
 
     def _unanswered(self, command: PendingCommand) -> DistinvError:
-        """The outcome rule."""
-        if command.number and command.open_copies:
+        """Return OutcomeUnknown if any attempt is unresolved, and Unavailable otherwise."""
+        if command.number and command.unresolved_attempts:
             return self._unknown(command)
         return self._unavailable(command.reason or self._reason)
 
     def knows(self, session: int, number: int) -> bool:
-        """This client remembers the outcome of a number, or is going to learn it."""
+        """Return whether this client knows a command's outcome, or is going to learn it."""
         undecided = session == self.session and number in self._window
-        return undecided or (session, number) in self._untaken.results
+        return undecided or (session, number) in self._unclaimed.results
 
     def outcome_of(self, session: int, number: int, deadline: int) -> int:
-        """A call that ends with the outcome of a number that is known."""
-        return self._untaken.ask(session, number, deadline)
+        """Start a call that completes with the outcome of a command that this client `knows`."""
+        return self._unclaimed.wait_for(session, number, deadline)
 
-    # --- what to send -------------------------------------------------------------------------
+    # --- Sending ------------------------------------------------------------------------------
 
     @property
-    def under_way(self) -> bool:
-        """The present server owes an answer."""
-        return self._cursor > self._lowest or self._open_under_way
+    def in_flight(self) -> bool:
+        """Whether any request awaits a reply from the current server."""
+        return self._cursor > self._lowest or self._open_in_flight
 
     @property
     def progress(self) -> tuple[int, int, int]:
-        """The session, its nonce, and the number up to which all commands are decided."""
+        """The session id, its nonce, and the number up to which all commands are decided."""
         return self.session, self._nonce, 0 if self._draining else self._lowest - 1
 
     def next_open(self, now: int, *, pass_on: bool = False) -> OpenSession | None:
-        """While there is no session: the one to open, when commands wait for it."""
-        if self._open_under_way or not self._waiting or self._pausing(now):
+        """Return the request that opens a session, if commands are waiting and it is time to
+        send.
+        """
+        if self._open_in_flight or not self._waiting or self._pausing(now):
             return None
-        self._open_under_way = True
-        self._open_copies += 1
+        self._open_in_flight = True
+        self._open_attempts += 1
         self._quiet_since = now
-        return OpenSession(self._nonce, self._name, self._open_copies, pass_on)
+        return OpenSession(self._nonce, self._name, self._open_attempts, pass_on)
 
     def requests(self, now: int, *, pass_on: bool = False) -> Iterator[Request]:
-        """In an open session: the copies to send, as far as the window allows. Each counts as sent.
+        """Yield the attempts that fit in the open session's window, and mark each as sent.
 
-        `pass_on`: the server is asked to pass them on to the leader.
+        With `pass_on`, the server is asked to forward them to the leader.
         """
         if self._draining or (self._paused and self._pausing(now)):
             return
@@ -213,14 +221,14 @@ class CommandStream:
                 _, command = waiting.popitem(last=False)
             else:
                 return
-            body, under_way = command.body, self._bytes_under_way
+            body, in_flight = command.body, self._bytes_in_flight
             size = len(body)
-            if under_way and under_way + size > limits.client_window_bytes:
+            if in_flight and in_flight + size > limits.client_window_bytes:
                 if not command.number:
-                    self._wait_first(command)
+                    self._queue_first(command)
                 return
             if self._cursor <= self._lowest:
-                self._quiet_since = now  # nothing was under way
+                self._quiet_since = now  # Nothing was in flight, so the timeout starts now.
             if not command.number:
                 command.number = self._next
                 window[self._next] = command
@@ -228,32 +236,32 @@ class CommandStream:
             else:
                 self.retries += 1
             self._cursor = command.number + 1
-            command.copies += 1
+            command.attempts += 1
             if body:
-                command.open_copies |= 1 << command.copies
-            command.bytes_under_way = size
-            self._bytes_under_way = under_way + size
-            number, copy = command.number, command.copies
+                command.unresolved_attempts |= 1 << command.attempts
+            command.bytes_in_flight = size
+            self._bytes_in_flight = in_flight + size
+            number, attempt = command.number, command.attempts
             yield Request(
-                self.session, number, copy, self._lowest, body, pass_on, b"", command.trace
+                self.session, number, attempt, self._lowest, body, pass_on, b"", command.trace
             )
 
-    def _wait_first(self, command: PendingCommand) -> None:
-        """It is the next to be sent."""
+    def _queue_first(self, command: PendingCommand) -> None:
+        """Put a command at the front of the send queue."""
         self._waiting[command.id] = command
         self._waiting.move_to_end(command.id, last=False)
 
-    # --- answers ------------------------------------------------------------------------------
+    # --- Replies ------------------------------------------------------------------------------
 
     def opened(self, message: SessionOpened, now: int) -> None:
         if self.session or message.nonce != self._nonce or message.session <= 0:
             return
         self.session = message.session
-        self._open_under_way = False
+        self._open_in_flight = False
         self._note_progress(now)
 
     def reply(self, message: Reply, now: int) -> None:
-        """The log has decided this number."""
+        """Complete a command that the log has decided."""
         if message.session != self.session:
             return
         command = self._window.get(message.number)
@@ -262,86 +270,89 @@ class CommandStream:
         self._note_progress(now)
         self._leave_window(command)
         session, number, result = message.session, message.number, message.result
-        if self._untaken.callers:
-            self._untaken.tell(session, number, result)
+        if self._unclaimed.callers:
+            self._unclaimed.complete(session, number, result)
         if not self._calls.finish(command.id, result, session, number):
-            self._untaken.keep(session, number, result)
+            self._unclaimed.keep(session, number, result)
         if self._draining:
             self._drain()
 
     def not_taken(self, message: NotTaken, now: int) -> None:
-        """One copy was not taken, by its own number: go back, and wait a little."""
+        """Handle a "not appended" reply to one attempt, usually by backing off and resending."""
         if message.session == 0:
-            self._open_not_taken(message, now)
+            self._open_not_appended(message, now)
             return
         command = self._window.get(message.number)
         if message.session != self.session or command is None:
             return
-        if not 1 <= message.copy <= command.copies:
+        if not 1 <= message.copy <= command.attempts:
             return
-        command.open_copies &= ~(1 << message.copy)
-        under_way = command.number < self._cursor
-        latest = message.copy == command.copies
+        command.unresolved_attempts &= ~(1 << message.copy)
+        in_flight = command.number < self._cursor
+        latest = message.copy == command.attempts
         if message.reason == "session_expired":
             self._draining = True
-            if latest and under_way:
+            if latest and in_flight:
                 self._leave_expired(command)
         elif message.reason != "gap":
             command.reason = self._reason = message.reason
-        if latest and under_way and message.reason != "session_expired":
+        if latest and in_flight and message.reason != "session_expired":
             self._try_again(command, message, now)
         if self._draining:
             self._drain()
 
     def _try_again(self, command: PendingCommand, message: NotTaken, now: int) -> None:
         self._quiet_since = now
-        if not command.open_copies:  # else a slow leader may still work on an earlier copy
-            self._silences = 0
-        refusal = _REFUSALS.get(message.reason)
-        if refusal is not None and command.body:
-            self._refuse(command, refusal(message.detail))
+        # Otherwise, a slow leader may still be processing an earlier attempt.
+        if not command.unresolved_attempts:
+            self._timeouts = 0
+        rejection = _FINAL_REJECTIONS.get(message.reason)
+        if rejection is not None and command.body:
+            self._reject(command, rejection(message.detail))
             self._go_back(command.number)
             return
         self._go_back(self._lowest if message.reason == "gap" else command.number)
         self._pause(now)
 
-    def _open_not_taken(self, message: NotTaken, now: int) -> None:
-        if message.number != self._nonce or message.copy != self._open_copies:
+    def _open_not_appended(self, message: NotTaken, now: int) -> None:
+        if message.number != self._nonce or message.copy != self._open_attempts:
             return
-        self._open_under_way = False
-        refusal = _REFUSALS.get(message.reason)
-        if refusal is not None:
+        self._open_in_flight = False
+        rejection = _FINAL_REJECTIONS.get(message.reason)
+        if rejection is not None:
             for command in [*self._waiting.values()]:
-                self._calls.fail(command.id, refusal(message.detail))
-                self._void(command)
+                self._calls.fail(command.id, rejection(message.detail))
+                self._cancel(command)
             return
         self._reason = message.reason
         self._pause(now)
 
-    def _refuse(self, command: PendingCommand, error: DistinvError) -> None:
-        """A server cannot read the command, so none of this version ever applies it; or not all
-        the servers can, so none of them takes it."""
-        if command.open_copies:
+    def _reject(self, command: PendingCommand, error: DistinvError) -> None:
+        """Fail a command that was permanently rejected, for example as malformed or unsupported.
+
+        If an earlier attempt is still unresolved, the outcome is unknown instead.
+        """
+        if command.unresolved_attempts:
             self.give_up(command)
             return
         self._calls.fail(command.id, error)
-        self._void(command)
+        self._cancel(command)
 
     def _note_progress(self, now: int) -> None:
         self._quiet_since = now
-        self._silences = 0
+        self._timeouts = 0
         self._reason = ""
         self._backoff.failures = 0
 
-    # --- no answers ---------------------------------------------------------------------------
+    # --- Timeouts and retries -----------------------------------------------------------------
 
     def rewind(self, now: int, *, pause: bool = False) -> None:
-        """What was under way is lost, or the server is another: send it all again.
+        """Resend all commands in flight, because they were lost or the current server has changed.
 
-        Not before the present pause is over; the one who knows of a better server ends it.
+        Sending starts when the current backoff ends, or when `resume` ends it early.
         """
-        pause = pause and self.under_way
-        self._open_under_way = False
+        pause = pause and self.in_flight
+        self._open_in_flight = False
         self._go_back(self._lowest)
         if pause:
             self._pause(now)
@@ -349,38 +360,38 @@ class CommandStream:
             self._drain()
 
     def silent(self, now: int) -> None:
-        """The server did not answer: that was an attempt of everything under way."""
-        self._silences += 1
+        """Count a timeout against every command in flight, and resend those with attempts left."""
+        self._timeouts += 1
         for number in range(self._lowest, self._cursor):
             command = self._window.get(number)
             if command is None or not command.body:
                 continue
-            command.attempts += 1
-            if command.attempts >= self._limits.client_attempts:
+            command.timeouts += 1
+            if command.timeouts >= self._limits.client_attempts:
                 self.give_up(command)
         self.rewind(now)
 
     def resume(self) -> None:
-        """There is a new leader: what waits for one need not wait longer."""
+        """End any backoff, because there is a new leader."""
         self._paused = False
 
-    def forgive(self, now: int) -> None:
-        """This process stood still: a silence until now proves nothing."""
+    def on_paused(self, now: int) -> None:
+        """Restart the timeout, because this process was paused and may have missed replies."""
         self._quiet_since = now
 
-    def impatient_at(self) -> int | None:
-        """When the lack of any answer from a living server counts as silence."""
-        if not self.under_way:
+    def timeout_at(self) -> int | None:
+        """Return the time at which a live server that sends no replies counts as silent."""
+        if not self.in_flight:
             return None
-        doublings = min(self._silences, PATIENCE_DOUBLINGS)
+        doublings = min(self._timeouts, TIMEOUT_DOUBLINGS_MAX)
         return self._quiet_since + (self._timing.client_answer_us << doublings)
 
     def deadline(self) -> int | None:
-        """When there is something to send again after a pause, or the answer is overdue."""
-        impatient_at = self.impatient_at()
+        """Return the time of the next retry or timeout, or None."""
+        timeout_at = self.timeout_at()
         if not self._paused or not self.held or self._draining:
-            return impatient_at
-        return self._resume_at if impatient_at is None else min(self._resume_at, impatient_at)
+            return timeout_at
+        return self._resume_at if timeout_at is None else min(self._resume_at, timeout_at)
 
     def _pause(self, now: int) -> None:
         self._paused = True
@@ -394,13 +405,13 @@ class CommandStream:
         for later in range(number, self._cursor):
             command = self._window.get(later)
             if command is not None:
-                self._bytes_under_way -= command.bytes_under_way
-                command.bytes_under_way = 0
+                self._bytes_in_flight -= command.bytes_in_flight
+                command.bytes_in_flight = 0
         self._cursor = min(self._cursor, number)
 
-    # --- leaving ------------------------------------------------------------------------------
+    # --- Removing commands --------------------------------------------------------------------
 
-    def _void(self, command: PendingCommand) -> None:
+    def _cancel(self, command: PendingCommand) -> None:
         self._bytes_held -= len(command.body)
         command.body = b""
         if self._waiting.pop(command.id, None) is not None:
@@ -414,15 +425,15 @@ class CommandStream:
         del self._window[command.number]
         self.held -= 1
         self._bytes_held -= len(command.body)
-        self._bytes_under_way -= command.bytes_under_way
-        command.bytes_under_way = 0
+        self._bytes_in_flight -= command.bytes_in_flight
+        command.bytes_in_flight = 0
         while self._lowest < self._next and self._lowest not in self._window:
             self._lowest += 1
 
-    # --- an expired session -------------------------------------------------------------------
+    # --- Session expiry -----------------------------------------------------------------------
 
     def _drain(self) -> None:
-        """The session has expired: what is not under way cannot be decided any more."""
+        """Remove the expired session's commands that are not in flight, since no reply can come."""
         for number in range(self._cursor, self._next):
             if (command := self._window.get(number)) is not None:
                 self._leave_expired(command)
@@ -431,27 +442,27 @@ class CommandStream:
 
     def _leave_expired(self, command: PendingCommand) -> None:
         self._leave_window(command)
-        self._untaken.lose(self.session, command.number)
+        self._unclaimed.lose(self.session, command.number)
         if not command.body:
             return
-        if command.open_copies:
+        if command.unresolved_attempts:
             self._calls.fail(command.id, self._unknown(command))
             return
         self._bytes_held += len(command.body)
-        command.number = command.copies = 0
+        command.number = command.attempts = 0
         self._again.append(command)
 
     def _end_draining(self) -> None:
         for command in sorted(self._again, key=lambda command: command.id, reverse=True):
             if command.id in self._calls.open:
                 self.held += 1
-                self._wait_first(command)
+                self._queue_first(command)
         self._again = []
         self._draining = False
         self.session = 0
         self._lowest = self._next = self._cursor = 1
         self._nonce = self._new_nonce()
-        self._open_copies = 0
+        self._open_attempts = 0
 
     def _new_nonce(self) -> int:
         return self._nonces.getrandbits(63) | 1
@@ -459,7 +470,7 @@ class CommandStream:
 
 @define(eq=False)
 class OutcomeCall:
-    """Somebody asks what becomes of a number that is still undecided."""
+    """A call that waits for the outcome of an undecided command."""
 
     deadline: int
     session: int
@@ -472,24 +483,24 @@ class OutcomeCall:
         self.calls.fail(self.id, OutcomeUnknown(idempotency_key=key))
 
 
-class UntakenOutcomes:
-    """Outcomes whose callers had gone, the oldest forgotten first, and those who ask for them.
+class UnclaimedOutcomes:
+    """A bounded cache of outcomes whose callers gave up, and the calls that wait for them.
 
-    The cluster drops a result as soon as the number is answered, so a client that let its
-    caller go has to remember the outcome itself.
+    The cluster drops a result once the client has received it. A client whose caller has already
+    gone must therefore remember the outcome itself. The oldest outcomes are evicted first.
     """
 
     def __init__(self, calls: OpenCalls, limits: Limits) -> None:
         self.callers: dict[tuple[int, int], list[OutcomeCall]] = {}
-        """Who asks for what is not decided yet, by session and number."""
+        """Calls that wait for undecided commands, by session and number."""
         self.results: OrderedDict[tuple[int, int], bytes] = OrderedDict()
         self._calls = calls
         self._count_max = limits.session_window
         self._bytes_max = limits.session_results_bytes
         self._bytes = 0
 
-    def ask(self, session: int, number: int, deadline: int) -> int:
-        """A call that ends with the outcome, at once or as soon as it is decided."""
+    def wait_for(self, session: int, number: int, deadline: int) -> int:
+        """Start a call that completes with a command's outcome as soon as it is known."""
         result = self.results.get((session, number))
         caller = OutcomeCall(deadline, session, number, self._calls)
         call = self._calls.enter(caller)
@@ -501,13 +512,13 @@ class UntakenOutcomes:
             self._calls.finish(call, result, session, number)
         return call
 
-    def tell(self, session: int, number: int, result: bytes) -> None:
-        """The log has decided the number: end the calls of those who asked for it."""
+    def complete(self, session: int, number: int, result: bytes) -> None:
+        """Complete the calls that wait for a command that has just been decided."""
         for caller in self.callers.pop((session, number), ()):
             self._calls.finish(caller.id, result, session, number)
 
     def keep(self, session: int, number: int, result: bytes) -> None:
-        """Nobody waited for it."""
+        """Store an outcome that no caller was waiting for."""
         self.results[session, number] = result
         self._bytes += len(result)
         while len(self.results) > self._count_max or self._bytes > self._bytes_max:
@@ -515,6 +526,8 @@ class UntakenOutcomes:
             self._bytes -= len(forgotten)
 
     def lose(self, session: int, number: int) -> None:
-        """The session expired before an answer came: nobody will ever know."""
+        """Fail the waiting calls with OutcomeUnknown, because the session expired without a
+        reply.
+        """
         for caller in self.callers.pop((session, number), ()):
             caller.expire(0)

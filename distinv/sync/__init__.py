@@ -1,14 +1,13 @@
-"""`distinv.sync.InventoryClient`: the inventory for programs without an event loop.
+"""Blocking clients, for programs without an event loop.
+
+Example::
 
     from distinv.sync import InventoryClient
 
     inventory = InventoryClient("shop", key="shop.key")
-    inventory.receive({"85123A": 100}, idempotency_key="PO-7")
+    inventory.receive({"MUG": 100}, idempotency_key="PO-7")
 
-The same methods, values and errors as `distinv.InventoryClient`, blocking. Any thread may call
-them at any time: one client for a whole web application is right. It opens the network with the
-first call, in each process anew, so it may be made at import and before a server forks its
-workers. Under gevent a call blocks only its own greenlet.
+They have the same methods, results and errors as the asynchronous clients.
 """
 
 from typing import TYPE_CHECKING
@@ -16,7 +15,7 @@ from typing import TYPE_CHECKING
 from distinv._util.lazy import export_lazily
 
 if TYPE_CHECKING:
-    # `Client`, `Key` and `T` are here only because they have been released.
+    # `Client`, `Key` and `T` are exported only for backward compatibility.
     from distinv.sync.client import Client as Client
     from distinv.sync.client import InventoryClient as InventoryClient
     from distinv.sync.client import Key as Key

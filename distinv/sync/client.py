@@ -1,4 +1,4 @@
-"""The blocking client of one cluster, and the thread in which an asynchronous one runs for it."""
+"""The blocking client of one cluster, which runs an asynchronous client in a thread."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ from distinv.model import Receipt
 from distinv.transport.api import Address, TransportFactory
 from distinv.wire.events import Notice
 
-if TYPE_CHECKING:  # Most programs need neither, and should not wait for their import.
+if TYPE_CHECKING:  # Most programs need neither, so avoid the cost of importing them.
     from anyio.from_thread import BlockingPortal
 
     from distinv.partitions.client import PartitionedClient
@@ -45,17 +45,17 @@ Key: TypeAlias = bytes | str | os.PathLike[str]
 
 
 @frozen
-class _Line(Generic[Client]):
-    """An asynchronous client, and the way to the event loop that runs it."""
+class _Connection(Generic[Client]):
+    """An asynchronous client, and the portal to the event loop that runs it."""
 
     portal: LoopThread | BlockingPortal
     client: Client
     is_borrowed: bool = False
-    """The loop belongs to somebody else, who also closes the client."""
+    """Whether the loop has another owner, which also closes the client."""
 
 
 class ThreadBackend(Backend, Generic[Client]):
-    """Runs an asynchronous client in a thread, which the first call of each process starts.
+    """Backend that runs an asynchronous client in a thread, started on each process's first call.
 
     Its methods block, and never suspend.
     """
@@ -63,64 +63,70 @@ class ThreadBackend(Backend, Generic[Client]):
     def __init__(self, make: Callable[[], Client], event_loop: str) -> None:
         if event_loop not in anyio.get_all_backends():
             raise ConfigError(f"the backend must be asyncio or trio, not {event_loop!r:.60}")
-        unused = make()  # Invalid settings are reported now.
+        unused = make()  # Report invalid settings now, not on the first call.
         self.claims = backend_of(unused).claims
         self._class_name = type(unused).__name__
         self._make: Callable[[], Client] = make
         self._event_loop = event_loop
         self._closed = False
-        self.lines: dict[int, _Line[Client]] = {}
-        """By process: threads do not survive a fork."""
+        self.connections: dict[int, _Connection[Client]] = {}
+        """Running clients by process id, because threads do not survive a fork."""
 
     def close(self) -> None:
         if sys.is_finalizing():
-            return  # see `line`
+            return  # The loop's thread has already been stopped; see `connection`.
         self._closed = True
-        line = self.lines.get(os.getpid())
-        if line is not None and not line.is_borrowed and isinstance(line.portal, LoopThread):
-            line.portal.stop()
+        connection = self.connections.get(os.getpid())
+        if (
+            connection is not None
+            and not connection.is_borrowed
+            and isinstance(connection.portal, LoopThread)
+        ):
+            connection.portal.stop()
 
-    def line(self) -> _Line[Client]:
-        """Raises ConfigError when closed, and in a `__del__` at the very end of the program.
+    def connection(self) -> _Connection[Client]:
+        """Return this process's running client, starting it if necessary.
 
-        By then Python has stopped the loop's thread for good, and whoever waited for it would for
-        ever.
+        Raises ConfigError if the client is closed, or during interpreter shutdown (in a `__del__`,
+        say). By then, Python has stopped the loop's thread, so a call would wait forever.
         """
         if sys.is_finalizing():
             raise ConfigError(
-                "the program ends, and its connections have ended: close things before"
+                "the client cannot be used during interpreter shutdown; finish using it earlier"
             )
         if self._closed:
-            raise ConfigError(f"this {self._class_name} is closed: make another one")
+            raise ConfigError(f"this {self._class_name} is closed; create a new one")
         process = os.getpid()
-        return self.lines.get(process) or self._open(process)
+        return self.connections.get(process) or self._open(process)
 
-    def _open(self, process: int) -> _Line[Client]:
+    def _open(self, process: int) -> _Connection[Client]:
         """Start the loop, unless another thread or greenlet has just done so."""
         made = self._make()
-        loop = LoopThread(made, self._event_loop, on_end=lambda: self.lines.pop(process, None))
-        line = self.lines.setdefault(process, _Line(loop, made))
-        if line.portal is loop:
+        loop = LoopThread(
+            made, self._event_loop, on_end=lambda: self.connections.pop(process, None)
+        )
+        connection = self.connections.setdefault(process, _Connection(loop, made))
+        if connection.portal is loop:
             loop.start()
             if self._closed:
                 loop.stop()
-        return line
+        return connection
 
     def call(self, work: Callable[[Client], Awaitable[T]]) -> T:
-        """Await `work(client)` in the loop."""
-        line = self.line()
-        return line.portal.call(work, line.client)
+        """Run `work(client)` in the loop, and return its result."""
+        connection = self.connection()
+        return connection.portal.call(work, connection.client)
 
     async def send(self, call: Call[T], timeout: float | None) -> T:
-        line = self.line()
-        backend = backend_of(line.client)
+        connection = self.connection()
+        backend = backend_of(connection.client)
         try:
-            return line.portal.call(backend.send, call, timeout)
+            return connection.portal.call(backend.send, call, timeout)
         except DistinvError:
             raise
-        except BaseException:  # Ctrl-C, or a time limit of gevent or of a task queue
+        except BaseException:  # Ctrl-C, or a timeout from gevent or a task queue.
             if call.idempotency_key:
-                _leave_in_doubt(line, backend.attempts, call.idempotency_key)
+                _leave_in_doubt(connection, backend.attempts, call.idempotency_key)
             raise
 
     async def begin(self, call: Call[Any], timeout: float | None) -> Any:
@@ -139,24 +145,26 @@ class ThreadBackend(Backend, Generic[Client]):
         return self.call(lambda client: backend_of(client).next_history(watch))
 
 
-def _leave_in_doubt(line: _Line[Client], attempts: Attempts, key: str) -> None:
-    """Keep the answer to an interrupted call, which nobody will see, from settling its key."""
+def _leave_in_doubt(connection: _Connection[Client], attempts: Attempts, key: str) -> None:
+    """Keep an interrupted call's key in doubt, since its caller will never see the result."""
 
     async def once_it_has_begun() -> None:
         await anyio.lowlevel.checkpoint()
         attempts.doubt(key)
 
     attempts.doubt(key)
-    line.portal.start_task_soon(once_it_has_begun)
+    connection.portal.start_task_soon(once_it_has_begun)
 
 
 class Threaded(BlockingInventory, Generic[Client]):
-    """The part that the blocking clients have in common."""
+    """Base class of the blocking clients."""
 
     _backend: ThreadBackend[Client]
 
     def __enter__(self) -> Self:
-        self._backend.line().portal.call(lambda: None)  # raises if the network cannot be opened
+        self._backend.connection().portal.call(
+            lambda: None
+        )  # Raises if the sockets cannot be opened.
         return self
 
     def __exit__(
@@ -168,12 +176,12 @@ class Threaded(BlockingInventory, Generic[Client]):
         self.close()
 
     def close(self) -> None:
-        """End the calls that are still open in other threads, and close the network."""
+        """Close the client, failing any calls that are still pending in other threads."""
         self._backend.close()
 
 
 def in_loop(method: AsyncMethod[_P, T]) -> Method[_P, T]:
-    """Derive the blocking form of a method that only the asynchronous clients have."""
+    """Derive a blocking method that runs an asynchronous client's method in the loop."""
 
     def run(self: Threaded[Any], /, *args: _P.args, **kwargs: _P.kwargs) -> Any:
         return self._backend.call(lambda entered: getattr(entered, name)(*args, **kwargs))
@@ -184,14 +192,26 @@ def in_loop(method: AsyncMethod[_P, T]) -> Method[_P, T]:
 
 
 class InventoryClient(Threaded[client.InventoryClient]):
-    """A blocking client of the cluster `cluster_name`.
+    """Blocking client of a cluster.
 
-    Every command also takes `reason`, `reference`, `note`, `occurred_at`, `idempotency_key` and
-    `timeout` (seconds); every question `read`, `min_seq` and `timeout`. How calls end is told under
-    `distinv.InventoryClient`. Commands of one thread take effect in the order of their calls.
+    It has the same methods, results and errors as `distinv.InventoryClient`. Every command accepts
+    the keywords in `CommandOptions`, and every query those in `ReadOptions`.
 
-    Close it when it is not needed any more, or use it as a context manager; a program may also just
-    end.
+    The client is thread-safe, so one instance can serve a whole web application. Each thread's
+    commands take effect in the order of its calls. Under gevent, a call blocks only its own
+    greenlet.
+
+    The client connects on its first call in each process, so you can create it at import time,
+    before a server forks its workers. Use it as a context manager or call `close`. It is also safe
+    to exit without closing it.
+
+    Args:
+        backend: Event loop for the client's background thread, "asyncio" or "trio". Under gevent,
+            asyncio is always used. All other arguments are those of `distinv.InventoryClient`.
+
+    Raises:
+        ConfigError: An argument is invalid, or the key cannot be read.
+        PluginError: A plugin is unknown or invalid.
     """
 
     def __init__(
@@ -211,11 +231,6 @@ class InventoryClient(Threaded[client.InventoryClient]):
         backend: str = "asyncio",
         tracer: client.Tracer | None = None,
     ) -> None:
-        """What `distinv.InventoryClient` takes; `backend` is the event loop, asyncio or trio.
-        Under gevent it is always asyncio.
-
-        Raises ConfigError and PluginError.
-        """
         addresses = servers if servers is None or isinstance(servers, str) else list(servers)
         make = partial(
             client.InventoryClient,
@@ -251,50 +266,55 @@ class InventoryClient(Threaded[client.InventoryClient]):
 
     @property
     def servers(self) -> tuple[KnownServer, ...]:
-        """The servers as this client knows them now; the cluster tells of every change."""
-        line = self._backend.line()
-        return line.portal.call(lambda: line.client.servers)
+        """The servers that this client currently knows. The cluster pushes changes to this list."""
+        connection = self._backend.connection()
+        return connection.portal.call(lambda: connection.client.servers)
 
     @property
     def noticed(self) -> tuple[Notice, ...]:
-        """What this client has heard and a person should know: other keys, versions, clusters."""
-        line = self._backend.line()
-        return line.portal.call(lambda: line.client.noticed)
+        """Recent warnings about servers with a different key, protocol version or cluster."""
+        connection = self._backend.connection()
+        return connection.portal.call(lambda: connection.client.noticed)
 
     def counters(self) -> dict[str, int]:
-        """Counts since this process has opened it: `command_retries`, datagrams, repairs."""
-        line = self._backend.line()
-        return line.portal.call(line.client.counters)
+        """Return this process's counters for the client, such as `command_retries` and
+        datagrams.
+        """
+        connection = self._backend.connection()
+        return connection.portal.call(connection.client.counters)
 
 
 def borrow(entered: client.InventoryClient, portal: LoopThread | BlockingPortal) -> InventoryClient:
-    """Return the blocking form of a client that is open in the loop of `portal`."""
+    """Return a blocking wrapper for a client that is already open in the loop of `portal`."""
     made = InventoryClient(backend_of(entered).cluster_name)
     backend = backend_of(made)
     backend.claims = backend_of(entered).claims
-    backend.lines[os.getpid()] = _Line(portal, entered, is_borrowed=True)
+    backend.connections[os.getpid()] = _Connection(portal, entered, is_borrowed=True)
     return made
 
 
 class LiveStock(live.LiveReads):
-    """`distinv.LiveStock` for a blocking client. Any thread may read it.
+    """Blocking version of `distinv.LiveStock`, which any thread may read.
 
-    It starts with its first use, in each process anew, and runs in the client's thread until the
-    client is closed.
+    It starts on first use in each process, and runs in the client's thread until the client is
+    closed.
+
+    Args:
+        client: Blocking client of the cluster to copy.
     """
 
     def __init__(self, client: InventoryClient) -> None:
         self._backend = backend_of(client)
         self._running: dict[int, live.LiveStock] = {}
-        """By process."""
+        """Running copies by process id."""
 
     def _live(self) -> live.LiveStock:
-        line, process = self._backend.line(), os.getpid()
+        connection, process = self._backend.connection(), os.getpid()
         if process not in self._running:
-            line.portal.call(lambda: None)  # raises if the network cannot be opened
-            made = live.LiveStock(line.client)
+            connection.portal.call(lambda: None)  # Raises if the sockets cannot be opened.
+            made = live.LiveStock(connection.client)
             if self._running.setdefault(process, made) is made:
-                line.portal.start_task_soon(partial(live.follow, made))
+                connection.portal.start_task_soon(partial(live.follow, made))
         return self._running[process]
 
     @property
@@ -303,10 +323,19 @@ class LiveStock(live.LiveReads):
 
     @property
     def is_current(self) -> bool:
-        """A server that has a leader has confirmed the copy in the last three seconds."""
+        """Whether a server with a leader has confirmed the copy within the last three seconds."""
         return self._live().is_current
 
     def wait(self, seq: int = 0, *, timeout: float = 10.0) -> None:
-        """Wait until the copy is loaded, and holds the command at `seq`. Raises Unavailable."""
+        """Wait until the copy is loaded and reflects a given command.
+
+        Args:
+            seq: Seq to wait for, such as that of a receipt.
+            timeout: Seconds to wait.
+
+        Raises:
+            Unavailable: The copy did not reach `seq` in time.
+            ConfigError: The client is closed or has failed.
+        """
         running = self._live()
-        self._backend.line().portal.call(lambda: running.wait(seq, timeout=timeout))
+        self._backend.connection().portal.call(lambda: running.wait(seq, timeout=timeout))

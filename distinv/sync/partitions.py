@@ -1,4 +1,4 @@
-"""The blocking client of an inventory that is split over several clusters."""
+"""The blocking client of an inventory that is partitioned across several clusters."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
-    """Also forwards the methods that merge the answers of several partitions."""
+    """Thread backend that also forwards the methods that merge results from several partitions."""
 
     is_partitioned = True
 
@@ -29,7 +29,7 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
         return self.call(lambda client: backend_of(client).ask_page(ask_after, after))
 
     def watch(self, *arguments: Any, **keywords: Any) -> AsyncStream[Change | Progress]:
-        changes = backend_of(self.line().client).watch(*arguments, **keywords)
+        changes = backend_of(self.connection().client).watch(*arguments, **keywords)
 
         async def more() -> list[Change | Progress]:
             return [self.call(lambda _: anext(changes))]
@@ -41,32 +41,45 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
 
 
 class PartitionedClient(Threaded[partitioned.PartitionedClient]):
-    """`distinv.PartitionedClient`, blocking. It is opened and closed like `InventoryClient`."""
+    """Blocking version of `distinv.PartitionedClient`.
+
+    It connects and closes in the same way as `distinv.sync.InventoryClient`.
+
+    Args:
+        partitions: Names of the clusters.
+        backend: Event loop for the client's background thread, "asyncio" or "trio".
+        **settings: Keyword arguments of `distinv.PartitionedClient`.
+
+    Raises:
+        ConfigError: An argument is invalid.
+        PluginError: A plugin is unknown or invalid.
+    """
 
     def __init__(
         self, partitions: Sequence[str], *, backend: str = "asyncio", **settings: Any
     ) -> None:
-        """`partitions`: the names of the clusters. `settings` are those of `InventoryClient`.
-
-        Raises ConfigError and PluginError.
-        """
         kept = partitioned.reusable(settings)
         make = partial(partitioned.PartitionedClient, partitions, **kept)
         self._backend = _PartitionedThreadBackend(make, backend)
 
     @property
     def partitions(self) -> tuple[InventoryClient, ...]:
-        """The client of each cluster. They are for this process, and are closed with this one."""
-        line = self._backend.line()
-        return tuple(borrow(each, line.portal) for each in line.client.partitions)
+        """The client of each cluster. These are valid in this process until this client is
+        closed.
+        """
+        connection = self._backend.connection()
+        return tuple(borrow(each, connection.portal) for each in connection.client.partitions)
 
     def partition(self, sku: str) -> InventoryClient:
-        """The one of `partitions` that has this sku. It accepts any sku: give it only its own."""
-        line = self._backend.line()
-        return borrow(line.client.partition(sku), line.portal)
+        """Return the client of the partition that owns `sku`.
+
+        The returned client does not check SKUs, so pass it only those of its own partition.
+        """
+        connection = self._backend.connection()
+        return borrow(connection.client.partition(sku), connection.portal)
 
     def split(self, lines: Lines) -> list[list[Line]]:
-        """The lines in groups that are in one partition each."""
-        return self._backend.line().client.split(lines)
+        """Split lines into groups, each of which belongs to a single partition."""
+        return self._backend.connection().client.split(lines)
 
     finish_orders = in_loop(partitioned.PartitionedClient.finish_orders)

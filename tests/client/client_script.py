@@ -1,4 +1,4 @@
-"""What scripted servers do instead of working, and what they have heard until then."""
+"""Scripted behaviors for fake servers, and helpers to inspect the requests they received."""
 
 from __future__ import annotations
 
@@ -9,26 +9,26 @@ from distinv.wire.messages import Message, Ping, Query, Request
 
 
 def requests(server: FakeServer) -> list[Request]:
-    return [message for message in server.heard if isinstance(message, Request)]
+    return [message for message in server.received if isinstance(message, Request)]
 
 
 def numbers(server: FakeServer) -> list[tuple[int, int, bytes]]:
-    """Number, copy and command of every request it heard."""
+    """Return the number, attempt and command of every request that the server received."""
     return [(each.number, each.copy, each.command) for each in requests(server)]
 
 
 def swallow(server: FakeServer, peer: NodeId, message: Message) -> bool:
-    """Takes every command and never answers."""
+    """Accept every command and never reply."""
     return isinstance(message, Request)
 
 
 def swallow_reads(server: FakeServer, peer: NodeId, message: Message) -> bool:
-    """Takes every read and never answers."""
+    """Accept every read and never reply."""
     return isinstance(message, Query)
 
 
 def serving(number: int) -> Intercept:
-    """The server works as if it led, whoever is named."""
+    """Make the server process requests as if it led, while its pongs still name the real leader."""
 
     def serve(server: FakeServer, peer: NodeId, message: Message) -> bool:
         world = server.world
@@ -43,7 +43,7 @@ def serving(number: int) -> Intercept:
 
 
 def leaderless(server: FakeServer, peer: NodeId, message: Message) -> bool:
-    """The server lives, but in a minority: it knows no leader."""
+    """Reply as a live server in a minority partition, which has no leader."""
     world = server.world
     named, world.leader = world.leader, None
     server.handle(peer, message)
@@ -51,7 +51,7 @@ def leaderless(server: FakeServer, peer: NodeId, message: Message) -> bool:
     return True
 
 
-def ask_own(world: World, number: int) -> int:
-    """Asks what became of a number of the client's own session; the call it is answered as."""
+def own_outcome(world: World, number: int) -> int:
+    """Request the outcome of a command in the client's own session, and return the call id."""
     assert world.client.knows(world.client.session, number)
     return world.client.outcome_of(world.client.session, number, world.now + SECOND)

@@ -1,4 +1,4 @@
-"""A real server and real clients in one process, on a network that can be cut."""
+"""A real server and real clients in one process, on a network that can be disconnected."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from distinv.transport.memory import MemoryNetwork
 
 
 class Gate:
-    """A client's transport: nothing passes while it is closed; a broken one fails once it sent."""
+    """A client transport that drops all traffic while `closed`, and fails sends when `broken`."""
 
     def __init__(self, inner: Transport) -> None:
         self._inner = inner
@@ -36,7 +36,7 @@ class Gate:
         if not self.closed:
             self._inner.send(datagrams)
         if self.broken:
-            raise RuntimeError("the cable burns")
+            raise RuntimeError("injected transport failure")
 
     async def receive(self) -> list[Datagram]:
         while True:
@@ -53,7 +53,7 @@ class Gate:
 
 
 class Shop:
-    """One network, on which servers and clients of the cluster "shop" meet."""
+    """An in-memory network with factories for servers and clients of the cluster "shop"."""
 
     def __init__(self) -> None:
         self.network = MemoryNetwork()
@@ -100,5 +100,5 @@ class Shop:
 
     @property
     def gate(self) -> Gate:
-        """The gate of the client that was entered last."""
+        """The transport of the most recently opened client."""
         return self.gates[-1]

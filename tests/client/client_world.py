@@ -1,4 +1,4 @@
-"""A client and scripted servers on a simulated network: real endpoints, no sockets, no clock."""
+"""A client and scripted servers on a simulated network, with real endpoints and virtual time."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ class FakeSession:
 
 @define
 class FakeLog:
-    """What all servers agree on: sessions, and the commands that took effect, in order."""
+    """The state that all fake servers share: sessions, and the applied commands in order."""
 
     sessions: dict[int, FakeSession] = field(factory=dict)
     nonces: dict[int, int] = field(factory=dict)
@@ -77,7 +77,7 @@ class FakeLog:
         self.nonces.clear()
 
     def apply(self, request: Request) -> bytes | str:
-        """The result, or the reason why this copy has no effect."""
+        """Apply a request, and return its result or the reason why it had no effect."""
         session = self.sessions.get(request.session)
         if session is None:
             return "session_expired"
@@ -96,14 +96,14 @@ class FakeLog:
 
 
 Intercept = Callable[["FakeServer", NodeId, Message], bool]
-"""Sees every message first; True: nothing else is to be done with it."""
+"""A hook that sees every message first, and returns True to suppress the default handling."""
 
 
 class FakeServer(EndpointHost):
-    """Takes commands only while it is the world's leader, and applies them at once."""
+    """A server that accepts commands only while it is the leader, and applies them immediately."""
 
     alive = True
-    """Tests set this. A server that is down keeps its address."""
+    """Whether the server is up. Tests set this flag. A server that is down keeps its address."""
 
     def __init__(self, world: World, number: int, key: bytes | None = None) -> None:
         self.world = world
@@ -111,9 +111,9 @@ class FakeServer(EndpointHost):
         self.name = f"server-{number}"
         self.cluster_id = CLUSTER_ID
         self.gone = ClusterDissolved(CLUSTER, -1, 0)
-        """What is said to those who still belong to that cluster."""
+        """Reply to send to clients that still belong to the dissolved cluster."""
         self.intercept: Intercept | None = None
-        self.heard: list[Message] = []
+        self.received: list[Message] = []
         self.clients: dict[NodeId, None] = {}
         self._boots = 0
         self._key = key
@@ -131,8 +131,8 @@ class FakeServer(EndpointHost):
             cluster_id=self.cluster_id,
         )
 
-    def said(self, kind: type) -> list[Message]:
-        return [message for message in self.heard if type(message) is kind]
+    def received_of_type(self, kind: type) -> list[Message]:
+        return [message for message in self.received if type(message) is kind]
 
     def send(self, peer: NodeId, message: Message) -> None:
         if type(message) is Pong:
@@ -167,7 +167,7 @@ class FakeServer(EndpointHost):
                 answer = self.gone if gone else self._beacon()
                 self.endpoint.send_to(incoming.address, encode(answer), self.world.now)
         elif incoming.fresh:
-            self.heard.append(message)
+            self.received.append(message)
             self.clients[incoming.peer] = None
             if self.intercept is None or not self.intercept(self, incoming.peer, message):
                 self.handle(incoming.peer, message)
@@ -197,15 +197,15 @@ class FakeServer(EndpointHost):
             case OpenSession() if leads:
                 self.send(peer, SessionOpened(message.nonce, world.log.open(message.nonce)))
             case OpenSession():
-                self.refuse(peer, 0, message.nonce, message.copy, reason)
+                self.reject(peer, 0, message.nonce, message.copy, reason)
             case Request() if leads:
                 result = world.log.apply(message)
                 if isinstance(result, bytes):
                     self.send(peer, Reply(message.session, message.number, result))
                 elif result != "dropped":
-                    self.refuse(peer, message.session, message.number, message.copy, result)
+                    self.reject(peer, message.session, message.number, message.copy, result)
             case Request():
-                self.refuse(peer, message.session, message.number, message.copy, reason)
+                self.reject(peer, message.session, message.number, message.copy, reason)
             case Query() if leads or not message.linearizable:
                 self.send(peer, Answer(message.number, b"answer:" + message.query))
             case Query():
@@ -217,7 +217,7 @@ class FakeServer(EndpointHost):
             case StatusRequest():
                 self.send(peer, self._status(message.number))
 
-    def refuse(self, peer: NodeId, session: int, number: int, copy: int, reason: str) -> None:
+    def reject(self, peer: NodeId, session: int, number: int, copy: int, reason: str) -> None:
         leader = self.world.leader or 0
         address = self.world.by_node[leader].address if leader else None
         self.send(peer, NotTaken(session, number, copy, reason, "", leader, address))
@@ -252,7 +252,7 @@ class FakeServer(EndpointHost):
 
 
 class World(VirtualNetwork):
-    """Scripted servers and one client. Everything follows from `seed`."""
+    """Scripted servers and one client. The run is deterministic for a given `seed`."""
 
     def __init__(
         self,
@@ -273,24 +273,24 @@ class World(VirtualNetwork):
         super().__init__(seed, faults, config=config, now=10 * SECOND)
         self.log = FakeLog()
         self.refusing = True
-        """Whether the kernel tells that a dead server's port is closed."""
+        """Whether probing a dead server's port yields "connection refused"."""
         self.sent = 0
         self.client_sent_bytes = 0
         self.servers_sent_bytes = 0
-        self.astray = 0
-        """Datagrams to addresses at which nobody lives."""
+        self.misaddressed = 0
+        """Number of datagrams sent to addresses that have no host."""
         self.servers = [FakeServer(self, number + 1, key) for number in range(servers)]
         self.members = list(self.servers)
-        """What the server list that is pushed holds."""
+        """Servers included in the server list that is pushed to the client."""
         self.by_node: dict[int, FakeServer] = {server.node: server for server in self.servers}
         self.by_address = self.hosts
         self.targets: Callable[[], Sequence[Address]] = lambda: [
             server.address for server in self.servers
         ]
-        """Where the client looks for servers."""
+        """Function that returns the addresses at which the client looks for servers."""
         self.leader: int | None = 1
         self.cut: set[Address] = set()
-        """Servers that nothing reaches and that reach nobody."""
+        """Addresses that can neither send nor receive."""
         self.intercept = lambda source, destination, _: self.cut.isdisjoint((source, destination))
         seal = PlainSeal() if client_key is None else KeySeal(client_key)
         self.client_endpoint = self.endpoint(900, boot=900_001, seal=seal, random=Random(seed + 5))
@@ -303,7 +303,7 @@ class World(VirtualNetwork):
         )
         self.client, self.completions = host.session, host.completions
 
-    # --- the script ---------------------------------------------------------------------------
+    # --- Test actions -------------------------------------------------------------------------
 
     def submit(self, command: bytes, seconds: float = 10, key: str | None = None) -> int:
         return self.client.submit(command, self.now, self.now + int(seconds * SECOND), key)
@@ -313,7 +313,7 @@ class World(VirtualNetwork):
         return self.client.query(query, self.now, deadline, linearizable=linearizable)
 
     def move_to_cluster(self, number: int, cluster_id: int) -> None:
-        """The server belongs to another cluster of the same name."""
+        """Move a server to another cluster with the same name."""
         self.by_node[number].cluster_id = cluster_id
         self.restart(number)
 
@@ -332,7 +332,7 @@ class World(VirtualNetwork):
         self.by_node[number].start()
 
     def move(self, number: int, address: Address) -> None:
-        """The server is reached by another way, and by the old one not any more."""
+        """Give a server a new address, and make the old address unreachable."""
         server = self.by_node[number]
         del self.by_address[server.address]
         server.address = address
@@ -342,18 +342,18 @@ class World(VirtualNetwork):
         self.run_until(lambda: False, self.now + duration_us)
 
     def answer(self, *calls: int, seconds: float = 30) -> list[Completion]:
-        """Run until the calls have ended."""
+        """Run until the calls have ended, and return their completions."""
         end = self.now + int(seconds * SECOND)
         self.run_until(lambda: all(call in self.completions for call in calls), end)
         return [self.completions[call] for call in calls]
 
     def run_until(self, done: Callable[[], bool], end: int) -> None:
         for host in (self.hosts[CLIENT_ADDRESS], *self.servers):
-            host.turn()  # The test may have changed any of them.
+            host.turn()  # The test may have changed any host.
         if not done():
             self.advance(end, done)
 
-    # --- the network --------------------------------------------------------------------------
+    # --- Network ------------------------------------------------------------------------------
 
     def send(self, source: Address, destination: Address, data: bytes) -> None:
         self.sent += 1
@@ -361,7 +361,7 @@ class World(VirtualNetwork):
             self.client_sent_bytes += len(data)
         else:
             self.servers_sent_bytes += len(data)
-        self.astray += destination not in self.hosts
+        self.misaddressed += destination not in self.hosts
         super().send(source, destination, data)
 
     def probe(self, address: Address, on_refused: Callable[[], None]) -> None:

@@ -1,4 +1,7 @@
-"""A till on a desktop. `test_other_systems.py` runs it: SYSTEM CLUSTER SERVERS KEY_FILE."""
+"""A desktop client program, which `test_other_systems.py` runs.
+
+Arguments: SYSTEM CLUSTER SERVERS KEY_FILE.
+"""
 
 import os
 import signal
@@ -14,11 +17,11 @@ POSIX_ONLY += [(signal, "SIGHUP"), (signal, "SIGPIPE"), (socket, "CMSG_SPACE")]
 
 
 def imitate(system):
-    """Take away what the system lacks. Only distinv is told its name: Python's own code is not."""
+    """Remove the APIs that `system` lacks, and fake `sys.platform` for distinv only."""
     import builtins
     from types import ModuleType
 
-    anyio.run(anyio.sleep, 0)  # imports the event loop
+    anyio.run(anyio.sleep, 0)  # Import the event loop before its APIs are removed.
     for module, name in LINUX_ONLY + (POSIX_ONLY if system == "win32" else []):
         delattr(module, name)
     other = ModuleType("sys")
@@ -46,7 +49,7 @@ def run(system, cluster, servers, key):
     from distinv.testing import MemoryCluster
 
     config = evolve(lan(), network=evolve(lan().network, host="localhost"))
-    options.config_of = lambda _: config  # with a key it would use every interface
+    options.config_of = lambda _: config  # With a key, it would otherwise use every interface.
     assert main(["keygen", "new.key"]) == 0
     with open("till.key", "w") as sys.stdout:
         assert main(["credential", "till", "--may", "office", "--key", key]) == 0

@@ -1,4 +1,4 @@
-"""A Django application for `gunicorn -k gevent`. Each path is one test of the blocking client."""
+"""A Django application for `gunicorn -k gevent`. Each URL tests the blocking client."""
 
 import os
 import socket
@@ -33,7 +33,7 @@ def query():
 
 
 def sell(request):
-    """Twenty greenlets make the worker's first call together, and then use the ORM."""
+    """Make the worker's first call from 20 greenlets at once, each of which then uses the ORM."""
 
     def one():
         return inventory.ship({"MUG": 1}).seq, query()
@@ -44,7 +44,7 @@ def sell(request):
 
 
 def wait(request):
-    """A call to a silent server lets other greenlets run, and gevent can interrupt it."""
+    """Check that a call to a silent server lets other greenlets run, and can be interrupted."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as silent:
         silent.bind(("127.0.0.1", 0))
         with InventoryClient("silent", servers=[silent.getsockname()], timeout=3600) as client:

@@ -1,4 +1,4 @@
-"""The clients where applications run: gevent workers, notebooks, and threads with an event loop."""
+"""Clients in application environments: gevent workers, notebooks and running event loops."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ from distinv.transport.udp import open_udp
 
 @pytest.fixture
 def server(tmp_path: Path) -> Iterator[str]:
-    """The address of a server that has 100 mugs."""
+    """Run a server with 100 mugs in stock, and yield its address."""
     config = evolve(quick(), network=evolve(quick().network, beacon_port=free_port()))
     cluster = Cluster(
         "shop", data_dir=tmp_path / "node", expect=1, bind="127.0.0.1:0", config=config
@@ -51,7 +51,7 @@ def server(tmp_path: Path) -> Iterator[str]:
 @pytest.mark.parametrize(
     "start", sweep(["patched, preloaded, used", "preloaded, used", "in the worker"], default=1)
 )
-def test_blocking_client_in_a_gevent_worker_of_gunicorn(
+def test_blocking_client_works_in_gunicorn_gevent_worker(
     server: str, start: str, tmp_path: Path
 ) -> None:
     settings = tmp_path / "gunicorn.conf.py"
@@ -82,7 +82,7 @@ def test_blocking_client_in_a_gevent_worker_of_gunicorn(
 
 
 @pytest.mark.parametrize("caller", ["asyncio", "trio"])
-def test_blocking_client_is_called_from_a_running_event_loop(
+def test_blocking_client_works_inside_running_event_loop(
     server: str, caller: str, anyio_backend: str
 ) -> None:
     async def cell() -> int:
@@ -117,7 +117,7 @@ def test_interrupted_blocking_call_leaves_its_key_in_doubt(
                 client.ship({"MUG": 1}, idempotency_key="never sent")
 
 
-def test_blocking_client_that_could_not_open_tries_again(server: str, anyio_backend: str) -> None:
+def test_blocking_client_retries_opening_after_failure(server: str, anyio_backend: str) -> None:
     problems = [ConfigError("no network yet")]
 
     async def transport(context: TransportContext) -> Any:
@@ -134,7 +134,7 @@ def test_blocking_client_that_could_not_open_tries_again(server: str, anyio_back
         assert client.level("MUG").on_hand == 100
 
 
-def test_loop_thread_passes_context_variables_and_ends_with_stop(anyio_backend: str) -> None:
+def test_loop_thread_passes_context_variables_and_stops(anyio_backend: str) -> None:
     span: ContextVar[str] = ContextVar("span")
     loop = LoopThread(Shop().client(), anyio_backend, on_end=lambda: None)
     loop.start()

@@ -1,4 +1,4 @@
-"""Wishes about the cluster itself that are sent again within one call."""
+"""Admin requests that are retried within one call."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from distinv import config
 from distinv.client.open_calls import OpenCalls
-from distinv.client.questions import Question, Questions
+from distinv.client.questions import PendingRead, Reads
 from distinv.errors import DistinvError, NoLeader, NotFound, OutcomeUnknown
 from distinv.wire.messages import AdminRequest, QueryFailed
 
@@ -21,26 +21,26 @@ def unavailable(reason: str) -> DistinvError:
     return NoLeader(reason)
 
 
-class Asker:
-    """One order, and what comes of it."""
+class AdminCall:
+    """A harness that submits one admin request and captures its result."""
 
     def __init__(self, what: str) -> None:
         self.calls, self.now = OpenCalls(), 0
-        self.questions = Questions(
+        self.reads = Reads(
             calls=self.calls,
             random=Random(1),
             timing=CONFIG.timing,
             limits=CONFIG.limits,
             unavailable=unavailable,
         )
-        self.number = self.questions.submit(b"", True, 0, MINUTE, (what, 5, False))
+        self.number = self.reads.submit(b"", True, 0, MINUTE, (what, 5, False))
 
     def send(self) -> None:
         self.now += MINUTE // 10
-        assert isinstance(self.questions.next_query(self.now), AdminRequest)
+        assert isinstance(self.reads.next_query(self.now), AdminRequest)
 
-    def refuse(self, reason: str) -> None:
-        self.questions.failed(QueryFailed(self.number, reason, UNKNOWN, 0, None), self.now)
+    def reject(self, reason: str) -> None:
+        self.reads.failed(QueryFailed(self.number, reason, UNKNOWN, 0, None), self.now)
 
     def error(self) -> DistinvError | None:
         (end,) = self.calls.completions
@@ -50,74 +50,74 @@ class Asker:
 
 @pytest.mark.parametrize("what", ["remove", "leave"])
 @pytest.mark.parametrize("reason", ["", "not_yet", "no_leader"])
-def test_who_is_gone_when_it_is_asked_again_has_been_let_go(what: str, reason: str) -> None:
-    """The answer was lost with the link, and the call ended with `unknown_server`."""
-    asker = Asker(what)
-    asker.send()
+def test_retried_removal_succeeds_if_server_is_already_gone(what: str, reason: str) -> None:
+    """The first attempt took effect but was not confirmed, so the retry gets `unknown_server`."""
+    admin = AdminCall(what)
+    admin.send()
     if reason:
-        asker.refuse(reason)
+        admin.reject(reason)
     else:
-        asker.questions.rewind()
-    asker.send()
-    asker.refuse("unknown_server")
-    assert asker.error() is None
+        admin.reads.rewind()
+    admin.send()
+    admin.reject("unknown_server")
+    assert admin.error() is None
 
 
 @pytest.mark.parametrize("reason", ["not_leader", "overloaded"])
-def test_who_was_never_taken_up_is_still_unknown(reason: str) -> None:
-    asker = Asker("remove")
-    asker.send()
-    asker.refuse(reason)
-    asker.send()
-    asker.refuse("unknown_server")
-    error = asker.error()
+def test_removal_of_unknown_server_fails_if_never_started(reason: str) -> None:
+    admin = AdminCall("remove")
+    admin.send()
+    admin.reject(reason)
+    admin.send()
+    admin.reject("unknown_server")
+    error = admin.error()
     assert isinstance(error, NotFound)
     assert UNKNOWN in str(error)
 
 
-def test_nobody_is_promoted_who_is_not_there() -> None:
-    asker = Asker("promote")
-    asker.send()
-    asker.questions.rewind()
-    asker.send()
-    asker.refuse("unknown_server")
-    assert isinstance(asker.error(), NotFound)
+def test_retried_promotion_of_unknown_server_fails() -> None:
+    admin = AdminCall("promote")
+    admin.send()
+    admin.reads.rewind()
+    admin.send()
+    admin.reject("unknown_server")
+    assert isinstance(admin.error(), NotFound)
 
 
-def test_an_order_without_an_answer_may_be_carried_out_yet() -> None:
-    """`distinv remove` said "It was not applied", and the vote went a moment later."""
+def test_unanswered_admin_request_has_unknown_outcome() -> None:
+    """`distinv remove` must not report "not applied" for a removal that may still take effect."""
     for tries in (["silence"], ["silence", "not_leader"], ["not_yet"], ["not_yet", "no_leader"]):
-        asker = Asker("remove")
+        admin = AdminCall("remove")
         for answer in tries:
-            asker.send()
-            asker.questions.rewind() if answer == "silence" else asker.refuse(answer)
-        asker.calls.expire(MINUTE)
-        error = asker.error()
+            admin.send()
+            admin.reads.rewind() if answer == "silence" else admin.reject(answer)
+        admin.calls.expire(MINUTE)
+        error = admin.error()
         assert isinstance(error, OutcomeUnknown), tries
         assert "distinv status" in str(error)
-    asker = Asker("remove")
-    asker.send()
-    asker.calls.expire(MINUTE)
-    assert isinstance(asker.error(), OutcomeUnknown)
+    admin = AdminCall("remove")
+    admin.send()
+    admin.calls.expire(MINUTE)
+    assert isinstance(admin.error(), OutcomeUnknown)
 
 
 @pytest.mark.parametrize("reason", ["", "no_leader", "not_leader", "overloaded"])
-def test_an_order_that_nobody_took_up_is_not_carried_out(reason: str) -> None:
-    asker = Asker("remove")
+def test_admin_request_that_no_leader_started_is_unavailable(reason: str) -> None:
+    admin = AdminCall("remove")
     if reason:
-        asker.send()
-        asker.refuse(reason)
-    asker.calls.expire(MINUTE)
-    assert isinstance(asker.error(), NoLeader)
+        admin.send()
+        admin.reject(reason)
+    admin.calls.expire(MINUTE)
+    assert isinstance(admin.error(), NoLeader)
 
 
-def test_who_leaves_before_the_answer_hears_what_may_become_of_an_order() -> None:
-    """Ctrl-C in `distinv leave`."""
-    asker = Asker("leave")
-    asker.send()
-    (order,) = asker.calls.everything()
-    assert isinstance(order, Question)
-    assert isinstance(asker.questions.detach(order), OutcomeUnknown)
-    read = asker.calls.get(asker.questions.submit(b"", True, 0, MINUTE))
-    assert isinstance(read, Question)
-    assert asker.questions.detach(read) is None
+def test_cancelled_admin_request_reports_unknown_outcome() -> None:
+    """This is the case of Ctrl-C during `distinv leave`."""
+    admin = AdminCall("leave")
+    admin.send()
+    (order,) = admin.calls.all()
+    assert isinstance(order, PendingRead)
+    assert isinstance(admin.reads.detach(order), OutcomeUnknown)
+    read = admin.calls.get(admin.reads.submit(b"", True, 0, MINUTE))
+    assert isinstance(read, PendingRead)
+    assert admin.reads.detach(read) is None

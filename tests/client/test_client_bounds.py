@@ -1,4 +1,4 @@
-"""What callers and servers cannot do to a client: fill it up, or make it believe anything."""
+"""The client's limits on pending calls, and its handling of invalid messages."""
 
 from __future__ import annotations
 
@@ -12,10 +12,10 @@ from distinv.errors import OutcomeUnknown, Overloaded
 from distinv.wire.codec import encode
 from distinv.wire.messages import Message, Reply, Request, Seek, SessionOpened
 
-# --- bounds -----------------------------------------------------------------------------------
+# --- Limits -----------------------------------------------------------------------------------
 
 
-def test_too_many_calls_are_overload() -> None:
+def test_too_many_pending_calls_raise_overloaded() -> None:
     world = World(limits=Limits(pending_commands=3, pending_reads=2, client_queue_bytes=100))
     world.submit(b"a")
     with pytest.raises(Overloaded):
@@ -50,10 +50,10 @@ def test_deadlines_of_finished_calls_do_not_pile_up() -> None:
     assert len(world.client._calls._deadlines) < 1_300
 
 
-# --- garbage ----------------------------------------------------------------------------------
+# --- Invalid messages -------------------------------------------------------------------------
 
 
-def test_garbage_is_dropped() -> None:
+def test_malformed_datagrams_are_dropped() -> None:
     world = World()
     world.answer(world.submit(b"a"))
     for data in (b"", b"\0" * 10, b"dI" + bytes(200), bytes(range(256))):
@@ -66,8 +66,8 @@ def test_garbage_is_dropped() -> None:
     world.answer(world.submit(b"b"))
 
 
-def test_only_what_is_fresh_counts() -> None:
-    """What is not addressed to this very process may be recorded, from long ago."""
+def test_reply_that_is_not_fresh_is_ignored() -> None:
+    """A message that is not addressed to this specific process could be an old recording."""
     world = World()
     world.answer(world.submit(b"a"))
     server = world.servers[0]
@@ -80,14 +80,14 @@ def test_only_what_is_fresh_counts() -> None:
     assert isinstance(end.error, OutcomeUnknown)
 
 
-def test_an_answer_to_a_copy_that_was_never_sent_is_ignored() -> None:
+def test_reply_to_unsent_attempt_is_ignored() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
     def lie(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Request) and message.copy == 1:
             for copy in (0, -5, 2, 2**62):
-                server.refuse(peer, message.session, message.number, copy, "overloaded")
+                server.reject(peer, message.session, message.number, copy, "overloaded")
             server.send(peer, Reply(message.session, 99, b"?"))
             server.send(peer, Reply(message.session + 1, message.number, b"?"))
             server.send(peer, SessionOpened(5, 5))

@@ -1,4 +1,4 @@
-"""Servers that contradict each other about who leads: back-off, and none for a new leader."""
+"""The client backs off while servers disagree about the leader, but uses a new leader at once."""
 
 from __future__ import annotations
 
@@ -10,20 +10,23 @@ from distinv.entry import NodeId
 from distinv.wire.messages import Message, Ping, Query, QueryFailed, Request
 
 Naming = dict[int, int]
-"""Whom each server names as the leader, 0 for nobody."""
+"""The leader that each server reports, or 0 for none."""
 
 
 def contradict(world: World, naming: Naming) -> list[Message]:
-    """Every server refuses everything and names that leader. The result fills with the refused."""
+    """Make every server reject all requests and report its leader from `naming`.
+
+    Returns a list that collects the rejected messages.
+    """
     refused: list[Message] = []
 
-    def refuse(server: FakeServer, peer: NodeId, message: Message) -> bool:
+    def reject(server: FakeServer, peer: NodeId, message: Message) -> bool:
         named, world.leader = world.leader, naming[server.node] or None
         reason = "not_leader" if world.leader else "no_leader"
         match message:
             case Request():
                 refused.append(message)
-                server.refuse(peer, message.session, message.number, message.copy, reason)
+                server.reject(peer, message.session, message.number, message.copy, reason)
             case Query():
                 refused.append(message)
                 leader = naming[server.node]
@@ -35,21 +38,21 @@ def contradict(world: World, naming: Naming) -> list[Message]:
         return True
 
     for server in world.servers:
-        server.intercept = refuse
+        server.intercept = reject
     return refused
 
 
 @pytest.mark.parametrize("naming", [{1: 0, 2: 0}, {1: 0, 2: 1}, {1: 2, 2: 1}])
 @pytest.mark.parametrize("kind", ["commands", "reads"])
-def test_servers_that_contradict_each_other_do_not_raise_a_storm(kind: str, naming: Naming) -> None:
-    """A follower names the one that has stepped down, or two name each other."""
+def test_conflicting_leader_hints_cause_no_retry_storm(kind: str, naming: Naming) -> None:
+    """A follower points to a leader that has stepped down, or two servers point to each other."""
     world = World(2)
     world.answer(world.submit(b"0"))
     refused = contradict(world, naming)
     asked = [world.submit(b"a") if kind == "commands" else world.query(b"a") for _ in range(50)]
     world.run_for(SECOND)
     rounds = SECOND // world.timing.client_ping_us + 2
-    assert len(refused) <= rounds * len(asked), "as if each had backed off"
+    assert len(refused) <= rounds * len(asked), "retries must be rate-limited"
     for server in world.servers:
         server.intercept = None
     world.lead(2)
@@ -58,25 +61,25 @@ def test_servers_that_contradict_each_other_do_not_raise_a_storm(kind: str, nami
     assert world.now - began < world.timing.heartbeat_us, "a new leader is used at once"
 
 
-def test_a_follower_of_the_home_is_no_way_around_it() -> None:
-    """The home leads and has lost its quorum; its follower can only point back to it."""
+def test_client_does_not_switch_to_follower_of_current_server() -> None:
+    """The current server leads but has lost its quorum. Its follower can only point back to it."""
     world = World(2)
     world.answer(world.submit(b"0"))
 
-    def refuse(server: FakeServer, peer: NodeId, message: Message) -> bool:
+    def reject(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Request):
-            server.refuse(peer, message.session, message.number, message.copy, "no_quorum")
+            server.reject(peer, message.session, message.number, message.copy, "no_quorum")
         return isinstance(message, Request)
 
-    world.servers[0].intercept = refuse
+    world.servers[0].intercept = reject
     world.submit(b"a")
     world.run_for(2 * SECOND)
     assert world.client.home == NodeId(1)
     assert requests(world.servers[1]) == []
 
 
-def test_a_new_leader_is_sent_at_once_what_was_refused_after_it_was_named() -> None:
-    """The first refusal names it, those behind it in the same datagram ask for another pause."""
+def test_later_rejections_do_not_delay_switch_to_new_leader() -> None:
+    """The first rejection names the leader. The rest of the datagram would restart the backoff."""
     world = World(2)
     world.answer(world.submit(b"0"))
     world.lead(None)
@@ -98,8 +101,8 @@ def test_a_new_leader_is_sent_at_once_what_was_refused_after_it_was_named() -> N
     assert world.now - named_at[0] < 10 * MILLISECOND
 
 
-def test_a_new_leader_that_is_hard_to_reach_is_used_as_soon_as_it_is_reached() -> None:
-    """Until then the home has refused everything several times; the leader has refused nothing."""
+def test_new_leader_is_used_as_soon_as_it_is_reachable() -> None:
+    """The backoff from the old server's repeated rejections must not apply to the new leader."""
     world = World(2)
     world.answer(world.submit(b"0"))
     world.cut.add(world.servers[1].address)
@@ -119,8 +122,8 @@ def test_a_new_leader_that_is_hard_to_reach_is_used_as_soon_as_it_is_reached() -
     assert world.now - refused_at[-1] < 10 * MILLISECOND
 
 
-def test_a_new_leader_is_used_at_once_though_the_first_hint_was_out_of_date() -> None:
-    """It takes over while the one that was named before is asked for a sign of life."""
+def test_new_leader_is_used_immediately_after_stale_hint() -> None:
+    """The new leader takes over while the client is still pinging the one reported before."""
     world = World(3)
     world.answer(world.submit(b"0"))
     world.cut.add(world.servers[1].address)

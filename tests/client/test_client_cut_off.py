@@ -1,4 +1,4 @@
-"""A client that the leader does not answer, while others do: a firewall, a route, a cable."""
+"""A client that can reach the followers but not the leader, for example because of a firewall."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from distinv.errors import LeaderUnreachable, NoLeader, TimedOut
 from distinv.wire.messages import Message
 
 
-def test_it_is_told_which_server_it_cannot_reach() -> None:
-    """It was once told that there was no leader."""
+def test_leader_unreachable_error_names_the_leader() -> None:
+    """The error must not claim that there is no leader."""
     world = World(3)
     world.answer(world.submit(b"0"))
-    world.lead(1)  # and who is there is told
+    world.lead(1)  # This also pushes the server list.
     world.run_for(SECOND)
     world.cut.add(world.servers[0].address)
     (read,) = world.answer(world.query(b"q", seconds=2))
@@ -24,11 +24,11 @@ def test_it_is_told_which_server_it_cannot_reach() -> None:
         assert isinstance(end.error, LeaderUnreachable)
         assert isinstance(end.error, NoLeader)
         host, port = world.servers[0].address
-        assert f"{world.servers[0].name} leads" in str(end.error)
+        assert f"The leader {world.servers[0].name} does not answer" in str(end.error)
         assert f"{host}:{port}" in str(end.error)
 
 
-def test_a_leader_that_answers_again_is_not_called_unreachable() -> None:
+def test_recovered_leader_is_not_reported_as_unreachable() -> None:
     world = World(3)
     world.cut.add(world.servers[0].address)
     world.answer(world.submit(b"a", seconds=2))
@@ -41,8 +41,8 @@ def test_a_leader_that_answers_again_is_not_called_unreachable() -> None:
 
 
 @pytest.mark.parametrize("linearizable", [True, False])
-def test_a_call_without_patience_ends_in_a_time_out(linearizable: bool) -> None:
-    """A busy, healthy cluster was once called one without a quorum."""
+def test_short_timeout_raises_timed_out(linearizable: bool) -> None:
+    """A busy but healthy cluster must not be reported as lacking a quorum."""
     world = World(3)
     world.answer(world.submit(b"0"))
     for server in world.servers:
@@ -54,53 +54,55 @@ def test_a_call_without_patience_ends_in_a_time_out(linearizable: bool) -> None:
     world.run_for(SECOND)
 
 
-# --- through a server that it reaches ---------------------------------------------------------
+# --- Forwarding through a reachable server ----------------------------------------------------
 
 
-def passes_on(server: FakeServer, peer: NodeId, message: Message) -> bool:
-    """The server passes on what it is asked to, and the leader's answer comes back."""
+def forwards(server: FakeServer, peer: NodeId, message: Message) -> bool:
+    """Forward requests that ask for it, and return the leader's reply."""
     return getattr(message, "pass_on", False) and serving(server.node)(server, peer, message)
 
 
 def world_behind_a_firewall() -> World:
-    """The client once had the leader for its home, and does not reach it any more."""
+    """Return a world in which the client was connected to the leader, but has lost contact."""
     world = World(3)
     world.answer(world.submit(b"0"))
     world.cut.add(world.servers[0].address)
     for server in world.servers[1:]:
-        server.intercept = passes_on
+        server.intercept = forwards
     return world
 
 
-def test_a_home_that_follows_is_asked_to_pass_commands_on() -> None:
+def test_follower_is_asked_to_forward_commands() -> None:
     world = world_behind_a_firewall()
     ends = world.answer(*[world.submit(b"%d" % number) for number in range(5)])
     assert all(end.error is None for end in ends)
     assert world.log.effects == [b"%d" % number for number in (0, *range(5))]
     began = world.now
     world.answer(world.submit(b"again"))
-    assert world.now - began < 10 * MILLISECOND, "it need not find out anew"
+    assert world.now - began < 10 * MILLISECOND, "the client must remember to forward"
 
 
-def test_a_first_session_is_opened_by_way_of_others() -> None:
+def test_session_is_opened_through_a_follower() -> None:
     world = World(3)
     world.cut.add(world.servers[0].address)
     for server in world.servers[1:]:
-        server.intercept = passes_on
+        server.intercept = forwards
     (end,) = world.answer(world.submit(b"a"))
     assert end.value == b"ok:a"
 
 
-def test_another_session_is_closed_by_way_of_others() -> None:
+def test_other_session_is_closed_through_a_follower() -> None:
     world = world_behind_a_firewall()
     world.answer(world.submit(b"a"))
     world.answer(world.client.end_session(77, world.now, world.now + 10 * SECOND))
     assert world.log.ended == [77]
 
 
-def test_nothing_is_passed_on_while_the_leader_may_answer() -> None:
-    """An election takes less than the time that the leader is waited for; and who passes a copy on
-    to a leader that is gone leaves its caller without a certain answer."""
+def test_nothing_is_forwarded_during_an_election() -> None:
+    """The client waits for the leader longer than an election takes.
+
+    Forwarding an attempt to a dead leader would leave the command's outcome unknown.
+    """
     world = World(3)
     world.answer(world.submit(b"0"))
     world.crash(1)
@@ -112,7 +114,7 @@ def test_nothing_is_passed_on_while_the_leader_may_answer() -> None:
     assert not any(message.pass_on for message in asked)
 
 
-def test_a_leader_that_answers_again_is_the_home_again() -> None:
+def test_client_returns_to_leader_once_it_is_reachable() -> None:
     world = world_behind_a_firewall()
     world.answer(world.submit(b"a"))
     assert world.client.home != NodeId(1)

@@ -1,4 +1,4 @@
-"""A client uses all that a discovery offers, and outlives what it does wrong."""
+"""The client uses the whole discovery interface, and tolerates a plugin's errors."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ pytestmark = pytest.mark.anyio
 DEADLINE_S = 30
 
 
-class Asking:
-    """Knows nobody until it has asked, and fails a little."""
+class RefreshedDiscovery:
+    """A discovery plugin whose `targets` raises an error until `refresh` has been called."""
 
     def __init__(self, server: Address) -> None:
         self._server = server
@@ -25,13 +25,13 @@ class Asking:
         self.context: DiscoveryContext | None = None
         self.asked = 0
 
-    async def open(self, context: DiscoveryContext) -> Asking:
+    async def open(self, context: DiscoveryContext) -> RefreshedDiscovery:
         self.context = context
         return self
 
     def targets(self) -> Sequence[Address]:
         if not self.asked:
-            raise OSError("nobody was asked yet")
+            raise OSError("not refreshed yet")
         return self._found
 
     async def listen(self, deliver: Callable[[Datagram], None]) -> None:
@@ -44,15 +44,15 @@ class Asking:
     async def aclose(self) -> None: ...
 
 
-async def test_a_client_finds_servers_by_a_discovery_that_has_to_ask() -> None:
-    """`refresh` and `listen` were for servers only."""
+async def test_client_refreshes_discovery_to_find_servers() -> None:
+    """Clients must call `refresh` and `listen`, as servers do."""
     shop = Shop()
     async with shop.server() as server:
-        asking = Asking(server.address)
-        async with shop.client(discovery=asking.open, name="till") as inventory:
+        discovery_plugin = RefreshedDiscovery(server.address)
+        async with shop.client(discovery=discovery_plugin.open, name="till") as inventory:
             with anyio.fail_after(DEADLINE_S):
                 await inventory.put_item("a")
-            context = asking.context
+            context = discovery_plugin.context
             assert context is not None
             assert (context.cluster_name, context.name, context.server) == ("shop", "till", False)
             assert context.address is not None

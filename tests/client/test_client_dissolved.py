@@ -1,4 +1,4 @@
-"""The cluster of a client dissolves: its servers belong to another one of the name."""
+"""A client whose cluster dissolves, and whose servers join another with the same name."""
 
 from __future__ import annotations
 
@@ -14,25 +14,25 @@ CLIENT = ("10.0.0.200", 5000)
 
 
 def dissolved(world: World, gone: ClusterDissolved) -> None:
-    """Server 1 is no more; 2 belongs to another cluster, leads there, and knows what was."""
+    """Crash server 1, and make server 2 the leader of a successor that reports the dissolution."""
     world.crash(1)
     world.by_node[2].gone = gone
     world.move_to_cluster(2, OTHER)
     world.leader = 2
 
 
-def test_a_client_without_a_session_goes_along_at_once() -> None:
+def test_client_without_session_follows_dissolution_immediately() -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     dissolved(world, ClusterDissolved(CLUSTER, CLUSTER_ID, OTHER))
     began = world.now
     (end,) = world.answer(world.submit(b"a"))
     assert end.value == b"ok:a"
-    assert world.now - began < world.timing.suspect_ceiling_us, "told, not by lack of patience"
+    assert world.now - began < world.timing.suspect_ceiling_us, "it must not wait for a timeout"
 
 
-def test_a_client_with_a_session_does_not_believe_it() -> None:
-    """Its commands are in that cluster, so it cannot have dissolved."""
+def test_client_with_session_ignores_dissolution() -> None:
+    """A cluster that holds the client's commands cannot have dissolved."""
     world = World(2)
     world.answer(world.submit(b"0"))
     dissolved(world, ClusterDissolved(CLUSTER, CLUSTER_ID, OTHER))
@@ -41,18 +41,18 @@ def test_a_client_with_a_session_does_not_believe_it() -> None:
     assert world.log.effects == [b"0"]
 
 
-def tell(world: World, word: ClusterDissolved) -> None:
-    """A server of another cluster says so unasked."""
+def send_dissolution(world: World, message: ClusterDissolved) -> None:
+    """Send the client an unsolicited dissolution message from a server of another cluster."""
     server = world.servers[-1]
     server.cluster_id = OTHER
     server.start()
-    server.endpoint.send_to(CLIENT, encode(word), world.now)
+    server.endpoint.send_to(CLIENT, encode(message), world.now)
     for _, data in server.endpoint.flush(world.now):
         world.client.receive(data, server.address, world.now)
 
 
 @pytest.mark.parametrize(
-    "word",
+    "message",
     [
         ClusterDissolved(CLUSTER, CLUSTER_ID, OTHER),
         ClusterDissolved("barn", CLUSTER_ID, OTHER),
@@ -60,11 +60,11 @@ def tell(world: World, word: ClusterDissolved) -> None:
         ClusterDissolved(CLUSTER, 0, OTHER),
     ],
 )
-def test_a_client_that_has_a_server_stays(word: ClusterDissolved) -> None:
+def test_connected_client_ignores_dissolution(message: ClusterDissolved) -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     home = world.client.home
-    tell(world, word)
+    send_dissolution(world, message)
     assert world.client.home == home
     assert world.client_endpoint.cluster_id == CLUSTER_ID
     (end,) = world.answer(world.submit(b"a"))
@@ -72,25 +72,25 @@ def test_a_client_that_has_a_server_stays(word: ClusterDissolved) -> None:
 
 
 @pytest.mark.parametrize(
-    ("word", "held"),
+    ("message", "held"),
     [
         (ClusterDissolved(CLUSTER, CLUSTER_ID, OTHER), 0),
         (ClusterDissolved("barn", CLUSTER_ID, OTHER), CLUSTER_ID),
         (ClusterDissolved(CLUSTER, 66, OTHER), CLUSTER_ID),
     ],
 )
-def test_only_a_word_about_its_own_cluster_matters(word: ClusterDissolved, held: int) -> None:
+def test_dissolution_of_another_cluster_is_ignored(message: ClusterDissolved, held: int) -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     world.crash(1)
     world.crash(2)
     world.answer(world.query(b"1", seconds=2))
     assert world.client.home is None
-    tell(world, word)
+    send_dissolution(world, message)
     assert world.client_endpoint.cluster_id == held
 
 
-def test_a_client_of_no_cluster_loses_none() -> None:
+def test_client_without_cluster_id_ignores_dissolution() -> None:
     world = World(2)
     for number in (1, 2):
         world.move_to_cluster(number, 0)
@@ -100,5 +100,5 @@ def test_a_client_of_no_cluster_loses_none() -> None:
     world.crash(2)
     world.answer(world.query(b"1", seconds=2))
     assert world.client.home is None
-    tell(world, ClusterDissolved(CLUSTER, 0, OTHER))
+    send_dissolution(world, ClusterDissolved(CLUSTER, 0, OTHER))
     assert len(world.client.servers) == 2

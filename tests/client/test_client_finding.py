@@ -1,4 +1,4 @@
-"""Finding servers: looking for one, the list of all, and asking every one what it is."""
+"""Server discovery, the server list, and status polls."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from distinv.errors import NoServer
 from distinv.wire.codec import encode
 from distinv.wire.messages import Beacon
 
-# --- looking ----------------------------------------------------------------------------------
+# --- Discovery --------------------------------------------------------------------------------
 
 
-def test_without_a_server_a_call_waits_for_its_deadline() -> None:
+def test_call_waits_until_deadline_if_there_is_no_server() -> None:
     world = World()
     world.crash(1)
     call = world.submit(b"a", seconds=2)
@@ -25,7 +25,7 @@ def test_without_a_server_a_call_waits_for_its_deadline() -> None:
     assert "shop" in str(end.error)
 
 
-def test_a_server_that_comes_late_is_found() -> None:
+def test_server_that_starts_late_is_found() -> None:
     world = World()
     world.crash(1)
     call = world.submit(b"a")
@@ -37,7 +37,7 @@ def test_a_server_that_comes_late_is_found() -> None:
     assert world.now - began < 1_100 * MILLISECOND
 
 
-def test_looking_for_servers_becomes_rare_and_a_call_wakes_it() -> None:
+def test_discovery_backs_off_until_a_call_is_made() -> None:
     world = World()
     world.crash(1)
     world.run_for(60 * SECOND)
@@ -53,7 +53,7 @@ def test_looking_for_servers_becomes_rare_and_a_call_wakes_it() -> None:
     assert world.now - began < 200 * MILLISECOND
 
 
-def test_a_settled_client_is_quiet() -> None:
+def test_idle_connected_client_sends_nothing() -> None:
     world = World(3)
     world.answer(world.submit(b"a"))
     world.run_for(SECOND)
@@ -62,10 +62,10 @@ def test_a_settled_client_is_quiet() -> None:
     assert world.sent == before
 
 
-# --- the server list --------------------------------------------------------------------------
+# --- The server list --------------------------------------------------------------------------
 
 
-def test_the_list_that_is_pushed_replaces_what_was_known() -> None:
+def test_pushed_server_list_replaces_known_servers() -> None:
     world = World(3)
     world.answer(world.submit(b"a"))
     assert [server.node for server in world.client.servers] == [1, 2, 3]
@@ -75,7 +75,7 @@ def test_the_list_that_is_pushed_replaces_what_was_known() -> None:
     assert [server.node for server in world.client.servers] == [1, 2]
 
 
-def test_old_news_of_the_leader_are_ignored() -> None:
+def test_leader_hint_with_old_ballot_is_ignored() -> None:
     world = World(3)
     world.lead(2)
     world.answer(world.submit(b"a"))
@@ -97,7 +97,7 @@ def beacon_of(leader: int, term: int) -> Beacon:
     return Beacon("shop", 77, "", leader, address, Ballot(term, leader), 1, 0, ())
 
 
-def test_the_list_is_bounded() -> None:
+def test_server_list_is_bounded() -> None:
     world = World(limits=Limits(servers_max=3))
     world.answer(world.submit(b"a"))
     endpoint = world.servers[0].endpoint
@@ -107,7 +107,7 @@ def test_the_list_is_bounded() -> None:
     assert len(world.client.servers) == 3
 
 
-def test_a_server_that_moved_is_found_at_its_new_address() -> None:
+def test_moved_server_is_found_at_its_new_address() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.run_for(SECOND)
@@ -122,9 +122,8 @@ def test_a_server_that_moved_is_found_at_its_new_address() -> None:
 
 
 @pytest.mark.parametrize("idle", [False, True])
-def test_a_leader_that_moved_is_found_where_the_home_says_that_it_is(idle: bool) -> None:
-    """The client asked its former address until the call's deadline: the link to the process that
-    was there still stood, or what the server itself had sent from there counted for more."""
+def test_moved_leader_is_found_at_reported_address(idle: bool) -> None:
+    """The client must not stick to the old address, whether or not its old link still exists."""
     world = World(3)
     given = [server.address for server in world.servers]
     world.targets = lambda: given
@@ -141,17 +140,17 @@ def test_a_leader_that_moved_is_found_where_the_home_says_that_it_is(idle: bool)
     assert end.value == b"ok:c"
 
 
-# --- status -----------------------------------------------------------------------------------
+# --- Status -----------------------------------------------------------------------------------
 
 
-def test_every_server_is_asked_what_it_is() -> None:
+def test_status_polls_every_server() -> None:
     world = World(3)
     world.lead(2)
     (end,) = world.answer(world.client.status(world.now, world.now + SECOND))
     assert sorted(reply.node for reply in end.replies) == [1, 2, 3]
 
 
-def test_a_dead_server_is_left_out_of_the_status() -> None:
+def test_status_omits_dead_server() -> None:
     world = World(3)
     world.answer(world.submit(b"a"))
     world.crash(3)

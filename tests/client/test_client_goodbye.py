@@ -1,4 +1,4 @@
-"""A client that closes tells its servers."""
+"""A closing client notifies its servers."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from distinv.wire.endpoint import Endpoint
 pytestmark = pytest.mark.anyio
 
 
-async def test_the_server_suspends_the_link_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_goodbye_makes_server_suspend_the_link(monkeypatch: pytest.MonkeyPatch) -> None:
     suspended: list[int] = []
     monkeypatch.setattr(Endpoint, "suspend", lambda endpoint, peer: suspended.append(peer))
     async with MemoryCluster(1) as shop:

@@ -1,4 +1,4 @@
-"""Whoever names leaders and addresses cannot make a client send more than it was sent."""
+"""Leader hints cannot make a client send more traffic than it receives."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from distinv.wire.messages import Beacon
 BEACONS_PER_DATAGRAM = 30
 
 Naming = Callable[[int], tuple[int, Address]]
-"""The `n`-th leader that is named, and its address."""
+"""A function that returns the id and address of the `n`-th reported leader."""
 
 
 def known_servers(n: int) -> tuple[int, Address]:
-    """Servers to which the client has a link, somewhere else each time."""
+    """Report servers that the client already has links to, at a different address each time."""
     return 2 + n % 2, (f"9.9.9.{n % 200}", 53)
 
 
@@ -37,7 +37,7 @@ def one_address(n: int) -> tuple[int, Address]:
 
 
 def flood(world: World, naming: Naming, per_turn: int) -> Iterator[None]:
-    """The home sends beacons of rising ballots, so many in every turn; one turn for each step."""
+    """Make the current server send `per_turn` beacons with rising ballots on each iteration."""
     home = world.servers[0].endpoint
     n = 0
     while True:
@@ -52,8 +52,8 @@ def flood(world: World, naming: Naming, per_turn: int) -> Iterator[None]:
 
 @pytest.mark.parametrize("per_turn", sweep([BEACONS_PER_DATAGRAM, 1], default=1))
 @pytest.mark.parametrize("naming", [known_servers, few_strangers, only_strangers, one_address])
-def test_a_flood_of_leaders_is_not_multiplied(naming: Naming, per_turn: int) -> None:
-    """A datagram of thirty beacons made a client send 44, with 2.8 times the bytes."""
+def test_flood_of_leader_hints_is_not_amplified(naming: Naming, per_turn: int) -> None:
+    """Without a rate limit, a datagram of 30 beacons triggers 44, with 2.8 times the bytes."""
     world = World(3)
     world.answer(world.submit(b"0"))
     world.run_for(SECOND)
@@ -64,14 +64,14 @@ def test_a_flood_of_leaders_is_not_multiplied(naming: Naming, per_turn: int) -> 
         world.run_for(MILLISECOND)
     world.run_for(2 * SECOND)
     assert world.client_sent_bytes - sent <= world.servers_sent_bytes - received
-    assert 0 < world.astray <= 300, "no more than it got"
+    assert 0 < world.misaddressed <= 300, "the client must not send more datagrams than it received"
     (end,) = world.answer(world.submit(b"a"))
     assert end.value == b"ok:a"
     assert world.client.home == NodeId(1)
 
 
-def test_a_leader_named_amid_a_flood_is_found() -> None:
-    """It is asked in its turn, however many others were named just before it."""
+def test_real_leader_is_found_after_flood_of_hints() -> None:
+    """The client pings the real leader, however many others were reported just before it."""
     world = World(3)
     world.answer(world.submit(b"0"))
     world.run_for(SECOND)

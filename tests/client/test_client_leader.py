@@ -1,4 +1,4 @@
-"""Following the leader: waiting until there is one, and a home that follows or loses it."""
+"""How the client waits for a leader, and reacts when its server is not the leader."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from distinv.entry import NodeId
 from distinv.errors import NoLeader, NoQuorum
 from distinv.wire.messages import Message, OpenSession, Ping, Request
 
-# --- waiting for one --------------------------------------------------------------------------
+# --- Waiting for a leader ---------------------------------------------------------------------
 
 
-def test_the_leader_is_chosen() -> None:
+def test_client_connects_to_the_leader() -> None:
     world = World(3)
     world.lead(2)
     world.answer(world.submit(b"a"))
@@ -20,7 +20,7 @@ def test_the_leader_is_chosen() -> None:
     assert [len(requests(server)) for server in world.servers] == [0, 1, 0]
 
 
-def test_no_leader_is_said_at_the_deadline() -> None:
+def test_no_leader_is_raised_at_the_deadline() -> None:
     world = World(3)
     world.leader = None
     call = world.submit(b"a", seconds=2)
@@ -29,7 +29,7 @@ def test_no_leader_is_said_at_the_deadline() -> None:
     assert world.log.effects == []
 
 
-def test_a_new_leader_ends_the_waiting_at_once() -> None:
+def test_new_leader_ends_backoff_immediately() -> None:
     world = World(3)
     world.leader = None
     call = world.submit(b"a")
@@ -41,9 +41,8 @@ def test_a_new_leader_ends_the_waiting_at_once() -> None:
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_a_leader_behind_a_lossy_line_is_asked_until_it_answers() -> None:
-    """The home follows, and each question to the leader was put off longer than the one before
-    (seed 88669): a client on a bad line ran out of time beside a leader that serves."""
+def test_leader_on_lossy_link_is_pinged_until_it_answers() -> None:
+    """Pings to the leader must not back off, or calls time out on a lossy link (seed 88669)."""
     world = World(3)
     world.lead(2)
     world.answer(world.submit(b"0"))
@@ -66,7 +65,7 @@ def test_a_leader_behind_a_lossy_line_is_asked_until_it_answers() -> None:
     assert end.value == b"ok:a"
 
 
-def test_a_home_that_becomes_the_leader_ends_the_waiting_at_once() -> None:
+def test_backoff_ends_when_current_server_becomes_leader() -> None:
     world = World()
     world.leader = None
     call = world.submit(b"a")
@@ -77,8 +76,8 @@ def test_a_home_that_becomes_the_leader_ends_the_waiting_at_once() -> None:
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_a_leader_of_a_new_ballot_is_sent_everything_again() -> None:
-    """It may have forgotten what it took before."""
+def test_commands_are_resent_to_leader_with_new_ballot() -> None:
+    """The server may have dropped the commands that it accepted under its old ballot."""
     world = World()
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -91,23 +90,23 @@ def test_a_leader_of_a_new_ballot_is_sent_everything_again() -> None:
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_a_leader_out_of_quorum_is_no_quorum() -> None:
+def test_leader_without_quorum_raises_no_quorum() -> None:
     world = World()
 
-    def refuse(server: FakeServer, peer: NodeId, message: Message) -> bool:
+    def reject(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, OpenSession):
-            server.refuse(peer, 0, message.nonce, message.copy, "no_quorum")
+            server.reject(peer, 0, message.nonce, message.copy, "no_quorum")
         return isinstance(message, OpenSession)
 
-    world.servers[0].intercept = refuse
+    world.servers[0].intercept = reject
     (end,) = world.answer(world.submit(b"a", seconds=1))
     assert isinstance(end.error, NoQuorum)
 
 
-# --- a home that does not lead ----------------------------------------------------------------
+# --- When the current server is not the leader ------------------------------------------------
 
 
-def test_the_home_that_lost_its_leader_is_left_for_one_that_has_one() -> None:
+def test_client_leaves_leaderless_server_for_one_with_a_leader() -> None:
     world = World(3)
     world.answer(world.submit(b"a"))
     world.servers[0].intercept = leaderless
@@ -119,7 +118,7 @@ def test_the_home_that_lost_its_leader_is_left_for_one_that_has_one() -> None:
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_a_leader_that_only_its_followers_reach_is_named_but_not_waited_for() -> None:
+def test_client_does_not_wait_for_unreachable_leader() -> None:
     """The client stays with a server that answers."""
     world = World(2)
     world.cut.add(world.servers[0].address)
@@ -129,8 +128,8 @@ def test_a_leader_that_only_its_followers_reach_is_named_but_not_waited_for() ->
     assert world.client.home == NodeId(2)
 
 
-def test_what_a_new_leader_out_of_reach_may_have_missed_is_sent_again() -> None:
-    """The home stays the home, but what it passed on to the old leader is lost."""
+def test_commands_are_resent_when_new_leader_is_unreachable() -> None:
+    """The client keeps its server, but the commands forwarded to the old leader are lost."""
     world = World(2)
     world.answer(world.submit(b"0"))
     world.cut.add(world.servers[0].address)
@@ -147,8 +146,8 @@ def test_what_a_new_leader_out_of_reach_may_have_missed_is_sent_again() -> None:
     assert world.now - began < world.timing.client_ping_us + 10 * MILLISECOND
 
 
-def test_a_home_without_a_leader_is_left_before_it_is_silent() -> None:
-    """It took the command, lost its leader, and says so when it is asked whether it lives."""
+def test_leaderless_server_is_left_before_silence_timeout() -> None:
+    """The server accepts the command, loses its leader, and reports that in its next pong."""
     world = World(2)
     world.answer(world.submit(b"0"))
 
@@ -162,7 +161,7 @@ def test_a_home_without_a_leader_is_left_before_it_is_silent() -> None:
     assert world.now - began < 2 * world.timing.client_ping_us
 
 
-def test_a_leader_within_reach_again_is_gone_back_to() -> None:
+def test_client_returns_to_leader_when_follower_loses_it() -> None:
     world = World(2)
     world.cut.add(world.servers[0].address)
     world.servers[1].intercept = serving(2)

@@ -1,15 +1,15 @@
-"""Callers who leave: what becomes of calls that are cancelled, and of all at the end."""
+"""Cancelled calls, and calls that are pending when the client stops."""
 
 from __future__ import annotations
 
-from client_script import ask_own, numbers, swallow
+from client_script import numbers, own_outcome, swallow
 from client_world import MILLISECOND, SECOND, VOID, World
 
 from distinv.errors import OutcomeUnknown, TimedOut
 from distinv.wire.messages import Ping
 
 
-def test_cancelled_before_it_was_sent_it_never_is() -> None:
+def test_command_cancelled_before_sending_is_never_sent() -> None:
     world = World()
     call = world.submit(b"a")
     world.client.detach(call)
@@ -19,7 +19,7 @@ def test_cancelled_before_it_was_sent_it_never_is() -> None:
     assert numbers(world.servers[0]) == [(1, 1, b"b")]
 
 
-def test_cancelled_after_it_was_sent_its_number_is_voided_on_the_next_copy() -> None:
+def test_command_cancelled_after_sending_is_resent_as_cancellation() -> None:
     world = World(2)
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -31,11 +31,11 @@ def test_cancelled_after_it_was_sent_its_number_is_voided_on_the_next_copy() -> 
     assert world.log.effects == [b"0", b"b"]
     assert numbers(world.servers[1]) == [(2, 2, b""), (3, 2, b"b")]
     assert call not in world.completions
-    (outcome,) = world.answer(ask_own(world, 2))
+    (outcome,) = world.answer(own_outcome(world, 2))
     assert outcome.value == VOID
 
 
-def test_cancelled_calls_are_answered_quietly() -> None:
+def test_reply_to_cancelled_call_is_kept_but_not_delivered() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     call = world.submit(b"a")
@@ -44,11 +44,11 @@ def test_cancelled_calls_are_answered_quietly() -> None:
     world.run_for(SECOND)
     assert world.log.effects == [b"0", b"a"]
     assert call not in world.completions
-    (outcome,) = world.answer(ask_own(world, 2))
+    (outcome,) = world.answer(own_outcome(world, 2))
     assert outcome.value == b"ok:a"
 
 
-def test_everything_can_be_detached() -> None:
+def test_every_kind_of_call_can_be_detached() -> None:
     world = World()
     world.crash(1)
     deadline = world.now + SECOND
@@ -60,12 +60,12 @@ def test_everything_can_be_detached() -> None:
     ):
         world.client.detach(call)
         world.client.detach(call)
-    assert not world.client.wanted
+    assert not world.client.has_calls
     world.run_for(2 * SECOND)
     assert world.completions == {}
 
 
-def test_stopping_ends_every_call_by_the_rule() -> None:
+def test_end_all_reports_unknown_outcome_only_for_sent_commands() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = lambda server, peer, message: not isinstance(message, Ping)

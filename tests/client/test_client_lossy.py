@@ -1,4 +1,4 @@
-"""A client under loss, crashes and changes of leader: every promise, over many seeds."""
+"""Randomized tests of the client's guarantees under packet loss, crashes and leader changes."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from distinv.wire.messages import Message, Request
 
 
 class Chaos:
-    """Faults and calls drawn from one seed, then a quiet end in which all must be decided."""
+    """Random faults and calls from one seed, followed by a healthy phase that decides all calls."""
 
     def __init__(self, seed: int, *, expiry: bool = False) -> None:
         self.random = Random(seed)
         self.expiry = expiry
         self.world = World(3, seed=seed, loss=self.random.choice((0.0, 0.05, 0.15, 0.3)))
         self.limbo: list[Request] = []
-        """In the log of a leader that was cut off; some of it will be committed after all."""
+        """Requests in an isolated leader's log, some of which are committed later."""
         self.calls: dict[int, bytes] = {}
         self.issued = 0
         for server in self.world.servers:
             server.intercept = self.take
 
     def take(self, server: FakeServer, peer: NodeId, message: Message) -> bool:
-        """Sometimes a leader appends a command and can neither commit nor answer."""
+        """Randomly reject a command, or append it without committing it or replying."""
         if not isinstance(message, Request) or self.world.leader != server.node:
             return False
         if self.random.random() < 0.05:
@@ -36,7 +36,7 @@ class Chaos:
             return True
         if self.random.random() < 0.05:
             reason = self.random.choice(("overloaded", "no_leader", "no_quorum"))
-            server.refuse(peer, message.session, message.number, message.copy, reason)
+            server.reject(peer, message.session, message.number, message.copy, reason)
             return True
         return False
 
@@ -105,7 +105,7 @@ class Chaos:
     def check(self) -> None:
         effects = self.world.log.effects
         order = [int(each) for each in effects]
-        assert order == sorted(set(order)), "twice, or not in the order of issue"
+        assert order == sorted(set(order)), "a command was applied twice or out of order"
         applied = set(effects)
         for call, command in self.calls.items():
             end = self.world.completions[call]
@@ -113,14 +113,14 @@ class Chaos:
                 assert end.value == b"ok:" + command
                 assert command in applied
             elif isinstance(end.error, Unavailable):
-                assert command not in applied, "certainly not applied, it said"
+                assert command not in applied, "a command reported as not applied was applied"
             else:
                 assert isinstance(end.error, OutcomeUnknown)
         assert not self.world.completions.keys() - self.calls.keys()
 
 
 @pytest.mark.parametrize("seed", sweep(range(30), default=5))
-def test_exactly_once_and_in_order(seed: int) -> None:
+def test_commands_apply_exactly_once_and_in_order(seed: int) -> None:
     chaos = Chaos(seed)
     chaos.run()
     chaos.check()
@@ -134,7 +134,7 @@ def test_exactly_once_and_in_order_when_sessions_expire(seed: int) -> None:
     chaos.check()
 
 
-def test_the_same_seed_gives_the_same_run() -> None:
+def test_same_seed_gives_same_run() -> None:
     def trace() -> tuple[int, int, list[bytes]]:
         chaos = Chaos(7)
         chaos.run()
@@ -143,7 +143,7 @@ def test_the_same_seed_gives_the_same_run() -> None:
     assert trace() == trace()
 
 
-def test_a_large_command_passes_under_loss() -> None:
+def test_large_command_succeeds_despite_packet_loss() -> None:
     world = World(loss=0.2, seed=3)
     big = bytes(range(256)) * 1_200
     (end,) = world.answer(world.submit(big))

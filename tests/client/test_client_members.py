@@ -1,4 +1,4 @@
-"""A cluster that grows and shrinks around a client: who leaves, who comes, whose address it was."""
+"""A client in a cluster whose servers join, leave and reuse addresses."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ def known(world: World) -> list[int]:
     return [int(each.node) for each in world.client.servers]
 
 
-def test_a_home_that_left_is_used_until_it_stops_and_then_forgotten() -> None:
+def test_removed_server_is_used_until_it_stops_then_forgotten() -> None:
     world = World(4)
     world.answer(world.submit(b"0"))
     world.run_for(SECOND)
     world.members = world.servers[1:]
     world.lead(2)
-    world.by_node[2].alive = False  # the one that is named is not there yet
+    world.by_node[2].alive = False  # The reported leader is not up yet.
     world.run_for(10 * MILLISECOND)
     assert world.client.home == NodeId(1)
     world.by_node[2].alive = True
@@ -51,8 +51,8 @@ def test_a_home_that_left_is_used_until_it_stops_and_then_forgotten() -> None:
     assert sorted(known(world)) == [2, 3, 4]
 
 
-def test_who_was_not_there_at_first_is_found_by_the_list_alone() -> None:
-    """The addresses that the client was given are those of servers that are gone by now."""
+def test_new_servers_are_found_through_the_server_list() -> None:
+    """All the servers whose addresses the client was given are gone."""
     world = World(2)
     given = [server.address for server in world.servers]
     world.targets = lambda: given
@@ -70,9 +70,8 @@ def test_who_was_not_there_at_first_is_found_by_the_list_alone() -> None:
     assert world.client.home == NodeId(4)
 
 
-def test_an_address_may_be_anothers_by_now() -> None:
-    """A server whose disk was lost comes back under its address with a new id: it is no home that
-    answers, and no server that moved."""
+def test_address_can_be_reused_by_a_new_server() -> None:
+    """A server that lost its disk returns with a new id, and must be treated as a new server."""
     world = World(2)
     world.answer(world.submit(b"0"))
     world.run_for(SECOND)
@@ -97,12 +96,12 @@ def test_an_address_may_be_anothers_by_now() -> None:
     assert world.log.effects == [b"0", b"a", b"b"]
 
 
-def test_the_list_of_the_home_counts_for_more_than_that_of_another() -> None:
-    """The other cannot hear the leader and does not know it yet: its list was of the same ballot,
-    and a newcomer was forgotten until the next change."""
+def test_current_servers_list_takes_precedence() -> None:
+    """An isolated follower's stale list with the same ballot must not erase a new server."""
     world = World(3)
     world.answer(world.submit(b"0"))
-    world.answer(world.client.status(world.now, world.now + SECOND))  # so the others know it, too
+    # This makes the other servers know the client too.
+    world.answer(world.client.status(world.now, world.now + SECOND))
     world.run_for(SECOND)
     newcomer = add_server(world, 4)
     push_list(world.servers[0], [*world.servers[:3], newcomer], leader=1, term=1)
@@ -112,11 +111,11 @@ def test_the_list_of_the_home_counts_for_more_than_that_of_another() -> None:
     assert known(world) == [1, 2, 3, 4]
     push_list(world.servers[1], world.servers[1:], leader=2, term=2)
     world.run_for(10 * MILLISECOND)
-    assert sorted(known(world)) == [1, 2, 3, 4], "the home is kept while it is the home"
+    assert sorted(known(world)) == [1, 2, 3, 4], "the current server is never dropped from the list"
     assert world.client.leader == NodeId(2)
 
 
-def test_a_replica_alone_in_reach_answers_reads_and_names_the_leader() -> None:
+def test_only_reachable_follower_serves_reads_and_names_leader() -> None:
     world = World(3)
     world.servers[2].intercept = serving(3)
     for server in world.servers[:2]:

@@ -1,4 +1,4 @@
-"""A server that is cut off from the others and still reached: left at once, used if alone."""
+"""A reachable server that has lost its peers is used only if there is no alternative."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from distinv.wire.codec import encode
 from distinv.wire.messages import Beacon, Message, Pong, Query, ServerInfo, Servers
 
 
-def cut_off(world: World, number: int) -> None:
-    """It has lost the others, and tells its clients so."""
+def isolate(world: World, number: int) -> None:
+    """Isolate a server from its peers, and make it notify its clients."""
     server = world.by_node[number]
     server.intercept = leaderless
     infos = tuple(
@@ -25,34 +25,34 @@ def cut_off(world: World, number: int) -> None:
 
 
 def announce_alone(world: World, number: int) -> None:
-    """What it says to whoever listens, every 250 ms."""
+    """Send the beacon that a leaderless server sends every 250 ms."""
     server = world.by_node[number]
     beacon = Beacon("shop", 77, server.name, 0, None, Ballot(world.log.ballot, 1), 1, 0, ())
     server.endpoint.send_to(("10.0.0.100", 5000), encode(beacon), world.now)
 
 
-def test_an_idle_client_leaves_a_home_that_says_it_has_no_leader() -> None:
-    """And does not come back to it while another serves."""
+def test_idle_client_leaves_server_that_reports_no_leader() -> None:
+    """The client also does not return to that server while another server works."""
     world = World(3)
     world.answer(world.submit(b"0"))
     world.run_for(SECOND)
     world.lead(2, push=False)
-    cut_off(world, 1)
+    isolate(world, 1)
     began = world.now
     world.run_until(lambda: world.client.home == NodeId(2), world.now + SECOND)
     assert world.now - began < world.timing.heartbeat_us
-    heard = len(world.servers[0].heard)
+    heard = len(world.servers[0].received)
     for _ in range(40):
         announce_alone(world, 1)
         world.run_for(250 * MILLISECOND)
         (end,) = world.answer(world.submit(b"a"))
         assert end.error is None
     assert world.client.home == NodeId(2)
-    assert len(world.servers[0].heard) == heard
+    assert len(world.servers[0].received) == heard
 
 
-def test_a_follower_cut_off_from_a_leader_that_serves_is_left_for_it() -> None:
-    """The client knows that leader already, so nothing that it hears is news."""
+def test_client_leaves_isolated_follower_for_known_leader() -> None:
+    """The client already knows that leader, so no new hint triggers the switch."""
     world = World(3)
     world.lead(2)
     world.cut.add(world.servers[1].address)
@@ -62,14 +62,14 @@ def test_a_follower_cut_off_from_a_leader_that_serves_is_left_for_it() -> None:
     assert world.client.home == NodeId(1)
     assert world.client.leader == NodeId(2)
     world.cut.clear()
-    cut_off(world, 1)
+    isolate(world, 1)
     began = world.now
     world.run_until(lambda: world.client.home == NodeId(2), world.now + SECOND)
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_the_word_of_a_home_without_a_leader_counts_though_its_list_is_old() -> None:
-    """It lost a leader of an earlier ballot than the client has heard of since."""
+def test_leader_loss_is_believed_despite_old_server_list() -> None:
+    """The server lost a leader whose ballot is older than the latest that the client has seen."""
     world = World(2)
     world.answer(world.submit(b"0"))
     world.run_for(SECOND)
@@ -83,7 +83,7 @@ def test_the_word_of_a_home_without_a_leader_counts_though_its_list_is_old() -> 
     assert (world.client.home, world.client.leader) == (NodeId(1), NodeId(2))
     world.leader, world.log.ballot = 1, 1
     before = [each.role for each in world.client.servers]
-    cut_off(world, 1)
+    isolate(world, 1)
     world.run_for(10 * MILLISECOND)
     assert [each.role for each in world.client.servers] == before
     world.cut.clear()
@@ -94,13 +94,13 @@ def test_the_word_of_a_home_without_a_leader_counts_though_its_list_is_old() -> 
     assert world.now - began < 2 * world.timing.client_ping_us
 
 
-def test_reads_of_what_one_server_has_go_on_while_all_else_is_refused() -> None:
-    """They waited for the back-off of the linearizable ones."""
+def test_local_reads_continue_while_linearizable_reads_fail() -> None:
+    """Local reads must not share the backoff of linearizable reads."""
     world = World(3)
     world.answer(world.submit(b"0"))
     for server in world.servers[1:]:
         world.crash(server.node)
-    cut_off(world, 1)
+    isolate(world, 1)
     world.leader = None
     strict = [world.query(b"strict", seconds=4) for _ in range(3)]
     for _ in range(20):
@@ -112,8 +112,8 @@ def test_reads_of_what_one_server_has_go_on_while_all_else_is_refused() -> None:
     assert all(isinstance(end.error, NoLeader) for end in world.answer(*strict))
 
 
-def test_a_window_full_of_strict_reads_holds_back_no_local_one() -> None:
-    """The leader has lost its quorum, and does not know it yet."""
+def test_full_window_of_linearizable_reads_allows_local_read() -> None:
+    """The leader has lost its quorum, but has not noticed yet."""
     world = World()
     world.answer(world.submit(b"0"))
 
@@ -130,7 +130,7 @@ def test_a_window_full_of_strict_reads_holds_back_no_local_one() -> None:
     assert world.now - began < 2 * MILLISECOND
 
 
-def test_since_when_a_server_is_alone_is_known_by_what_it_says() -> None:
+def test_time_without_leader_is_taken_from_server_reports() -> None:
     world = World(2)
     world.answer(world.submit(b"0"))
     home = world.servers[0]
@@ -138,7 +138,7 @@ def test_since_when_a_server_is_alone_is_known_by_what_it_says() -> None:
 
     def alone_us() -> list[int | None]:
         return [
-            None if each.alone_since is None else world.now - each.alone_since
+            None if each.leaderless_since is None else world.now - each.leaderless_since
             for each in world.client.servers
         ]
 

@@ -1,9 +1,9 @@
-"""What a caller is told of a command without an answer: not taken, or nobody knows."""
+"""The error for an unanswered command: either not applied, or outcome unknown."""
 
 from __future__ import annotations
 
 from attrs import evolve
-from client_script import ask_own, numbers, swallow
+from client_script import numbers, own_outcome, swallow
 from client_world import VOID, FakeServer, World
 
 from distinv.config import Limits
@@ -12,16 +12,16 @@ from distinv.errors import OutcomeUnknown, Overloaded
 from distinv.inventory.protocol.commands import session_key
 from distinv.wire.messages import Message, Request
 
-# --- not taken --------------------------------------------------------------------------------
+# --- Commands that were not appended ----------------------------------------------------------
 
 
-def test_every_copy_not_taken_is_unavailable_and_the_number_is_voided() -> None:
+def test_command_is_unavailable_and_cancelled_if_never_appended() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
     def overloaded(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Request):
-            server.refuse(peer, message.session, message.number, message.copy, "overloaded")
+            server.reject(peer, message.session, message.number, message.copy, "overloaded")
         return isinstance(message, Request)
 
     server = world.servers[0]
@@ -31,7 +31,9 @@ def test_every_copy_not_taken_is_unavailable_and_the_number_is_voided() -> None:
     assert isinstance(end.error, Overloaded)
     tries = [copy for number, copy, command in numbers(server) if command == b"a"]
     assert tries == list(range(1, len(tries) + 1))
-    assert len(tries) > world.limits.client_attempts, "not taken is no attempt"
+    assert len(tries) > world.limits.client_attempts, (
+        "rejections do not count toward the attempt limit"
+    )
     server.intercept = None
     (end,) = world.answer(world.submit(b"b"))
     assert world.log.effects == [b"0", b"b"]
@@ -39,7 +41,7 @@ def test_every_copy_not_taken_is_unavailable_and_the_number_is_voided() -> None:
     assert (3, 1, b"b") in numbers(server)
 
 
-def test_one_copy_without_an_answer_makes_the_outcome_unknown() -> None:
+def test_one_unanswered_attempt_makes_the_outcome_unknown() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     seen: list[int] = []
@@ -48,7 +50,7 @@ def test_one_copy_without_an_answer_makes_the_outcome_unknown() -> None:
         if isinstance(message, Request) and message.command == b"a":
             seen.append(message.copy)
             if message.copy > 1:
-                server.refuse(peer, message.session, message.number, message.copy, "no_leader")
+                server.reject(peer, message.session, message.number, message.copy, "no_leader")
             return True
         return False
 
@@ -61,11 +63,11 @@ def test_one_copy_without_an_answer_makes_the_outcome_unknown() -> None:
     world.servers[0].intercept = None
     world.answer(world.submit(b"b"))
     assert world.log.effects == [b"0", b"b"]
-    (outcome,) = world.answer(ask_own(world, 2))
+    (outcome,) = world.answer(own_outcome(world, 2))
     assert outcome.value == VOID
 
 
-def test_an_unknown_outcome_names_the_callers_own_key() -> None:
+def test_outcome_unknown_carries_the_callers_key() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -74,8 +76,8 @@ def test_an_unknown_outcome_names_the_callers_own_key() -> None:
     assert end.error.idempotency_key == "order-7"
 
 
-def test_the_copy_that_was_taken_for_lost_may_still_win() -> None:
-    """The caller was told "unknown"; the log had the command after all, and the answer tells."""
+def test_attempt_presumed_lost_can_still_be_applied() -> None:
+    """The caller gets OutcomeUnknown, and a later reply shows that the command was applied."""
     world = World()
     world.answer(world.submit(b"0"))
     kept: list[Request] = []
@@ -89,7 +91,7 @@ def test_the_copy_that_was_taken_for_lost_may_still_win() -> None:
     call = world.submit(b"a", seconds=1)
     (end,) = world.answer(call)
     assert isinstance(end.error, OutcomeUnknown)
-    watched = ask_own(world, 2)
+    watched = own_outcome(world, 2)
     world.log.apply(kept[0])
     world.servers[0].intercept = None
     (outcome,) = world.answer(watched)
@@ -98,10 +100,10 @@ def test_the_copy_that_was_taken_for_lost_may_still_win() -> None:
     assert not world.client.knows(world.client.session, 1)
 
 
-# --- silence ----------------------------------------------------------------------------------
+# --- Timeouts ---------------------------------------------------------------------------------
 
 
-def test_eight_silent_attempts_are_the_most() -> None:
+def test_unanswered_attempts_are_limited() -> None:
     world = World(limits=evolve(Limits(), client_attempts=3))
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -111,7 +113,7 @@ def test_eight_silent_attempts_are_the_most() -> None:
     assert with_command == [1, 2, 3]
 
 
-def test_the_attempts_outlast_the_default_deadline() -> None:
+def test_attempts_outlast_the_default_deadline() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -121,8 +123,8 @@ def test_the_attempts_outlast_the_default_deadline() -> None:
     assert world.now - began == world.timing.client_deadline_us
 
 
-def test_a_redirect_to_a_slow_leader_does_not_use_the_attempts_up() -> None:
-    """After each silence a follower is tried. Its refusal says nothing of the leader's pace."""
+def test_redirects_to_slow_leader_do_not_exhaust_attempts() -> None:
+    """The client tries a follower after each timeout. Its redirect must not reset the timeout."""
     world = World(3)
     world.answer(world.submit(b"0"))
     (leader,) = [server for server in world.servers if server.node == world.client.leader]

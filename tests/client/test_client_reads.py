@@ -1,4 +1,4 @@
-"""Reads: whom they are asked of, and how long before they are asked again."""
+"""Where reads are sent, and when they are retried."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from distinv.errors import InvalidRequest, NoLeader
 from distinv.wire.messages import Message, Query, QueryFailed
 
 
-def test_a_read_is_asked_again_of_another_server() -> None:
+def test_read_is_retried_on_new_leader() -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     world.servers[0].intercept = lambda server, peer, message: isinstance(message, Query)
@@ -25,12 +25,12 @@ def test_a_read_is_asked_again_of_another_server() -> None:
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_a_read_that_a_living_server_forgot_is_asked_again() -> None:
+def test_read_dropped_by_live_server_is_retried() -> None:
     world = World()
     world.answer(world.query(b"0"))
 
     def forget_the_first(server: FakeServer, peer: NodeId, message: Message) -> bool:
-        return isinstance(message, Query) and len(server.said(Query)) == 2
+        return isinstance(message, Query) and len(server.received_of_type(Query)) == 2
 
     world.servers[0].intercept = forget_the_first
     began = world.now
@@ -39,8 +39,8 @@ def test_a_read_that_a_living_server_forgot_is_asked_again() -> None:
     assert world.now - began < world.timing.client_read_us + 10 * MILLISECOND
 
 
-def test_a_read_that_a_living_server_never_answers_is_asked_elsewhere() -> None:
-    """A follower whose disk is dead has the leader's index, and never what it is the index of."""
+def test_read_ignored_by_live_server_is_retried_elsewhere() -> None:
+    """For example, a follower with a dead disk learns the read index, but never reaches it."""
     world = World(2)
     world.answer(world.query(b"0"))
     world.servers[0].intercept = lambda server, peer, message: isinstance(message, Query)
@@ -51,8 +51,8 @@ def test_a_read_that_a_living_server_never_answers_is_asked_elsewhere() -> None:
     assert world.now - began < world.timing.client_read_us + 100 * MILLISECOND
 
 
-def test_a_read_that_was_refused_is_as_impatient_as_a_new_one() -> None:
-    """It was answered, again and again, while the servers elected."""
+def test_rejections_do_not_increase_read_timeout() -> None:
+    """The read is rejected repeatedly during an election."""
     world = World(2)
     world.answer(world.query(b"0"))
     world.lead(None)
@@ -67,7 +67,7 @@ def test_a_read_that_was_refused_is_as_impatient_as_a_new_one() -> None:
     assert world.now - began < world.timing.client_read_us + 200 * MILLISECOND
 
 
-def test_a_read_that_was_silently_dropped_and_then_refused_is_as_impatient_as_a_new_one() -> None:
+def test_rejection_resets_increased_read_timeout() -> None:
     world = World(2)
     world.answer(world.query(b"0"))
     world.servers[0].intercept = swallow_reads
@@ -75,7 +75,7 @@ def test_a_read_that_was_silently_dropped_and_then_refused_is_as_impatient_as_a_
     world.run_for(world.timing.client_read_us - 100 * MILLISECOND)
     world.lead(None, push=False)
     world.run_for(SECOND)
-    assert world.client.home == NodeId(2), "which refuses"
+    assert world.client.home == NodeId(2), "the client must have moved to the rejecting server"
     world.lead(1)
     world.run_for(100 * MILLISECOND)
     assert world.client.home == NodeId(1)
@@ -86,8 +86,8 @@ def test_a_read_that_was_silently_dropped_and_then_refused_is_as_impatient_as_a_
     assert world.now - began < world.timing.client_read_us + 200 * MILLISECOND
 
 
-def test_a_read_that_takes_long_does_not_hold_back_the_others() -> None:
-    """It is given twice the time by the second server, and the next read is not."""
+def test_slow_read_does_not_increase_timeout_of_other_reads() -> None:
+    """The slow read gets twice the time on the second server, but the next read does not."""
     world = World(2)
     world.answer(world.query(b"0"))
     for server in world.servers:
@@ -102,7 +102,7 @@ def test_a_read_that_takes_long_does_not_hold_back_the_others() -> None:
     assert world.now - began < world.timing.client_read_us + 200 * MILLISECOND
 
 
-def test_a_read_that_takes_long_is_given_twice_the_time_each_time() -> None:
+def test_timeout_of_slow_read_doubles_with_each_attempt() -> None:
     world = World()
     world.answer(world.query(b"0"))
     asked_at: list[int] = []
@@ -121,8 +121,8 @@ def test_a_read_that_takes_long_is_given_twice_the_time_each_time() -> None:
     assert [round(span / world.timing.client_read_us) for span in patience_us] == [1, 2, 4]
 
 
-def test_a_read_is_forgiven_the_time_in_which_the_client_stood_still() -> None:
-    """The answer waits in the socket."""
+def test_read_timeout_excludes_time_the_client_was_paused() -> None:
+    """The response is waiting in the socket."""
     world = World(2)
     world.answer(world.query(b"0"))
     world.query(b"q")
@@ -134,7 +134,7 @@ def test_a_read_is_forgiven_the_time_in_which_the_client_stood_still() -> None:
     assert world.client.deadline() < world.now + world.timing.client_read_us
 
 
-def test_a_local_read_is_served_without_a_leader() -> None:
+def test_local_read_is_served_without_a_leader() -> None:
     world = World(2)
     world.leader = None
     (end,) = world.answer(world.query(b"q", linearizable=False))
@@ -143,15 +143,15 @@ def test_a_local_read_is_served_without_a_leader() -> None:
     assert isinstance(end.error, NoLeader)
 
 
-def test_a_read_that_cannot_be_is_invalid() -> None:
+def test_invalid_read_raises_invalid_request() -> None:
     world = World()
 
-    def refuse(server: FakeServer, peer: NodeId, message: Message) -> bool:
+    def reject(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Query):
             server.send(peer, QueryFailed(message.number, "invalid_request", "why", 0, None))
         return isinstance(message, Query)
 
-    world.servers[0].intercept = refuse
+    world.servers[0].intercept = reject
     (end,) = world.answer(world.query(b"q"))
     assert isinstance(end.error, InvalidRequest)
     assert str(end.error) == "why"

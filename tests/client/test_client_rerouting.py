@@ -1,4 +1,4 @@
-"""Servers that die, fall silent, or come back: when they are left, and what is sent again."""
+"""Failover and resending when servers crash, fall silent or restart."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from distinv.entry import NodeId
 from distinv.wire.messages import Message, Request
 
 
-def test_a_refused_port_reroutes_before_the_silence_is_over() -> None:
+def test_closed_port_triggers_failover_before_silence_timeout() -> None:
     world = World(3)
     world.answer(world.submit(b"a"))
     world.crash(1)
@@ -21,7 +21,7 @@ def test_a_refused_port_reroutes_before_the_silence_is_over() -> None:
     assert world.log.effects == [b"a", b"b"]
 
 
-def test_a_silent_server_is_left_after_the_silence() -> None:
+def test_silent_server_is_left_after_silence_timeout() -> None:
     world = World(3)
     world.refusing = False
     world.answer(world.submit(b"a"))
@@ -34,7 +34,7 @@ def test_a_silent_server_is_left_after_the_silence() -> None:
     assert silence_us <= world.now - began < silence_us + 150 * MILLISECOND
 
 
-def test_all_unanswered_commands_go_to_the_new_leader_in_order() -> None:
+def test_unanswered_commands_go_to_new_leader_in_order() -> None:
     world = World(3)
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -48,8 +48,8 @@ def test_all_unanswered_commands_go_to_the_new_leader_in_order() -> None:
     assert world.log.effects == [b"%d" % number for number in range(6)]
 
 
-def test_what_an_old_leader_took_is_not_applied_again() -> None:
-    """It was applied, the answer was lost with the leader: the retry gets the recorded one."""
+def test_command_applied_by_old_leader_is_not_applied_again() -> None:
+    """The reply is lost when the leader crashes, so the retry gets the recorded result."""
     world = World(2)
     world.answer(world.submit(b"0"))
 
@@ -66,7 +66,7 @@ def test_what_an_old_leader_took_is_not_applied_again() -> None:
     assert world.log.effects == [b"0", b"a"]
 
 
-def test_what_was_queued_for_a_lost_server_is_not_sent_beside_its_copies() -> None:
+def test_queued_attempt_is_discarded_when_server_is_lost() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.cut.add(world.servers[0].address)
@@ -78,17 +78,17 @@ def test_what_was_queued_for_a_lost_server_is_not_sent_beside_its_copies() -> No
     assert numbers(world.servers[0]) == [(1, 1, b"0"), (2, 2, b"a")]
 
 
-def test_after_a_long_rest_the_first_call_is_as_quick_as_ever() -> None:
+def test_first_call_after_long_idle_period_is_fast() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.run_for(31 * SECOND)
-    assert not world.client_endpoint.connected(NodeId(1)), "forgotten, as it was idle"
+    assert not world.client_endpoint.connected(NodeId(1)), "the idle link must have been discarded"
     began = world.now
     world.answer(world.submit(b"1"))
     assert world.now - began < 10 * MILLISECOND
 
 
-def test_a_restarted_server_is_sent_everything_again() -> None:
+def test_commands_are_resent_to_restarted_server() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -101,7 +101,7 @@ def test_a_restarted_server_is_sent_everything_again() -> None:
     assert world.log.effects == [b"0", b"1", b"2"]
 
 
-def test_a_client_that_stood_still_does_not_blame_the_server() -> None:
+def test_paused_client_does_not_abandon_its_server() -> None:
     world = World(2)
     world.answer(world.submit(b"0"))
     call = world.submit(b"1")
@@ -114,8 +114,8 @@ def test_a_client_that_stood_still_does_not_blame_the_server() -> None:
     assert end.value == b"ok:1"
 
 
-def test_the_dead_get_no_copies() -> None:
-    """All servers are gone for five seconds: one attempt is lost, not eight."""
+def test_attempts_are_not_wasted_on_dead_servers() -> None:
+    """A five-second outage of all servers costs one attempt, not all eight."""
     world = World(3)
     world.refusing = False
     world.answer(world.submit(b"0"))
@@ -130,7 +130,7 @@ def test_the_dead_get_no_copies() -> None:
     assert max(copy for number, copy, _ in numbers(world.servers[0]) if number == 2) <= 3
 
 
-def test_a_server_that_lives_but_does_not_work_is_left_for_another() -> None:
+def test_live_server_that_ignores_commands_is_abandoned() -> None:
     world = World(2)
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow

@@ -1,8 +1,8 @@
-"""The life of a session: it is opened once, may expire, and is ended through the log."""
+"""The session lifecycle: opening, expiry, and closing through the log."""
 
 from __future__ import annotations
 
-from client_script import ask_own, requests, swallow, swallow_reads
+from client_script import own_outcome, requests, swallow, swallow_reads
 from client_world import MILLISECOND, SECOND, FakeServer, World
 
 from distinv.config import Limits
@@ -11,7 +11,7 @@ from distinv.errors import OutcomeUnknown
 from distinv.inventory.protocol.commands import session_key
 from distinv.wire.messages import EndSession, Message, OpenSession, Query, Request
 
-# --- opening ----------------------------------------------------------------------------------
+# --- Opening ----------------------------------------------------------------------------------
 
 
 def test_reads_open_no_session() -> None:
@@ -22,7 +22,7 @@ def test_reads_open_no_session() -> None:
     assert world.log.opened == 0
 
 
-def test_a_lost_opening_is_repeated_with_the_same_nonce() -> None:
+def test_open_session_is_retried_with_the_same_nonce() -> None:
     world = World(2)
 
     def open_and_die(server: FakeServer, peer: NodeId, message: Message) -> bool:
@@ -38,16 +38,16 @@ def test_a_lost_opening_is_repeated_with_the_same_nonce() -> None:
     nonces = {
         message.nonce
         for server in world.servers
-        for message in server.heard
+        for message in server.received
         if isinstance(message, OpenSession)
     }
     assert len(nonces) == 1
 
 
-# --- expiring ---------------------------------------------------------------------------------
+# --- Expiry -----------------------------------------------------------------------------------
 
 
-def test_an_expired_session_is_reopened_silently() -> None:
+def test_expired_session_is_reopened_transparently() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     first = world.client.session
@@ -60,7 +60,7 @@ def test_an_expired_session_is_reopened_silently() -> None:
     assert world.log.effects == [b"%d" % number for number in range(5)]
 
 
-def test_what_an_expired_session_leaves_open_is_unknown_and_the_rest_goes_on() -> None:
+def test_session_expiry_fails_unresolved_commands_and_sends_the_rest() -> None:
     world = World(limits=Limits(session_window=3))
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
@@ -80,7 +80,7 @@ def test_what_an_expired_session_leaves_open_is_unknown_and_the_rest_goes_on() -
     assert world.log.effects == [b"0", b"4", b"5"]
 
 
-def test_an_expired_session_is_drained_when_its_answers_are_lost() -> None:
+def test_expired_session_is_drained_when_replies_are_lost() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.log.expire_all()
@@ -100,13 +100,13 @@ def test_an_expired_session_is_drained_when_its_answers_are_lost() -> None:
     assert isinstance(ends[1].error, OutcomeUnknown)
 
 
-def test_a_void_dies_with_its_session() -> None:
+def test_cancelled_command_is_dropped_with_its_expired_session() -> None:
     world = World()
     world.answer(world.submit(b"0"))
     world.servers[0].intercept = swallow
     call = world.submit(b"a")
     world.run_for(20 * MILLISECOND)
-    watched = ask_own(world, 2)
+    watched = own_outcome(world, 2)
     world.client.detach(call)
     world.log.expire_all()
     world.servers[0].intercept = None
@@ -119,24 +119,26 @@ def test_a_void_dies_with_its_session() -> None:
     assert world.log.effects == [b"0", b"b"]
 
 
-# --- ending one -------------------------------------------------------------------------------
+# --- Closing another client's session ---------------------------------------------------------
 
 
-def test_another_clients_session_is_ended_through_the_log() -> None:
+def test_other_clients_session_is_ended_through_the_log() -> None:
     world = World(2)
     world.servers[0].intercept = lambda server, peer, message: isinstance(message, EndSession)
     call = world.client.end_session(12_345, world.now, world.now + 10 * SECOND)
     world.run_for(SECOND)
     assert call not in world.completions
-    assert len(world.servers[0].said(EndSession)) > 1, "it is asked until it is confirmed"
+    assert len(world.servers[0].received_of_type(EndSession)) > 1, (
+        "the request is resent until it is confirmed"
+    )
     world.lead(2)
     (end,) = world.answer(call)
     assert end.error is None
     assert world.log.ended == [12_345]
 
 
-def test_a_session_is_ended_by_the_leader_when_the_home_follows() -> None:
-    """A follower drops the wish without a word."""
+def test_end_session_moves_from_follower_to_leader() -> None:
+    """A follower drops the request without replying."""
     world = World(2)
     world.cut.add(world.servers[0].address)
     world.answer(world.query(b"q", linearizable=False))
@@ -150,7 +152,7 @@ def test_a_session_is_ended_by_the_leader_when_the_home_follows() -> None:
     assert world.now - began < world.timing.heartbeat_us
 
 
-def test_a_session_that_no_leader_in_reach_can_end_holds_up_nothing() -> None:
+def test_end_session_without_reachable_leader_does_not_block_reads() -> None:
     world = World(2)
     world.cut.add(world.servers[0].address)
     world.answer(world.query(b"0", linearizable=False))
@@ -160,11 +162,11 @@ def test_a_session_that_no_leader_in_reach_can_end_holds_up_nothing() -> None:
         world.answer(world.query(b"q", linearizable=False))
         assert world.now - began <= world.timing.client_ping_us + 10 * MILLISECOND
         world.run_for(50 * MILLISECOND)
-    assert len(world.servers[1].said(Query)) == 21, "none was asked twice"
+    assert len(world.servers[1].received_of_type(Query)) == 21, "no query was sent twice"
 
 
-def test_a_session_that_no_leader_in_reach_can_end_has_nothing_sent_twice() -> None:
-    """Also not because an earlier move to a leader out of reach had that effect."""
+def test_end_session_without_reachable_leader_does_not_resend_reads() -> None:
+    """This holds even if an earlier attempt to reach the leader did cause a resend."""
     world = World(2)
     world.answer(world.query(b"0", linearizable=False))
     world.cut.add(world.servers[0].address)
@@ -173,8 +175,8 @@ def test_a_session_that_no_leader_in_reach_can_end_has_nothing_sent_twice() -> N
     world.run_for(SECOND)
     assert world.client.home == NodeId(2)
     world.servers[1].intercept = swallow_reads
-    asked = len(world.servers[1].said(Query))
+    asked = len(world.servers[1].received_of_type(Query))
     world.query(b"slow", linearizable=False)
     world.client.end_session(12_345, world.now, world.now + 10 * SECOND)
     world.run_for(2 * SECOND)
-    assert len(world.servers[1].said(Query)) == asked + 1
+    assert len(world.servers[1].received_of_type(Query)) == asked + 1

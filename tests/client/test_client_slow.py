@@ -1,38 +1,38 @@
-"""A server that has too much to do is not given more by the clients that wait for it."""
+"""Clients that wait for an overloaded server do not add to its load."""
 
 from __future__ import annotations
 
 from client_world import SECOND, World
 
-from distinv.client.retries import DOUBLINGS_MAX, Silence
+from distinv.client.retries import DOUBLINGS_MAX, SilenceDetector
 from distinv.config import Timing
 
 TIMING = Timing()
 
 
-def test_a_home_that_was_silent_and_lives_is_given_longer() -> None:
-    silence = Silence(TIMING)
-    silence.owe(0)
-    assert silence.is_too_long(0, TIMING.client_silence_us)
+def test_silence_timeout_grows_for_busy_server_and_recovers() -> None:
+    silence = SilenceDetector(TIMING)
+    silence.start(0)
+    assert silence.has_timed_out(0, TIMING.client_silence_us)
     silence.end()
     silence.was_busy()
-    silence.owe(0)
-    assert not silence.is_too_long(0, TIMING.client_silence_us)
-    assert silence.is_too_long(0, 2 * TIMING.client_silence_us)
+    silence.start(0)
+    assert not silence.has_timed_out(0, TIMING.client_silence_us)
+    assert silence.has_timed_out(0, 2 * TIMING.client_silence_us)
     assert silence.due_at(0) == 2 * TIMING.client_ping_us
     for _ in range(9):
         silence.was_busy()
-    assert silence.patience_us == TIMING.client_silence_us << DOUBLINGS_MAX
+    assert silence.timeout_us == TIMING.client_silence_us << DOUBLINGS_MAX
     for _ in range(DOUBLINGS_MAX):
-        silence.owe(0)
+        silence.start(0)
         silence.answered()
-    assert silence.patience_us == TIMING.client_silence_us, "a dead one is left as soon as ever"
+    assert silence.timeout_us == TIMING.client_silence_us, "the timeout returns to normal"
     silence.answered()
-    assert silence.patience_us == TIMING.client_silence_us
+    assert silence.timeout_us == TIMING.client_silence_us
 
 
-def test_the_home_that_was_left_for_its_silence_may_be_busy() -> None:
-    """Thousands of clients once left one busy server every 300 ms, and asked everybody anew."""
+def test_silence_timeout_doubles_when_abandoned_server_returns() -> None:
+    """Otherwise, thousands of clients would leave a busy server and search again every 300 ms."""
     world = World()
     world.answer(world.submit(b"0"))
     world.cut.add(world.servers[0].address)
@@ -41,7 +41,7 @@ def test_the_home_that_was_left_for_its_silence_may_be_busy() -> None:
     assert world.client.home is None
     world.cut.clear()
     world.run_until(lambda: world.client.home is not None, world.now + 10 * SECOND)
-    patience = world.client._router._silence
-    assert patience.patience_us == 2 * TIMING.client_silence_us
+    detector = world.client._router._silence
+    assert detector.timeout_us == 2 * TIMING.client_silence_us
     world.answer(call)
-    assert patience.patience_us == TIMING.client_silence_us
+    assert detector.timeout_us == TIMING.client_silence_us

@@ -1,4 +1,4 @@
-"""Servers within reach that are not ours: of another key, or of another cluster of the name."""
+"""Reachable servers that have a different key, or belong to another cluster of the same name."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from client_world import CLIENT_ADDRESS, SECOND, World
 
 from distinv.errors import NoServer, OutcomeUnknown, PermissionDenied
 
-# --- refusals of the key ----------------------------------------------------------------------
+# --- Wrong keys -------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("client_key", [None, bytes(32)])
-def test_a_wrong_key_is_named_long_before_the_deadline(client_key: bytes | None) -> None:
+def test_wrong_key_is_reported_long_before_the_deadline(client_key: bytes | None) -> None:
     world = World(key=bytes(31) + b"k", client_key=client_key)
     began = world.now
     ends = world.answer(world.submit(b"a"), world.query(b"q"))
@@ -22,7 +22,7 @@ def test_a_wrong_key_is_named_long_before_the_deadline(client_key: bytes | None)
     assert isinstance(end.error, PermissionDenied)
 
 
-def test_a_stranger_with_another_key_does_not_hide_the_own_cluster() -> None:
+def test_server_with_another_key_does_not_hide_own_cluster() -> None:
     world = World(2, key=bytes(32), client_key=bytes(32))
     world.servers[0]._key = bytes(31) + b"k"
     world.servers[0].start()
@@ -31,7 +31,7 @@ def test_a_stranger_with_another_key_does_not_hide_the_own_cluster() -> None:
     assert end.value == b"ok:a"
 
 
-def test_the_right_key_is_found_out_when_the_server_gets_it() -> None:
+def test_client_recovers_when_server_gets_the_right_key() -> None:
     world = World(key=bytes(31) + b"k", client_key=bytes(32))
     world.answer(world.submit(b"a"))
     world.servers[0]._key = bytes(32)
@@ -44,8 +44,8 @@ def test_the_right_key_is_found_out_when_the_server_gets_it() -> None:
     assert isinstance(end.error, NoServer)
 
 
-def test_a_late_answer_to_who_had_the_address_before_is_no_refusal() -> None:
-    """A client is started again with another key, while the server does not answer."""
+def test_late_reply_to_previous_client_is_not_a_key_rejection() -> None:
+    """A client restarts at the same address with another key, while the server is down."""
     world = World(key=bytes(31) + b"k", client_key=bytes(32))
     server = world.servers[0]
     server.endpoint.send_to(CLIENT_ADDRESS, b"late", world.now)
@@ -57,7 +57,7 @@ def test_a_late_answer_to_who_had_the_address_before_is_no_refusal() -> None:
 
 
 @pytest.mark.parametrize("away", [3, 20])
-def test_a_stranger_denies_nothing_while_the_own_server_is_away(away: int) -> None:
+def test_foreign_key_rejection_is_ignored_during_an_outage(away: int) -> None:
     world = World(2, key=bytes(32), client_key=bytes(32))
     world.servers[1]._key = bytes(31) + b"k"
     world.servers[1].start()
@@ -75,8 +75,8 @@ def test_a_stranger_denies_nothing_while_the_own_server_is_away(away: int) -> No
         assert isinstance(errors[1], NoServer)
 
 
-def test_a_refusal_of_long_ago_does_not_end_calls_at_a_failover() -> None:
-    """One server has another key; the leader dies, and the third answers at once."""
+def test_old_key_rejection_does_not_fail_calls_during_failover() -> None:
+    """One server has another key. The leader crashes, and the third server answers immediately."""
     world = World(3, key=bytes(32), client_key=bytes(32))
     world.servers[2]._key = bytes(31) + b"k"
     world.servers[2].start()
@@ -89,10 +89,10 @@ def test_a_refusal_of_long_ago_does_not_end_calls_at_a_failover() -> None:
     assert [end.error for end in ends] == [None] * 8
 
 
-# --- other clusters of the name ---------------------------------------------------------------
+# --- Other clusters with the same name --------------------------------------------------------
 
 
-def test_a_client_holds_to_the_cluster_it_has_a_session_in() -> None:
+def test_client_with_session_stays_with_its_cluster() -> None:
     world = World(2)
     world.answer(world.submit(b"0"))
     world.crash(1)
@@ -107,8 +107,8 @@ def test_a_client_holds_to_the_cluster_it_has_a_session_in() -> None:
     assert world.log.effects == [b"0"]
 
 
-def test_a_client_without_a_session_gives_up_a_cluster_that_is_gone() -> None:
-    """Two empty clusters met, and one of them dissolved."""
+def test_client_without_session_abandons_vanished_cluster() -> None:
+    """This happens when two empty clusters meet, and one of them dissolves."""
     world = World(2)
     world.answer(world.query(b"0"))
     world.crash(1)
@@ -118,7 +118,7 @@ def test_a_client_without_a_session_gives_up_a_cluster_that_is_gone() -> None:
     assert end.value == b"ok:a"
 
 
-def test_of_two_clusters_the_first_one_heard_is_kept() -> None:
+def test_client_keeps_the_first_of_two_clusters() -> None:
     world = World(2)
     world.move_to_cluster(2, 88)
     world.answer(world.query(b"0"))

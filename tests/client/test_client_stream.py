@@ -1,4 +1,4 @@
-"""Commands are one numbered stream: how far ahead it runs, and how it goes back."""
+"""The numbered command stream: its window, and go-back-N retransmission."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from distinv.errors import DistinvError, InvalidRequest, VersionMismatch
 from distinv.wire.messages import Message, NotTaken, Request
 
 
-def test_a_command_is_answered() -> None:
+def test_command_completes_with_its_result() -> None:
     world = World()
     call = world.submit(b"a")
     (end,) = world.answer(call)
@@ -23,7 +23,7 @@ def test_a_command_is_answered() -> None:
     assert world.client.home == world.client.leader == NodeId(1)
 
 
-def test_the_first_command_takes_four_round_trips() -> None:
+def test_first_command_takes_four_round_trips() -> None:
     world = World(3)
     began = world.now
     world.answer(world.submit(b"a"))
@@ -32,7 +32,7 @@ def test_the_first_command_takes_four_round_trips() -> None:
     assert world.now - began < 5 * 800
 
 
-def test_commands_are_a_stream_within_the_window() -> None:
+def test_commands_are_pipelined_within_the_window() -> None:
     world = World(limits=Limits(session_window=8))
     calls = [world.submit(b"%d" % number) for number in range(50)]
     world.answer(*calls)
@@ -40,10 +40,10 @@ def test_commands_are_a_stream_within_the_window() -> None:
     heard = requests(world.servers[0])
     assert [each.number for each in heard] == list(range(1, 51))
     assert max(each.number - each.lowest for each in heard) == 7
-    assert heard[7].lowest == 1, "the window is filled without waiting for answers"
+    assert heard[7].lowest == 1, "the window is filled without waiting for replies"
 
 
-def test_bytes_under_way_are_bounded() -> None:
+def test_bytes_in_flight_are_bounded() -> None:
     world = World(limits=Limits(client_window_bytes=10_000))
     server = world.servers[0]
     server.intercept = swallow
@@ -54,18 +54,18 @@ def test_bytes_under_way_are_bounded() -> None:
 
 
 @pytest.mark.parametrize("command", [b"", bytes(Limits().client_window_bytes + 1)])
-def test_a_command_of_impossible_size_is_invalid(command: bytes) -> None:
+def test_empty_or_oversized_command_is_invalid(command: bytes) -> None:
     with pytest.raises(InvalidRequest):
         World().submit(command)
 
 
-def test_not_taken_goes_back_to_that_number_and_on_in_order() -> None:
+def test_stream_resends_in_order_from_rejected_command() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
     def refuse_third(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Request) and message.number == 4 and message.copy == 1:
-            server.refuse(peer, message.session, message.number, message.copy, "overloaded")
+            server.reject(peer, message.session, message.number, message.copy, "overloaded")
             return True
         return False
 
@@ -77,13 +77,13 @@ def test_not_taken_goes_back_to_that_number_and_on_in_order() -> None:
     assert copies == {1: 1, 2: 1, 3: 1, 4: 2, 5: 2, 6: 2, 7: 2}
 
 
-def test_a_late_answer_to_an_old_copy_does_not_go_back_again() -> None:
+def test_late_rejection_of_old_attempt_causes_no_resend() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
     def refuse_first_copy(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Request):
-            server.refuse(peer, message.session, message.number, 1, "overloaded")
+            server.reject(peer, message.session, message.number, 1, "overloaded")
         return isinstance(message, Request)
 
     world.servers[0].intercept = refuse_first_copy
@@ -92,7 +92,7 @@ def test_a_late_answer_to_an_old_copy_does_not_go_back_again() -> None:
     assert numbers(world.servers[0])[1:] == [(2, 1, b"a"), (2, 2, b"a")]
 
 
-def test_a_gap_goes_back_to_the_lowest_unanswered_number() -> None:
+def test_gap_resends_from_lowest_unanswered_number() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
@@ -110,13 +110,13 @@ def test_a_gap_goes_back_to_the_lowest_unanswered_number() -> None:
     ("reason", "error"),
     [("invalid_request", InvalidRequest), ("version_mismatch", VersionMismatch)],
 )
-def test_a_command_that_servers_cannot_read_is_refused_and_does_not_stop_the_rest(
+def test_unreadable_command_fails_without_blocking_the_stream(
     reason: str, error: type[DistinvError]
 ) -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
-    def refuse(server: FakeServer, peer: NodeId, message: Message) -> bool:
+    def reject(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Request) and message.command == b"bad":
             server.send(
                 peer,
@@ -125,7 +125,7 @@ def test_a_command_that_servers_cannot_read_is_refused_and_does_not_stop_the_res
             return True
         return False
 
-    world.servers[0].intercept = refuse
+    world.servers[0].intercept = reject
     bad, good = world.submit(b"bad"), world.submit(b"good")
     (end, after) = world.answer(bad, good)
     assert isinstance(end.error, error)

@@ -1,4 +1,4 @@
-"""A watch over a cluster: whoever leads, crashes or comes back, nothing is missed or told twice."""
+"""A watch on a cluster neither misses nor repeats changes, despite crashes and leader changes."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ async def sell(inventory: InventoryClient, sales: int) -> None:
 
 
 async def watch_until(inventory: InventoryClient, last: int, after: int | str) -> list[Change]:
-    """What is told from `after` on, up to the change of seq `last`."""
+    """Return the shipments that a watch reports between `after` and seq `last`."""
     seen = []
     async for change in inventory.watch(after=after, kinds=["ship"]):
         if isinstance(change, Change):
@@ -41,7 +41,7 @@ async def watch_until(inventory: InventoryClient, last: int, after: int | str) -
     return seen
 
 
-async def test_nothing_is_missed_while_leaders_crash() -> None:
+async def test_watch_misses_nothing_when_leaders_crash() -> None:
     async with MemoryCluster() as cluster, cluster.client() as till, cluster.client() as screen:
         await till.put_item("A")
         start = (await till.receive({"A": SALES})).seq
@@ -61,7 +61,7 @@ async def test_nothing_is_missed_while_leaders_crash() -> None:
         assert [change.lines[0].on_hand for change in seen] == list(reversed(range(SALES)))
 
 
-async def test_it_goes_on_at_another_server_from_its_token() -> None:
+async def test_watch_resumes_from_token_on_any_server() -> None:
     async with MemoryCluster() as cluster, cluster.client() as till:
         await till.put_item("A")
         start = (await till.receive({"A": 10})).seq
@@ -75,7 +75,7 @@ async def test_it_goes_on_at_another_server_from_its_token() -> None:
             assert list(watch.read(ask.value(machine.query(ask.encode())))) == whole[5:]
 
 
-async def test_what_expires_in_an_idle_cluster_is_told_and_is_the_same_everywhere() -> None:
+async def test_watch_reports_expiry_in_idle_cluster() -> None:
     async with MemoryCluster() as cluster, cluster.client() as till:
         await till.put_item("A")
         await till.receive({"A": 10})
@@ -90,7 +90,7 @@ async def test_what_expires_in_an_idle_cluster_is_told_and_is_the_same_everywher
         await cluster.converged()
 
 
-async def test_progress_comes_when_there_is_nothing_to_tell() -> None:
+async def test_watch_yields_progress_when_nothing_changes() -> None:
     async with MemoryCluster(1) as cluster, cluster.client() as till:
         await till.put_item("A")
         changes = till.watch()
@@ -105,7 +105,7 @@ async def test_progress_comes_when_there_is_nothing_to_tell() -> None:
         assert third.token == second.token
 
 
-async def test_a_watch_ends_with_its_client() -> None:
+async def test_watch_fails_when_its_client_is_closed() -> None:
     async with MemoryCluster(1) as cluster:
         async with cluster.client() as till:
             await till.execute([calls.put_item("A")])
@@ -115,7 +115,7 @@ async def test_a_watch_ends_with_its_client() -> None:
             await anext(changes)
 
 
-async def test_many_watchers_are_told_the_same() -> None:
+async def test_concurrent_watchers_see_the_same_changes() -> None:
     async with MemoryCluster(1) as cluster, cluster.client() as till:
         await till.put_item("A")
         start = (await till.receive({"A": 20})).seq

@@ -1,4 +1,4 @@
-"""Commands that a credential does not allow, among others that are under way."""
+"""Commands that a credential forbids, interleaved with permitted commands."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from distinv.wire.keyring import make_credential
 
 
 @pytest.mark.anyio
-async def test_each_is_refused_and_the_others_take_effect():
+async def test_denied_commands_do_not_affect_concurrent_commands():
     key = new_key()
     credential = make_credential(key, make_claims("till", "till"))
 

@@ -39,12 +39,12 @@ from distinv.transport.memory import MemoryDiscovery, MemoryTransport
 pytestmark = pytest.mark.anyio
 
 
-# --- where it looks ---------------------------------------------------------------------------
+# --- Discovery --------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("key", [None, bytes(range(32))])
-async def test_with_a_key_it_looks_beyond_its_own_machine(key: bytes | None) -> None:
-    """A client once bound to every interface and announced itself on loopback only."""
+async def test_discovery_is_limited_to_loopback_without_a_key(key: bytes | None) -> None:
+    """A client that binds to every interface must also search beyond loopback."""
     shop = Shop()
     asked: list[DiscoveryContext] = []
 
@@ -59,10 +59,10 @@ async def test_with_a_key_it_looks_beyond_its_own_machine(key: bytes | None) -> 
     assert context.network.host == ("127.0.0.1" if key is None else "0.0.0.0")
 
 
-# --- every method -----------------------------------------------------------------------------
+# --- Commands and queries ---------------------------------------------------------------------
 
 
-async def test_the_catalogue() -> None:
+async def test_catalogue_methods() -> None:
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         item = await inventory.put_item("tea", name="Green tea", unit="kg", scale=3)
@@ -94,7 +94,7 @@ async def test_the_catalogue() -> None:
         assert len(await inventory.list_locations()) == 1
 
 
-async def test_the_stock() -> None:
+async def test_stock_methods() -> None:
     shop = Shop()
     async with shop.server(), shop.client(name="till 4") as inventory:
         for sku in ("a", "b"):
@@ -135,7 +135,7 @@ async def test_the_stock() -> None:
         assert (digest.seq, len(digest.value)) == (11, 16)
 
 
-async def test_levels_are_paged_through(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_iter_levels_reads_all_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("distinv.api.methods.PAGE_ROWS", 2)
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
@@ -147,7 +147,7 @@ async def test_levels_are_paged_through(monkeypatch: pytest.MonkeyPatch) -> None
         assert [level.sku async for level in inventory.iter_levels("sku-3")] == ["sku-3"]
 
 
-async def test_the_cluster_describes_itself() -> None:
+async def test_cluster_returns_status_of_servers() -> None:
     shop = Shop()
     async with shop.server(server_name="north") as server, shop.client() as inventory:
         await inventory.put_item("a")
@@ -159,25 +159,25 @@ async def test_the_cluster_describes_itself() -> None:
         assert (await inventory.status())[0].state_digest == only.state_digest
 
 
-# --- reads ------------------------------------------------------------------------------------
+# --- Reads ------------------------------------------------------------------------------------
 
 
-async def test_a_local_read_waits_for_what_its_caller_has_seen() -> None:
+async def test_local_read_waits_for_min_seq() -> None:
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         receipt = await inventory.receive({"a": 7})
         level = await inventory.level("a", read="local", min_seq=receipt.seq)
         assert (level.on_hand, level.as_of) == (7, receipt.seq)
-        with pytest.raises(Unavailable, match=f"not come to seq {receipt.seq + 1}"):
+        with pytest.raises(Unavailable, match=f"did not reach seq {receipt.seq + 1}"):
             await inventory.level("a", read="local", min_seq=receipt.seq + 1, timeout=0.05)
 
 
-# --- what is wrong is said before anything is sent --------------------------------------------
+# --- Validation before sending ----------------------------------------------------------------
 
 
 @pytest.mark.parametrize("timeout", [0, -1, "soon", True, float("nan")])
-async def test_a_timeout_is_a_number_of_seconds(timeout: Any) -> None:
+async def test_invalid_timeout_is_rejected(timeout: Any) -> None:
     async with Shop().client() as inventory:
         with pytest.raises(InvalidRequest, match="timeout"):
             await inventory.receive({"a": 1}, timeout=timeout)
@@ -185,7 +185,7 @@ async def test_a_timeout_is_a_number_of_seconds(timeout: Any) -> None:
             await inventory.level("a", timeout=timeout)
 
 
-async def test_arguments_are_checked_at_once() -> None:
+async def test_arguments_are_validated_before_sending() -> None:
     async with Shop().client() as inventory:
         with pytest.raises(InvalidQuantity):
             await inventory.receive({"a": 1.5})  # type: ignore[dict-item]
@@ -208,26 +208,26 @@ async def test_arguments_are_checked_at_once() -> None:
         {"name": "\n"},
     ],
 )
-async def test_settings_are_checked_at_once(settings: dict[str, Any]) -> None:
+async def test_constructor_validates_settings(settings: dict[str, Any]) -> None:
     with pytest.raises(ConfigError):
         InventoryClient("shop", **settings)
 
 
-async def test_unknown_plugins_are_named() -> None:
+async def test_unknown_plugin_error_names_the_plugin() -> None:
     with pytest.raises(PluginError, match="pigeon"):
         InventoryClient("shop", transport="pigeon")
 
 
-async def test_a_server_elsewhere_needs_a_key() -> None:
+async def test_remote_server_requires_a_key() -> None:
     client = InventoryClient("shop", servers=["192.0.2.1:4747"])
     with pytest.raises(ConfigError, match="key"):
         async with client:
             pass
 
 
-async def test_a_client_is_used_inside_its_context_and_entered_once() -> None:
+async def test_client_must_be_open_and_can_be_entered_only_once() -> None:
     client = Shop().client()
-    with pytest.raises(ConfigError, match="context"):
+    with pytest.raises(ConfigError, match="not open"):
         await client.level("a")
     async with client:
         with pytest.raises(ConfigError, match="once"):
@@ -236,10 +236,12 @@ async def test_a_client_is_used_inside_its_context_and_entered_once() -> None:
         await client.receive({"a": 1})
 
 
-# --- keys -------------------------------------------------------------------------------------
+# --- Keys -------------------------------------------------------------------------------------
 
 
-async def test_another_key_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_wrong_key_raises_permission_denied(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     shop = Shop()
     (tmp_path / "key").write_bytes(bytes(32))
     async with shop.server(key=bytes(31) + b"k"):
@@ -252,7 +254,7 @@ async def test_another_key_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPa
             await inventory.put_item("a")
 
 
-async def test_what_a_person_should_know_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+async def test_wrong_key_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     shop = Shop()
     async with shop.server(key=bytes(31) + b"k"), shop.client(key=bytes(32)) as inventory:
         with caplog.at_level(logging.WARNING, "distinv.client"), pytest.raises(PermissionDenied):
@@ -260,10 +262,10 @@ async def test_what_a_person_should_know_is_logged(caplog: pytest.LogCaptureFixt
     assert any("key" in message for message in caplog.messages)
 
 
-# --- nobody there -----------------------------------------------------------------------------
+# --- No reachable server ----------------------------------------------------------------------
 
 
-async def test_entering_waits_for_nobody() -> None:
+async def test_entering_client_does_not_wait_for_servers() -> None:
     shop = Shop()
     async with shop.client(timeout=0.02) as inventory:
         with pytest.raises(NoServer, match="shop"):
@@ -274,7 +276,7 @@ async def test_entering_waits_for_nobody() -> None:
             await inventory.cluster()
 
 
-async def test_a_server_may_come_after_the_call() -> None:
+async def test_call_succeeds_when_server_starts_later() -> None:
     shop = Shop()
     async with shop.client() as inventory, anyio.create_task_group() as group:
         items = []
@@ -290,7 +292,7 @@ async def test_a_server_may_come_after_the_call() -> None:
             assert items[0].sku == "a"
 
 
-# --- concurrency, cancellation, leaving -------------------------------------------------------
+# --- Concurrency, cancellation and closing ----------------------------------------------------
 
 
 async def test_many_callers_share_a_client() -> None:
@@ -311,8 +313,8 @@ async def test_many_callers_share_a_client() -> None:
         assert (await inventory.level("a")).on_hand == 500
 
 
-async def test_clients_of_one_seed_do_not_share_a_session() -> None:
-    """They would take each other's numbers for their own, and each other's receipts."""
+async def test_clients_with_same_seed_do_not_share_a_session() -> None:
+    """If they did, they would reuse each other's command numbers and get each other's receipts."""
     shop = Shop()
     async with shop.server(), shop.client(seed=7) as one, shop.client(seed=7) as other:
         await one.put_item("a")
@@ -321,7 +323,7 @@ async def test_clients_of_one_seed_do_not_share_a_session() -> None:
         assert [level.sku for level in (await other.receive({"b": 6})).levels] == ["b"]
 
 
-async def test_commands_take_effect_in_the_order_of_the_calls() -> None:
+async def test_commands_take_effect_in_call_order() -> None:
     shop = Shop()
     seqs: list[int] = []
     async with shop.server(), shop.client() as inventory:
@@ -339,7 +341,7 @@ async def test_commands_take_effect_in_the_order_of_the_calls() -> None:
         assert order == [str(number) for number in range(20)]
 
 
-async def test_what_the_body_raises_comes_out_as_it_is() -> None:
+async def test_exception_in_client_block_propagates_unchanged() -> None:
     shop = Shop()
     async with shop.server():
         refused = None
@@ -356,7 +358,7 @@ async def test_what_the_body_raises_comes_out_as_it_is() -> None:
     assert all(gate.left for gate in shop.gates)
 
 
-async def test_a_cancelled_call_detaches_and_the_client_goes_on() -> None:
+async def test_client_remains_usable_after_cancelled_call() -> None:
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
@@ -366,11 +368,13 @@ async def test_a_cancelled_call_detaches_and_the_client_goes_on() -> None:
         assert scope.cancelled_caught
         shop.gate.closed = False
         receipt = await inventory.receive({"a": 10})
-        assert receipt.levels[0].on_hand in (10, 11), "once at most, and before this one"
+        assert receipt.levels[0].on_hand in (10, 11), (
+            "the cancelled command applies at most once, and first"
+        )
         assert (await inventory.level("a")).on_hand == receipt.levels[0].on_hand
 
 
-async def test_a_cancelled_body_leaves_nothing_behind() -> None:
+async def test_cancelled_client_block_closes_the_transport() -> None:
     shop = Shop()
     async with shop.server():
         with anyio.move_on_after(0.02) as scope:
@@ -382,7 +386,7 @@ async def test_a_cancelled_body_leaves_nothing_behind() -> None:
         assert shop.gate.left
 
 
-async def test_leaving_ends_the_calls_of_other_tasks() -> None:
+async def test_closing_client_fails_calls_of_other_tasks() -> None:
     shop = Shop()
     ends: list[DistinvError] = []
     async with shop.server(), anyio.create_task_group() as group, shop.client() as inventory:
@@ -407,10 +411,10 @@ async def test_leaving_ends_the_calls_of_other_tasks() -> None:
 
 class BrokenTransport(MemoryTransport):
     async def receive(self) -> list[Datagram]:
-        raise RuntimeError("the cable burns")
+        raise RuntimeError("injected transport failure")
 
 
-async def test_a_broken_transport_ends_the_calls_and_not_the_application() -> None:
+async def test_transport_failure_fails_calls_but_not_the_application() -> None:
     shop = Shop()
 
     async def open_broken(context: TransportContext) -> BrokenTransport:
@@ -420,13 +424,13 @@ async def test_a_broken_transport_ends_the_calls_and_not_the_application() -> No
     async with shop.client(transport=open_broken) as inventory:
         with pytest.raises(DistinvError):
             await inventory.level("a")
-        with pytest.raises(PluginError, match="the cable burns"):
+        with pytest.raises(PluginError, match="injected transport failure"):
             await inventory.level("a")
         await anyio.lowlevel.checkpoint()
 
 
-async def test_a_transport_that_breaks_hides_from_nobody_what_may_have_been_applied() -> None:
-    """Whoever waited for a command sent before, as an import does, learned only that it broke."""
+async def test_transport_failure_reports_sent_command_as_unknown() -> None:
+    """A caller that waits later, as an import does, needs OutcomeUnknown and not PluginError."""
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
@@ -440,11 +444,11 @@ async def test_a_transport_that_breaks_hides_from_nobody_what_may_have_been_appl
             await backend_of(inventory).end(begun)
 
 
-# --- what became of it ------------------------------------------------------------------------
+# --- Resolving outcomes -----------------------------------------------------------------------
 
 
 async def lose_a_call(shop: Shop, inventory: InventoryClient, **options: Any) -> str:
-    """A command that leaves and is never heard of again, until the gate opens."""
+    """Send a command while the network drops everything, and return the key from its error."""
     with anyio.fail_after(30):
         while True:
             shop.gate.closed = True
@@ -454,10 +458,10 @@ async def lose_a_call(shop: Shop, inventory: InventoryClient, **options: Any) ->
             if isinstance(ended.value, OutcomeUnknown):
                 assert ended.value.idempotency_key is not None
                 return ended.value.idempotency_key
-            # This process stood still, and the command did not even leave: the same again.
+            # The process was paused, and the command timed out before it was sent. Try again.
 
 
-async def test_an_unknown_outcome_is_resolved_by_the_same_client() -> None:
+async def test_unknown_outcome_is_resolved_by_the_same_client() -> None:
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
@@ -469,7 +473,7 @@ async def test_an_unknown_outcome_is_resolved_by_the_same_client() -> None:
         assert await inventory.resolve(key) == outcome
 
 
-async def test_an_unknown_outcome_is_resolved_by_a_later_client() -> None:
+async def test_unknown_outcome_is_resolved_by_a_later_client() -> None:
     shop = Shop()
     async with shop.server():
         async with shop.client() as inventory:
@@ -482,7 +486,7 @@ async def test_an_unknown_outcome_is_resolved_by_a_later_client() -> None:
             assert (await inventory.level("a")).on_hand == 0
 
 
-async def test_receipts_and_refusals_are_resolved_as_values() -> None:
+async def test_resolve_returns_receipts_and_rejections_as_values() -> None:
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
@@ -503,7 +507,7 @@ async def test_receipts_and_refusals_are_resolved_as_values() -> None:
             await inventory.resolve(receipt.idempotency_key)
 
 
-async def test_the_callers_own_key_protects_across_clients() -> None:
+async def test_idempotency_key_deduplicates_across_clients() -> None:
     shop = Shop()
     async with shop.server():
         async with shop.client() as inventory:

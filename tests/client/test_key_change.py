@@ -1,4 +1,4 @@
-"""Which step of a change of the cluster key is refused, since it would cut somebody off."""
+"""Key rotation rejects steps that would lock out a server or a client."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from distinv.client.key_change import (
-    Ask,
+    BuildRequest,
     KeyChange,
     check_add,
     check_done,
@@ -61,40 +61,46 @@ def key(
         ),
         (
             lambda: drop(cluster(key(NEW, sealed=ALL))),
-            f"no server has the key {OLD}, or none any more: they have {NEW}",
+            f"no server has the key {OLD}; their keys are: {NEW}",
         ),
-        (lambda: drop(cluster(key(OLD), key(NEW)), own=OLD), "you use the key aaaaaaaa yourself"),
+        (
+            lambda: drop(cluster(key(OLD), key(NEW)), own=OLD),
+            "this client is using the key aaaaaaaa",
+        ),
         (lambda: drop(cluster(key(OLD), key(NEW), away=("west",))), "west cannot be reached"),
         (lambda: drop(cluster(key(OLD)), own=OLD), "aaaaaaaa is the only key"),
-        (lambda: drop(cluster(key(OLD), key(NEW, ("east", "west")))), "north has no other key"),
+        (
+            lambda: drop(cluster(key(OLD), key(NEW, ("east", "west")))),
+            "aaaaaaaa is the only key on north",
+        ),
         (
             lambda: check_add(cluster(key(OLD), key(NEW, ("east",))), THIRD, confirmed=False),
-            f"another change of the key is not finished: the servers have {OLD} and {NEW}",
+            f"another key change is not finished: the servers have {OLD} and {NEW}",
         ),
         (
             lambda: drop(cluster(key(OLD, sealed=("west",)), key(NEW))),
-            "west still speaks under the key aaaaaaaa",
+            "the key aaaaaaaa is still used for encryption by west",
         ),
         (lambda: drop(cluster(key(OLD, clients=1), key(NEW))), "clients still use the key"),
         (
-            lambda: check_releases(cluster(key(OLD, ("east", "north"))), sealed=True),
-            "west: this release can have one key only. Upgrade it first",
+            lambda: check_releases(cluster(key(OLD, ("east", "north"))), has_key=True),
+            "west: this release supports only one key; upgrade it first",
         ),
         (
             lambda: check_done(cluster(key(OLD, ("west",)), key(NEW)), "drop", OLD),
-            "west may not have done it",
+            "west may have missed this step",
         ),
         (
             lambda: check_done(cluster(key(NEW, sealed=("east",))), "use", NEW),
-            "north, west may not have done it",
+            "north, west may have missed this step",
         ),
         (
             lambda: check_done(cluster(key(NEW), away=("north",)), "drop", OLD),
-            "north may not have done it",
+            "north may have missed this step",
         ),
     ],
 )
-def test_it_is_said_whom_it_would_cut_off(check: Callable[[], None], words: str) -> None:
+def test_unsafe_key_step_is_rejected_with_reason(check: Callable[[], None], words: str) -> None:
     with pytest.raises(DistinvError, match=words):
         check()
 
@@ -103,52 +109,52 @@ def drop(status: ClusterStatus, own: str = NEW, *, confirmed: bool = False) -> N
     check_drop(status, OLD, own, confirmed=confirmed)
 
 
-def test_everything_else_is_done() -> None:
+def test_safe_key_steps_are_accepted() -> None:
     check_add(cluster(key(OLD)), NEW, confirmed=False)
     check_add(cluster(key(OLD), key(NEW, ("east",))), NEW, confirmed=False)
     check_add(cluster(key(OLD), key(NEW)), THIRD, confirmed=True)
     check_use(cluster(key(OLD, sealed=ALL), key(NEW)), NEW)
     drop(cluster(key(OLD, clients=1), key(NEW, sealed=ALL)), confirmed=True)
     drop(cluster(key(OLD), key(NEW, sealed=ALL)))
-    check_releases(cluster(), sealed=False)
+    check_releases(cluster(), has_key=False)
     check_done(cluster(key(NEW, sealed=ALL)), "drop", OLD)
     check_done(cluster(key(OLD), key(NEW, sealed=ALL)), "use", NEW)
 
 
 def overtaken(before: ClusterStatus, after: ClusterStatus) -> KeyChange:
-    """Of servers that take every step, and tell `after` from the first one on."""
-    told = [before]
+    """Return a rotation whose servers accept every step, and report `after` once they have one."""
+    reported = [before]
 
-    async def look() -> ClusterStatus:
-        return told[-1]
+    async def get_status() -> ClusterStatus:
+        return reported[-1]
 
-    async def survey(ask: Ask) -> list[KeyAnswer]:
-        told.append(after)
+    async def poll(build_request: BuildRequest) -> list[KeyAnswer]:
+        reported.append(after)
         public = Keyring([bytes(32)]).offer()
         return [KeyAnswer(1, node, name, public, "") for node, name in enumerate(ALL)]
 
-    return KeyChange(look, survey, sealed=True)
+    return KeyChange(get_status, poll, has_key=True)
 
 
 @pytest.mark.anyio
-async def test_who_adds_a_key_at_the_same_time_as_somebody_else_is_told() -> None:
+async def test_concurrent_key_addition_is_reported() -> None:
     mine, old = bytes(32), key(OLD, sealed=ALL)
     before, after = cluster(old), cluster(old, key(key_print(mine)), key(THIRD))
-    with pytest.raises(InvalidRequest, match=f"somebody else has added the key {THIRD}"):
+    with pytest.raises(InvalidRequest, match=f"the key {THIRD} was added at the same time"):
         await overtaken(before, after).add(mine, confirmed=False)
     assert await overtaken(before, after).add(mine, confirmed=True) == ()
     assert await overtaken(after, after).add(mine, confirmed=False) == ()
 
 
 @pytest.mark.anyio
-async def test_a_step_that_somebody_else_has_undone_is_not_blamed_on_the_servers() -> None:
+async def test_undone_key_step_is_reported_as_concurrent_change() -> None:
     before, after = cluster(key(OLD, sealed=ALL), key(NEW)), cluster(key(NEW), key(THIRD, ALL, ALL))
-    with pytest.raises(InvalidRequest, match="somebody else changes the key at the same time"):
+    with pytest.raises(InvalidRequest, match="a concurrent key change has undone this step"):
         await overtaken(before, after).use(NEW)
 
 
-def test_servers_have_heard_a_client_at_different_times() -> None:
-    """The last key counts, except for who speaks under two just now, as two may on one machine."""
+def test_keys_in_use_merges_reports_from_different_times() -> None:
+    """Only a client's last key counts, unless it just used two (as two clients on one host may)."""
 
     def reply(*keys: KeyInUse) -> StatusReply:
         return StatusReply(
@@ -171,7 +177,7 @@ def test_servers_have_heard_a_client_at_different_times() -> None:
             reply(used(b"new!", ("till-2", "", 90_000), ("", office, 9))),
         ]
     )
-    here = f"somebody with the key itself at {office}"
+    here = f"a key holder at {office}"
     assert {bytes.fromhex(each.fingerprint): each.clients for each in found} == {
         b"old!": (here, "the server spare (5 min ago)", "till-2 (2 h ago)", "till-3 (2 days ago)"),
         b"new!": (here, "till-1"),

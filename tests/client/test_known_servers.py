@@ -1,4 +1,4 @@
-"""The live list that an application sees: `InventoryClient.servers`."""
+"""`InventoryClient.servers`, the client's live list of servers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from distinv.testing.cluster import MemoryCluster
 
 pytestmark = pytest.mark.anyio
 
-PATIENCE_S = 60
+TIMEOUT_S = 60
 
 
 @pytest.fixture(params=["asyncio", "trio"])
@@ -26,7 +26,7 @@ def anyio_backend(request):
 
 
 async def until(holds: Callable[[], bool]) -> None:
-    with anyio.fail_after(PATIENCE_S):
+    with anyio.fail_after(TIMEOUT_S):
         while not holds():
             await anyio.sleep(0.005)
 
@@ -35,7 +35,7 @@ def named(inventory: InventoryClient) -> dict[str, KnownServer]:
     return {each.name: each for each in inventory.servers}
 
 
-async def test_a_client_is_told_of_a_death_and_a_return() -> None:
+async def test_server_list_reflects_crash_and_restart() -> None:
     async with MemoryCluster() as cluster, cluster.client() as inventory:
         await inventory.put_item("a")
         leader = await cluster.leader()
@@ -55,13 +55,13 @@ async def test_a_client_is_told_of_a_death_and_a_return() -> None:
         assert [each.no_quorum_us for each in inventory.servers] == [0, 0, 0]
 
 
-async def test_before_anybody_answered_none_is_known() -> None:
+async def test_server_list_is_empty_before_any_server_answers() -> None:
     async with Shop().client() as inventory:
         assert inventory.servers == ()
 
 
-async def test_the_time_without_a_leader_goes_on() -> None:
-    alone = Server(NodeId(2), "b", ("10.0.0.2", 4747), alone_since=400)
+async def test_known_servers_computes_time_without_leader() -> None:
+    alone = Server(NodeId(2), "b", ("10.0.0.2", 4747), leaderless_since=400)
     found = known_servers([alone, Server(NodeId(1), "a", role="unreachable", lag=7)], None, 1_000)
     assert found == (
         KnownServer(1, "a", None, "unreachable", None, 7, 0, reachable=False, home=False),

@@ -1,4 +1,4 @@
-"""The copy in memory equals what the servers say, whatever happens while it loads and later."""
+"""`LiveStock` matches the servers, whatever changes during and after loading."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ async def trade(client, random, commands):
 
 @pytest.mark.parametrize("anyio_backend", ["trio"], indirect=True)
 @pytest.mark.parametrize("seed", sweep(range(4), default=1))
-async def test_it_equals_the_servers(seed, monkeypatch):
+async def test_live_stock_matches_servers_under_random_commands(seed, monkeypatch):
     monkeypatch.setattr(live, "PAGE_ROWS", 1)
     random = Random(seed)
     async with MemoryCluster(1) as shop, shop.client() as client:
@@ -82,7 +82,7 @@ async def test_it_equals_the_servers(seed, monkeypatch):
         async with LiveStock(client) as stock:
             for _ in range(5):
                 await trade(client, random, 40)
-                await anyio.sleep(2)  # reservations expire
+                await anyio.sleep(2)  # Let reservations expire.
                 items = await client.list_items()
                 await stock.wait(items.as_of)
                 assert stock.copy.find("", "all", 0, 9)[1] == list(items)
@@ -98,7 +98,7 @@ async def test_it_equals_the_servers(seed, monkeypatch):
 
 
 @pytest.mark.parametrize("lost", sweep([2, 3], default=1))
-async def test_it_starts_before_the_servers_and_outlasts_them(lost):
+async def test_live_stock_starts_before_servers_and_survives_outage(lost):
     async with MemoryCluster() as shop, shop.client() as client:
         await client.execute([calls.put_item("MUG"), calls.receive({"MUG": 5})])
         for server in shop.servers:
@@ -123,7 +123,7 @@ async def test_it_starts_before_the_servers_and_outlasts_them(lost):
                 stock.level("MUG", "roof")
 
 
-async def test_it_loads_again_when_it_is_too_far_behind():
+async def test_live_stock_reloads_when_too_far_behind():
     config = evolve(quick(), limits=evolve(quick().limits, watch_commands=4))
     async with (
         MemoryCluster(1, config=config) as shop,
@@ -140,7 +140,7 @@ async def test_it_loads_again_when_it_is_too_far_behind():
         assert len(stock.copy.items) == 50
 
 
-async def test_a_revoked_reader_is_told():
+async def test_live_stock_raises_while_credential_is_revoked():
     key = new_key()
     credential = make_credential(key, make_claims("page", "read"))
     async with (
@@ -158,7 +158,7 @@ async def test_a_revoked_reader_is_told():
 
 
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-async def test_a_cancellation_by_asyncio_leaves_the_contexts_as_it_is():
+async def test_asyncio_cancellation_propagates_unchanged_from_live_stock():
     async def cancelled_inside():
         try:
             async with shop.client() as client, LiveStock(client) as stock:
@@ -172,8 +172,8 @@ async def test_a_cancellation_by_asyncio_leaves_the_contexts_as_it_is():
         assert await asyncio.create_task(cancelled_inside()) == ("Ctrl-C",)
 
 
-async def test_a_wait_ends_when_the_client_is_closed():
-    """As with the blocking client, whose copy runs until then."""
+async def test_live_stock_wait_fails_when_client_is_closed():
+    """This mirrors the blocking client, whose copy runs until the client is closed."""
     async with MemoryCluster(1) as shop, anyio.create_task_group() as group:
         async with shop.client() as client:
             stock = LiveStock(client)

@@ -1,7 +1,6 @@
-"""A client that is called from another event loop than its own: refused, and nothing is sent.
+"""A call from a different event loop is rejected before anything is sent.
 
-The command once went out all the same, and only its answer was lost in a RuntimeError: whoever
-tried again sold twice.
+If the command were sent and only its reply were lost, a caller that retried would sell twice.
 """
 
 from __future__ import annotations
@@ -60,7 +59,7 @@ CALLS: dict[str, Callable[[InventoryClient], Any]] = {
 }
 
 
-def test_every_method_is_tried() -> None:
+def test_call_table_covers_every_public_method() -> None:
     public = inspect.getmembers(InventoryClient, inspect.isfunction)
     send_nothing = "counters", "open", "aclose"
     assert sorted([*CALLS, *send_nothing]) == [
@@ -69,7 +68,7 @@ def test_every_method_is_tried() -> None:
 
 
 async def _elsewhere(call: Callable[[], Awaitable[Any]], backend: str) -> Any:
-    """What it comes to in an event loop of another thread."""
+    """Run a call in another thread's event loop, and return its result."""
 
     async def work() -> Any:
         return await call()
@@ -78,20 +77,20 @@ async def _elsewhere(call: Callable[[], Awaitable[Any]], backend: str) -> Any:
 
 
 @pytest.mark.parametrize("other", ["asyncio", "trio"])
-async def test_every_method_is_refused_before_anything_is_sent(other: str) -> None:
+async def test_every_method_rejects_another_loop_before_sending(other: str) -> None:
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
         before = (await inventory.receive({"a": 10})).seq
         for name, call in CALLS.items():
             if name == "import_file":
-                continue  # the file is looked at first: see below
+                continue  # It validates the file first; see the next test.
             with pytest.raises(WrongEventLoop, match=r"distinv\.sync"):
                 await _elsewhere(partial(call, inventory), other)
         assert (await inventory.ship({"a": 1})).seq == before + 1
 
 
-async def test_a_file_is_not_imported_from_another_loop(tmp_path: Path) -> None:
+async def test_import_file_rejects_another_loop(tmp_path: Path) -> None:
     (tmp_path / "delivery.csv").write_text("sku,quantity\na,5\n")
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
@@ -103,7 +102,7 @@ async def test_a_file_is_not_imported_from_another_loop(tmp_path: Path) -> None:
         assert (await inventory.level("a")).on_hand == 0
 
 
-async def test_what_is_known_may_be_looked_at_from_anywhere() -> None:
+async def test_servers_and_warnings_can_be_read_from_any_thread() -> None:
     shop = Shop()
     async with shop.server(), shop.client() as inventory:
         await inventory.put_item("a")
@@ -112,8 +111,8 @@ async def test_what_is_known_may_be_looked_at_from_anywhere() -> None:
         assert await anyio.to_thread.run_sync(lambda: inventory.noticed) == ()
 
 
-def test_the_loop_after_its_own_is_another_one() -> None:
-    """One `asyncio.run` opens the client, the next one uses it: the thread is the same."""
+def test_later_loop_in_same_thread_is_rejected() -> None:
+    """One `asyncio.run` opens the client, and a second in the same thread tries to use it."""
     client = Shop().client()
 
     async def call() -> None:

@@ -1,7 +1,8 @@
-"""Clients on Windows and macOS, as far as Linux can show it.
+"""Clients on Windows and macOS, as far as they can be tested on Linux.
 
-Always: this Python, without the calls that the other system lacks. With DISTINV_WINDOWS_PYTHON set
-to a command such as `wine python.exe`: a Python for Windows, with distinv's dependencies installed.
+By default, the tests use this Python without the APIs that the other system lacks. To also test a
+real Windows Python, install distinv's dependencies in it, and set DISTINV_WINDOWS_PYTHON to a
+command such as `wine python.exe`.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ WINDOWS_PYTHON = shlex.split(os.environ.get("DISTINV_WINDOWS_PYTHON", ""))
     ],
     ids=["like-windows", "like-macos", "python-for-windows"],
 )
-async def test_a_client_works(system, python, tmp_path):
+async def test_client_works_on_windows_and_macos(system, python, tmp_path):
     if not python:
         pytest.skip("DISTINV_WINDOWS_PYTHON is not set")
     key = distinv.new_key()

@@ -1,4 +1,4 @@
-"""A client with too many open calls: whoever tries again at once must not stop the event loop."""
+"""A caller that retries immediately after `Overloaded` must not block the event loop."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ def _small_client(shop: Shop) -> InventoryClient:
 
 
 @pytest.fixture(autouse=True)
-def _no_loop_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Who tries again and again without awaiting anything fails, instead of never ending."""
+def _no_endless_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make a retry loop that never yields fail, instead of hanging the test."""
     monotonic_us, tries = backend.monotonic_us, iter(range(TRIES_MAX))
 
     def counted() -> int:
@@ -35,8 +35,8 @@ def _no_loop_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(backend, "monotonic_us", counted)
 
 
-async def test_a_watch_waits_until_there_is_room() -> None:
-    """It once asked again without awaiting anything, so that no other call could ever end."""
+async def test_watch_waits_while_client_is_overloaded() -> None:
+    """If the watch retried without yielding, no other call could ever complete."""
     shop = Shop()
     shop.config = evolve(shop.config, timing=evolve(shop.config.timing, watch_patience_us=50_000))
     async with shop.server(), _small_client(shop) as inventory:
@@ -50,16 +50,16 @@ async def test_a_watch_waits_until_there_is_room() -> None:
             await anyio.wait_all_tasks_blocked()
             with anyio.move_on_after(0.01) as scope:
                 await anext(changes)
-            assert scope.cancelled_caught, "there is no room"
+            assert scope.cancelled_caught, "the watch must wait while the client is full"
             shop.gate.closed = False
         assert isinstance(await anext(changes), Progress)
 
 
-async def test_whoever_tries_again_at_once_lets_the_others_go_on() -> None:
+async def test_immediate_retries_let_other_calls_complete() -> None:
     shop = Shop()
     async with shop.server(), _small_client(shop) as inventory:
         await inventory.put_item("a")
-        refusals = 0
+        rejections = 0
         shop.gate.closed = True
         async with anyio.create_task_group() as group:
             for _ in range(READS):
@@ -72,6 +72,6 @@ async def test_whoever_tries_again_at_once_lets_the_others_go_on() -> None:
                     await inventory.receive({"a": 1})
                     done = True
                 except Overloaded:
-                    refusals += 1
+                    rejections += 1
         assert (await inventory.level("a")).on_hand == READS + 1
-        assert refusals > 0
+        assert rejections > 0

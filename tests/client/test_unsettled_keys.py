@@ -1,4 +1,4 @@
-"""After an unknown outcome, only a receipt or a refusal settles an idempotency key."""
+"""After an unknown outcome, only a receipt or a rejection settles an idempotency key."""
 
 from __future__ import annotations
 
@@ -92,7 +92,7 @@ async def test_retry_without_quorum_stays_unknown_until_its_receipt() -> None:
         assert not attempts._TABLE.keys
 
 
-async def test_unknown_outcome_outlives_its_client_and_concerns_only_its_key() -> None:
+async def test_unknown_outcome_outlives_client_and_affects_only_its_key() -> None:
     async with stocked() as (cluster, _):
         async with cluster.client(timeout=1) as first:
             await first.put_item("TEA")
@@ -135,7 +135,7 @@ async def test_call_in_flight_leaves_its_key_in_doubt() -> None:
             assert (await patient.level("MUG")).on_hand == 9
 
 
-async def test_answer_that_nobody_waited_for_leaves_its_key_in_doubt() -> None:
+async def test_result_that_is_never_awaited_leaves_its_key_in_doubt() -> None:
     async with stocked() as (cluster, till):
         await backend_of(till).begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
         await till.put_item("TEA")
@@ -144,7 +144,7 @@ async def test_answer_that_nobody_waited_for_leaves_its_key_in_doubt() -> None:
         assert isinstance(await failure(cluster), NoServer)
 
 
-async def test_refusal_settles_a_key_and_resolve_finding_nothing_does_not() -> None:
+async def test_rejection_settles_a_key_but_empty_resolve_does_not() -> None:
     async with stocked() as (cluster, till):
         await lose(cluster, till, 11)
         assert await till.resolve(KEY) is None
@@ -155,7 +155,7 @@ async def test_refusal_settles_a_key_and_resolve_finding_nothing_does_not() -> N
 
 
 class Delay:
-    """Keeps a client's datagrams in the network until `deliver`."""
+    """Holds back a client's outgoing datagrams until `deliver` is called."""
 
     def __init__(self, till: InventoryClient) -> None:
         transport = backend_of(till).opened()._transport
@@ -172,7 +172,7 @@ class Delay:
 
 
 @pytest.mark.parametrize("answer", ["none", "refusal"])
-async def test_delayed_attempt_is_not_applied_after_a_negative_answer(answer: str) -> None:
+async def test_delayed_attempt_is_not_applied_after_a_negative_result(answer: str) -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
         with pytest.raises(OutcomeUnknown):
@@ -187,7 +187,7 @@ async def test_delayed_attempt_is_not_applied_after_a_negative_answer(answer: st
         assert (await other.level("MUG")).on_hand == 11
 
 
-async def test_simultaneous_calls_with_one_key_all_get_the_refusal() -> None:
+async def test_concurrent_calls_with_one_key_all_get_the_rejection() -> None:
     async def refused(client: InventoryClient) -> None:
         with pytest.raises(InsufficientStock):
             await ship(client, 11)
@@ -198,7 +198,7 @@ async def test_simultaneous_calls_with_one_key_all_get_the_refusal() -> None:
                 group.start_soon(refused, client)
 
 
-async def test_refusal_is_not_final_while_another_client_has_the_key_in_flight() -> None:
+async def test_rejection_is_not_final_while_key_is_in_flight_elsewhere() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
         begun = await backend_of(till).begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 30)
@@ -209,7 +209,7 @@ async def test_refusal_is_not_final_while_another_client_has_the_key_in_flight()
         assert (await backend_of(till).end(begun)).idempotency_key == KEY
 
 
-async def test_refusal_waits_until_the_call_in_flight_can_no_longer_be_applied() -> None:
+async def test_rejection_waits_until_call_in_flight_cannot_be_applied() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
         begun = await backend_of(till).begin(calls.ship({"MUG": 11}, idempotency_key=KEY), 2)
@@ -222,7 +222,7 @@ async def test_refusal_waits_until_the_call_in_flight_can_no_longer_be_applied()
         assert await other.available("MUG") == 11
 
 
-async def test_resolve_does_not_answer_none_while_a_call_is_in_flight() -> None:
+async def test_resolve_does_not_return_none_while_a_call_is_in_flight() -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         Delay(till)
         await backend_of(till).begin(calls.ship({"MUG": 1}, idempotency_key=KEY), None)
@@ -256,7 +256,9 @@ async def test_replayed_reservation_that_cannot_be_read_stays_unknown(
         assert isinstance(await failure(cluster), OutcomeUnknown)
 
 
-async def test_full_queue_does_not_deny_an_earlier_attempt(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_overloaded_retry_of_doubtful_key_stays_unknown(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     def full(*arguments: object) -> int:
         raise Overloaded
 
@@ -269,20 +271,20 @@ async def test_full_queue_does_not_deny_an_earlier_attempt(monkeypatch: pytest.M
 
 
 @pytest.mark.parametrize("kind", [PermissionDenied, VersionMismatch, NoServer, ConfigError])
-def test_every_failure_but_a_misuse_becomes_unknown(kind: type[DistinvError]) -> None:
+def test_every_failure_except_config_error_becomes_unknown(kind: type[DistinvError]) -> None:
     shop = Attempts("shop")
     shop.doubt(KEY)
     expected = ConfigError if kind is ConfigError else OutcomeUnknown
     assert type(shop.end(shop.begin(KEY), kind())) is expected
 
 
-def test_unknown_outcome_quotes_its_cause_without_the_promise() -> None:
+def test_unknown_outcome_omits_not_applied_from_its_cause() -> None:
     for cause in (TimedOut(), Unavailable(), NoServer("It was not applied. Open a new client.")):
         assert "not applied" not in str(attempts.still_unknown(KEY, cause))
     assert "Open a new client." in str(attempts.still_unknown(KEY, cause))
 
 
-def test_answer_does_not_settle_an_attempt_that_overlapped_it() -> None:
+def test_result_does_not_settle_an_overlapping_attempt() -> None:
     shop = Attempts("shop")
     first, second = shop.begin(KEY), shop.begin(KEY)
     shop.end(first, OutcomeUnknown())
@@ -291,7 +293,7 @@ def test_answer_does_not_settle_an_attempt_that_overlapped_it() -> None:
     assert isinstance(shop.checked(KEY, NoServer()), OutcomeUnknown)
 
 
-def test_keys_beyond_the_bound_stay_in_doubt(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_keys_beyond_the_limit_stay_in_doubt(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(attempts, "KEYS_MAX", 10)
     shop = Attempts("shop")
     in_flight = shop.begin("slow")
@@ -303,7 +305,7 @@ def test_keys_beyond_the_bound_stay_in_doubt(monkeypatch: pytest.MonkeyPatch) ->
     assert isinstance(shop.end(in_flight, NoServer()), NoServer)
 
 
-async def test_run_guards_a_command_of_several_steps() -> None:
+async def test_attempts_run_tracks_a_multi_step_command() -> None:
     async def raising(error: BaseException) -> None:
         raise error
 
