@@ -1,23 +1,24 @@
-"""The extension point "log": one durable order of records, kept by a service such as PostgreSQL.
+"""The "log" extension point: a durable, ordered log that is stored in a service such as PostgreSQL.
 
-With a shared log the servers elect nobody and replicate nothing: each one appends what its clients
-want, and applies what it reads (docs/shared-log.md). A log promises:
+With a shared log, the servers neither elect a leader nor replicate data. Each server appends its
+clients' commands and applies the records that it reads (see docs/shared-log.md). A log must
+guarantee:
 
-1. *Order.* Everybody reads the same records at the same indexes, 1, 2, 3, ... without gaps.
-2. *Durability.* What anybody has read, or was told is appended, stays until it is trimmed.
-3. *Real time.* An append that begins after a record was read anywhere is placed behind it.
+1. *Order.* All readers see the same records at the same indexes, 1, 2, 3, ... without gaps.
+2. *Durability.* A record that has been read or acknowledged remains until it is trimmed.
+3. *Real time.* An append that starts after any reader has seen a record is ordered after it.
 
-It need not promise more. A record may be in the log twice, and an append that has failed may take
-effect at any later time. If the service breaks promise 2, the servers notice it and stop.
+No other guarantees are required. A record may appear twice, and a failed append may still take
+effect at any later time. If the service violates guarantee 2, the servers detect this and stop.
 
-Beside its records a log keeps *blobs*: named values that are written once. They hold the log's
-header and the pieces of snapshots.
+Besides records, a log stores *blobs*, which are named, write-once values. They hold the log's
+header and the chunks of snapshots.
 
-Who calls: the event loop of a server, under asyncio or trio. One `append`, two `follow` and any
-other calls may run at the same time, and must not wait for one another for long. Every call but
-`follow` ends within a few seconds. Each may raise LogUnavailable, and is then made again: a log
-connects when it needs to, and does not retry by itself. ConfigError stops the server. No message
-may contain a password.
+All methods are called from a server's event loop, under asyncio or trio. One `append`, two `follow`
+calls and any number of other calls may run concurrently, and must not block each other for long.
+Every call except `follow` must finish within a few seconds. Any call may raise LogUnavailable, in
+which case the server retries it. A log should therefore connect on demand and should not retry
+internally. ConfigError stops the server. Error messages must never contain a password.
 """
 
 from __future__ import annotations
@@ -30,29 +31,36 @@ from attrs import field, frozen
 from distinv.errors import LogUnavailable
 
 VALUE_BYTES_MAX = 1_000_000
-"""The largest record, and the largest blob. It fits a NATS message at the default settings."""
+"""Maximum size of a record or a blob. It fits in a NATS message at the default settings."""
 
 
 class ValueTooLarge(LogUnavailable):
-    """`append` or `put` has certainly had no effect, because the service has a lower size limit.
+    """Raised by `append` or `put` if the value exceeds a size limit of the service.
 
-    The server then writes smaller batches and pieces. A command that does not fit alone fails, and
-    its caller sees the message: name the limit and the setting.
+    Raise it only if the call definitely had no effect. The server then writes smaller batches and
+    chunks. A single command that is too large fails and its caller sees the message, so the message
+    should name the limit and the setting that controls it.
     """
 
     def __init__(self, message: str, bytes_max: int) -> None:
         super().__init__(message)
         self.bytes_max = bytes_max
-        """The largest value that the service accepts now."""
+        """Size in bytes of the largest value that the service currently accepts."""
 
 
 class LogRecord(NamedTuple):
-    """The same in every field for every reader, each time it is read."""
+    """A record in the log.
+
+    All of its fields must be identical for every reader and on every read.
+    """
 
     number: int
-    """Its index, from 1 on."""
+    """Index of the record, starting at 1."""
     time_us: int
-    """When it was appended, in microseconds since 1970 by the service's clock. It may go back."""
+    """Time of the append by the service's clock, in microseconds since 1970.
+
+    It need not be monotonic.
+    """
     payload: bytes
 
 
@@ -60,56 +68,78 @@ Deliver: TypeAlias = Callable[[Sequence[LogRecord]], Awaitable[None]]
 
 
 class SharedLog(Protocol):
-    """One connection to one log. The log is created when its first blob is `put`."""
+    """A connection to one log. The log is created by the first `put`."""
 
     async def append(self, payload: bytes) -> int:
-        """Add a record. Returns its index, once it is durable."""
+        """Append a record and wait until it is durable.
+
+        Returns:
+            The index of the record.
+
+        Raises:
+            ValueTooLarge: The payload exceeds a size limit of the service.
+        """
         ...
 
     async def follow(self, first: int, deliver: Deliver) -> None:
-        """Deliver the records from `first` on, in order and as they come, until cancelled.
+        """Deliver records in order as they arrive, until cancelled.
 
-        Trimmed records are skipped. While `deliver` waits, only a bounded amount is read ahead.
-        What it raises is passed on unchanged.
+        Args:
+            first: Index of the first record to deliver. Trimmed records are skipped.
+            deliver: Async callback that receives each batch of records. While it runs, the log may
+                read only a bounded amount ahead. Its exceptions must propagate unchanged.
 
-        Raises LogUnavailable when the connection is lost or silent for some seconds. It must not
-        reconnect and go on: the caller first checks that the log is still the same.
+        Raises:
+            LogUnavailable: The connection was lost or has been silent for several seconds. Do not
+                reconnect and continue, because the caller must first check that the log is still
+                the same.
         """
         ...
 
     async def last_index(self) -> int:
-        """The index of the last record, 0 if there is none. It may be a moment old."""
+        """Return the index of the last record, or 0 if there is none.
+
+        The result may be slightly stale.
+        """
         ...
 
     async def trim(self, before: int) -> None:
-        """Remove the records below this index. The record at `before` exists."""
+        """Remove all records with an index below `before`.
+
+        The caller ensures that record `before` exists.
+        """
         ...
 
     async def put(self, name: str, data: bytes) -> None:
-        """Keep a blob durably, unless there is one of this name: the first writer wins.
+        """Store a blob durably, unless a blob with this name already exists. The first writer wins.
 
-        A name has 1 to 120 of the characters a-z, 0-9 and `-`.
+        Args:
+            name: Name of the blob, consisting of 1 to 120 of the characters a-z, 0-9 and `-`.
+            data: Contents of the blob.
+
+        Raises:
+            ValueTooLarge: The data exceeds a size limit of the service.
         """
         ...
 
     async def get(self, name: str) -> bytes | None:
-        """A blob. None only if it is certain that there is none, or no log at all."""
+        """Return a blob's contents, or None only if the blob or log definitely does not exist."""
         ...
 
     async def names(self) -> Sequence[str]:
-        """Of all blobs, in any order."""
+        """Return the names of all blobs, in any order."""
         ...
 
     async def delete(self, name: str) -> None:
-        """Remove a blob, if it is there. Its name may be used again."""
+        """Remove a blob if it exists. Its name can then be reused."""
         ...
 
     async def warnings(self) -> Sequence[str]:
-        """Settings with which the service may lose records: one line each, with what to do."""
+        """Return a one-line warning and remedy for each setting that could lose records."""
         ...
 
     async def destroy(self) -> None:
-        """Remove the log with all its records and blobs. For demos and tests: no server does."""
+        """Remove the log with all its records and blobs. Only demos and tests call this."""
         ...
 
     async def aclose(self) -> None: ...
@@ -117,23 +147,33 @@ class SharedLog(Protocol):
 
 @frozen
 class LogContext:
-    """What a log factory receives."""
+    """The arguments passed to a log factory."""
 
     url: str = field(repr=False)
-    """As the user gave it, without `#NAME`. Its scheme is the plugin's name. It may hold a
-    password."""
+    """The URL as the user gave it, without `#NAME`.
+
+    Its scheme names the plugin. It may contain a password.
+    """
     name: str
-    """Which of the service's logs: the cluster's name, or what followed `#`. Any printable text of
-    up to 100 bytes."""
+    """Name of the log within the service, which can be any printable text of up to 100 bytes.
+
+    This is the part of the URL after `#`, or else the cluster name.
+    """
     read_only: bool = False
-    """The caller uses only `get`, `names`, `last_index` and `follow`, and is no server. The log
-    should then need no privilege to write, and create nothing. It may show what is not durable yet.
+    """Whether the caller is only a reader, using `get`, `names`, `last_index` and `follow`.
+
+    If so, the log should need no write privileges and should create nothing. It may return data
+    that is not yet durable.
     """
     allow_stale: bool = False
-    """With `read_only`: a replica that lags behind is good enough."""
+    """Whether a read-only caller accepts data from a lagging replica."""
 
 
 class LogFactory(Protocol):
     async def __call__(self, context: LogContext) -> SharedLog:
-        """Does not connect yet. Raises ConfigError for a bad URL or a missing package."""
+        """Create a log object without connecting to the service.
+
+        Raises:
+            ConfigError: The URL is invalid, or a required package is missing.
+        """
         ...

@@ -1,7 +1,8 @@
-"""How a server on a shared log differs from one with a leader, apart from its `Relay`.
+"""Server components that behave differently on a shared log, apart from `Relay` itself.
 
-Other servers append at the same time, so a serving relay may not have applied everything that
-they have answered. It waits for a read barrier wherever a leader can trust its own store.
+Other servers append concurrently, so a serving relay may not yet have applied every command that
+they have acknowledged. Wherever a leader could trust its own store, a relay waits for a read
+barrier.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ class _RelayFront(Front):
     ) -> None:
         super().__init__(machine, partial(_check_size, check_command), limits, jobs, permissions)
         self._denied: dict[NodeId, tuple[int, int]] = {}
-        """Each client's last denied command, once a barrier has passed."""
+        """Each client's most recently denied command, recorded once a read barrier has passed."""
 
     def forget_silent(self, before: int) -> None:
         super().forget_silent(before)
@@ -49,23 +50,25 @@ class _RelayFront(Front):
     def _may_be_opened_later(self, session: int) -> bool:
         return self.permissions.is_ahead(session)
 
-    def _deny(self, client: NodeId, message: Request, claims: Claims, why: str) -> None:
+    def _deny(self, client: NodeId, message: Request, claims: Claims, reason: str) -> None:
         key = (message.session, message.number)
         if claims.locations and self._denied.get(client) != key:
-            # The command may name a reservation that another server has just made.
+            # The command may refer to a reservation that another server has just created.
             self.reads.after_barrier(client, 0, lambda: self._denied.update({client: key}))
             self._not_taken(client, key, message.copy, "overloaded")
         else:
-            super()._deny(client, message, claims, why)
+            super()._deny(client, message, claims, reason)
 
     def on_installed(self, machine: Machine) -> None:
         super().on_installed(machine)
-        self._waiting.clear()  # the outcome is unknown: their sessions may have ended since
+        self._waiting.clear()  # Outcomes are unknown, as the sessions may have ended.
 
 
 def _check_size(check_command: CheckCommand, command: bytes) -> Checked:
     if len(command) > COMMAND_BYTES_MAX:
-        raise InvalidRequest(f"On a shared log a command has at most {COMMAND_BYTES_MAX} bytes.")
+        raise InvalidRequest(
+            f"a command on a shared log can have at most {COMMAND_BYTES_MAX} bytes"
+        )
     return check_command(command)
 
 
@@ -73,14 +76,14 @@ class _RelayControl(Control):
     _node: Relay
 
     def _on_cluster_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
-        """Wait for a barrier: another server may just have revoked a name, or allowed it again."""
+        """Wait for a read barrier, since another server may have just changed a revocation."""
         relay, term = self._node, self._node.term
 
         def decide() -> None:
-            if relay.term != term:  # the client may have continued at another server
+            if relay.term != term:  # The client may have moved to another server.
                 self.admin.ask_again(client, message, self._front.situation)
             elif client == relay.self_id or client in self._front.clients:
-                # The rights of a client that has gone are not known any more.
+                # The rights of a disconnected client are no longer known.
                 self._decide_admin_request(client, message, relay.now, term)
 
         self._front.reads.after_barrier(client, message.number, decide)
@@ -88,11 +91,11 @@ class _RelayControl(Control):
 
 class _RelayNeighbours(Neighbours):
     def _beacon_mark(self) -> bytes:
-        """Other relays compare it with their history, to notice a copy of the log."""
+        """Return a mark that other relays compare with their history to detect a copied log."""
         return self.presence.histories.mark()
 
     def _on_peer_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
-        """Do nothing: the log names the servers, and holds the limits that all of them apply."""
+        """Ignore beacons, because the log itself lists the servers and holds the shared limits."""
 
     def _on_dissolved(self, incoming: Incoming, message: ClusterDissolved, now: int) -> None:
-        """Do nothing: a cluster on a shared log never dissolves."""
+        """Ignore the message, because a cluster on a shared log never dissolves."""

@@ -1,4 +1,4 @@
-"""What a relay asks of its log, and what comes of it. `worker.py` carries the requests out."""
+"""Requests from a relay to its log, and the resulting events. `worker.py` executes the requests."""
 
 from __future__ import annotations
 
@@ -11,31 +11,37 @@ from distinv.sharedlog.records import Header
 
 
 class FollowLog(LogRequest, frozen=True):
-    """Connect and read, again after every failure. Asked once."""
+    """Request to connect and read records, reconnecting after every failure. Sent once."""
 
 
 class WatchSettings(LogRequest, frozen=True):
-    """Look at the service's settings now and then: `SettingsChecked`. Asked once."""
+    """Request to check the service's settings periodically and emit `SettingsChecked`.
+
+    Sent once.
+    """
 
 
 class AppendRecord(LogRequest, frozen=True):
-    """Answered by `Appended`, `AppendFailed` or `AppendRefused`."""
+    """Request to append a record. Results in `Appended`, `AppendFailed` or `AppendRejected`."""
 
     payload: bytes
 
 
 class SaveSnapshot(LogRequest, frozen=True):
-    """Leave a copy of the store with the log, and trim the log. Answered by `SnapshotSaved`."""
+    """Request to upload a snapshot of the store and trim the log. Results in `SnapshotSaved`."""
 
     after: SnapshotHead | None
-    """Nothing is saved if another server has saved one since this."""
+    """The latest known snapshot.
+
+    If another server has since saved a newer one, nothing is saved.
+    """
 
 
 class Connected(LogEvent, frozen=True):
     header: Header | None
-    """None: there is no log."""
+    """The log's header, or None if the log does not exist."""
     snapshot: SnapshotHead | None
-    """The latest one."""
+    """The latest snapshot, if any."""
     warnings: Sequence[str]
 
 
@@ -52,7 +58,7 @@ class RecordsRead(LogEvent, frozen=True):
 
 
 class TailRead(LogEvent, frozen=True):
-    """The last records, which this server cannot apply: it lacks earlier ones."""
+    """The last records of the log, which this server cannot apply because it lacks earlier ones."""
 
     records: Sequence[LogRecord]
 
@@ -63,13 +69,13 @@ class Appended(LogEvent, frozen=True):
 
 
 class AppendFailed(LogEvent, frozen=True):
-    """The record may be in the log all the same, or get there later."""
+    """An append failed, but the record may still be in the log or arrive there later."""
 
     problem: str
 
 
-class AppendRefused(LogEvent, frozen=True):
-    """The record is too large for the service. This append has had no effect."""
+class AppendRejected(LogEvent, frozen=True):
+    """The service rejected the record as too large, so this append had no effect."""
 
     problem: str
     excess_bytes: int
@@ -77,13 +83,13 @@ class AppendRefused(LogEvent, frozen=True):
 
 class SnapshotSaved(LogEvent, frozen=True):
     head: SnapshotHead | None
-    """None: it has failed, and `problem` says why."""
+    """The snapshot's head, or None if saving failed for the reason given in `problem`."""
     problem: str = ""
 
 
 class SnapshotDiffers(LogEvent, frozen=True):
-    """The log's snapshot is of another history than the store, and is not installed."""
+    """The log's snapshot was not installed, because its history conflicts with the store's."""
 
 
 class SignOff(LogEvent, frozen=True):
-    """The server is about to stop: take nothing more, and tell the others."""
+    """The server is about to stop, so it must accept no more requests and notify its peers."""

@@ -1,4 +1,4 @@
-"""Connect to one of several hosts, when some of them may never answer."""
+"""Connect to one of several hosts, some of which may be unresponsive."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ import anyio
 from distinv.errors import ConfigError, LogUnavailable
 
 CONNECT_S = 3.0
-"""For one host: name lookup, TLS and login."""
+"""Timeout for connecting to one host, including name lookup, TLS and login."""
 _HEAD_START_S = 0.25
-"""After this time the next host is tried as well, as in "Happy Eyeballs"."""
+"""Delay before the next host is tried in parallel, as in "Happy Eyeballs"."""
 
 
 class _Closable(Protocol):
@@ -26,14 +26,14 @@ Connection = TypeVar("Connection", bound=_Closable)
 
 
 class Hosts(Generic[Host]):
-    """The hosts of one service. The one that answered last is tried first."""
+    """The hosts of one service. The host that most recently connected is tried first."""
 
     def __init__(self, hosts: Sequence[Host]) -> None:
         self._hosts = [*hosts]
         self._addresses: dict[Host, Hosts[str]] = {}
 
     def try_last(self, host: Host, address: str = "") -> None:
-        """It accepts connections, but may be cut off from the other hosts."""
+        """Move a host to the end of the list, since it may be reachable but isolated."""
         self._hosts.sort(key=lambda each: each == host)
         if host in self._addresses:
             self._addresses[host].try_last(address)
@@ -41,23 +41,26 @@ class Hosts(Generic[Host]):
     async def connect_by_name(
         self, host: Host, name: str, connect: Callable[[str], Awaitable[Connection]]
     ) -> Connection:
-        """Like `connect`, among the addresses that the host's name has now."""
+        """Resolve `name`, and connect to one of its current addresses as `connect` does."""
         if _is_address(name):
             return await connect(name)
         try:
-            answers = await anyio.getaddrinfo(name, None, type=socket.SOCK_STREAM)
+            results = await anyio.getaddrinfo(name, None, type=socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
             raise LogUnavailable(f"{host}: {error}") from None
-        found = dict.fromkeys(each[4][0] for each in answers)
+        found = dict.fromkeys(each[4][0] for each in results)
         addresses = self._addresses.setdefault(host, Hosts([]))
         known = [each for each in addresses._hosts if each in found]
         addresses._hosts = [each for each in found if each not in known] + known
         return await addresses.connect(connect)
 
     async def connect(self, connect: Callable[[Host], Awaitable[Connection]]) -> Connection:
-        """The first connection that succeeds. Raises a host's ConfigError, or LogUnavailable."""
+        """Return the first connection that succeeds.
+
+        If all hosts fail, raises the first ConfigError, or else LogUnavailable.
+        """
         made: list[tuple[Host, Connection]] = []
-        refusals: list[str] = []
+        config_errors: list[str] = []
         failures: list[str] = []
 
         async def attempt(host: Host, failed: anyio.Event) -> None:
@@ -66,11 +69,11 @@ class Hosts(Generic[Host]):
                     made.append((host, await connect(host)))
                 attempts.cancel_scope.cancel()
             except ConfigError as error:
-                refusals.append(str(error))
+                config_errors.append(str(error))
             except LogUnavailable as error:
                 failures.append(str(error))
             except TimeoutError:
-                failures.append(f"{host} does not answer")
+                failures.append(f"{host} did not respond")
             failed.set()
 
         try:
@@ -89,8 +92,8 @@ class Hosts(Generic[Host]):
         finally:
             for _, spare in made:
                 spare.close()
-        if refusals:
-            raise ConfigError(refusals[0])
+        if config_errors:
+            raise ConfigError(config_errors[0])
         raise LogUnavailable("; ".join(sorted(set(failures))))
 
 

@@ -1,4 +1,4 @@
-"""The other servers of a shared log, as their records announce them. Times are the log's."""
+"""Track the other servers on a shared log from the records that they write. Times are log times."""
 
 from __future__ import annotations
 
@@ -12,32 +12,32 @@ from distinv.transport.api import Address
 class Member(NamedTuple):
     sender: Sender
     read_index: int
-    """How far it had read when it wrote its last record."""
-    heard_us: int
+    """Index that the server had read up to when it wrote its latest record."""
+    seen_us: int
     clock_offset_us: int
-    """Of its `latest_us` from this server's monotonic clock. Too low by the record's age."""
+    """The server's `latest_us` minus our monotonic clock. It is too low by the record's age."""
 
 
 class Members:
-    """Not replicated: each server has its own view."""
+    """This server's view of its peers. The view is not replicated."""
 
     def __init__(self, timing: Timing, limits: Limits) -> None:
         self.silence_us = 3 * timing.beacon_us
-        """A server that has written nothing for so long counts as unreachable."""
+        """Time without a record after which a server counts as unreachable."""
         self._forget_us = self.silence_us + timing.evict_after_us
-        self._most = max(1, limits.servers_max - 1)
+        self._members_max = max(1, limits.servers_max - 1)
         self._skew_us = timing.max_clock_skew_us
         self.own_addresses: tuple[Address, ...] = ()
         self._members: dict[int, Member] = {}
-        """The one heard last comes last."""
+        """Members by node id, with the most recently seen last."""
 
-    def heard(self, envelope: Envelope, time_us: int, now: int) -> bool:
-        """True when the sender has come or gone."""
+    def observe(self, envelope: Envelope, time_us: int, now: int) -> bool:
+        """Note a peer's record, and return whether that peer has joined, left or changed."""
         sender, members = envelope.sender, self._members
         before = members.pop(sender.node, None)
         if envelope.stops:
             return before is not None
-        if len(members) >= self._most:
+        if len(members) >= self._members_max:
             del members[next(iter(members))]
         members[sender.node] = Member(
             sender, envelope.read_index, time_us, envelope.latest_us - now
@@ -45,22 +45,23 @@ class Members:
         return before is None or before.sender != sender or not self.is_alive(before, time_us)
 
     def is_alive(self, member: Member, time_us: int) -> bool:
-        return time_us - member.heard_us < self.silence_us
+        return time_us - member.seen_us < self.silence_us
 
     def known(self, time_us: int) -> list[Member]:
-        """Without those that are silent, and whose addresses a running server has now."""
+        """Return the live peers, and recently silent peers whose addresses have not been reused."""
         taken = [self.own_addresses, *[each.addresses for each in self.alive(time_us)]]
         return [
             each
             for each in self._members.values()
             if self.is_alive(each, time_us)
-            or (time_us - each.heard_us < self._forget_us and each.sender.addresses not in taken)
+            or (time_us - each.seen_us < self._forget_us and each.sender.addresses not in taken)
         ]
 
     def earliest_us(self, latest_us: int, time_us: int, now: int) -> int:
-        """A time that has certainly come, by the clocks of most servers and of two at least.
+        """Return a lower bound on the current time, based on a majority of the servers' clocks.
 
-        `latest_us` is this server's own, as in an envelope.
+        At least two clocks are needed; without a peer the result is 0. `latest_us` is this server's
+        upper bound, as in an envelope.
         """
         alive = [each for each in self._members.values() if self.is_alive(each, time_us)]
         clocks = sorted([latest_us, *[now + each.clock_offset_us for each in alive]])

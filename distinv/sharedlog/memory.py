@@ -1,4 +1,4 @@
-"""A shared log in memory, for tests and the simulator."""
+"""An in-memory shared log for tests and the simulator."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ _PAGE_RECORDS = 64
 
 @define
 class LogContents:
-    """What one log holds."""
+    """The records and blobs of one log."""
 
     records: list[LogRecord] = Factory(list)
     trimmed: int = 0
-    """How many records were removed from the front."""
+    """Number of records that have been trimmed from the start of the log."""
     blobs: dict[str, bytes] = Factory(dict)
 
     @property
@@ -33,7 +33,7 @@ class LogContents:
 
 
 class MemoryLogService:
-    """Logs that the servers in one event loop share: `Cluster(..., log=service.open)`."""
+    """An in-memory log service for servers in one event loop: `Cluster(..., log=service.open)`."""
 
     def __init__(self, clock_us: Callable[[], int] = lambda: time.time_ns() // 1_000) -> None:
         self.logs: dict[str, LogContents] = {}
@@ -43,11 +43,11 @@ class MemoryLogService:
         self._changed: anyio.Event | None = None
 
     async def open(self, context: LogContext) -> MemoryLog:
-        """A `LogFactory`."""
+        """Open the log named in `context`. This method is a `LogFactory`."""
         return MemoryLog(self, context.name)
 
     def stop(self) -> None:
-        """Break all connections, and fail every call until `start`."""
+        """Break all connections, and fail every call until `start` is called."""
         self.running = False
         self.stops += 1
         self.notify()
@@ -61,20 +61,23 @@ class MemoryLogService:
             changed.set()
 
     async def wait(self) -> None:
-        """Until the next `notify`."""
+        """Wait until the next call of `notify`."""
         self._changed = self._changed or anyio.Event()
         await self._changed.wait()
 
 
 class MemoryLog:
-    """A `SharedLog`."""
+    """A `SharedLog` stored in a `MemoryLogService`."""
 
     def __init__(self, service: MemoryLogService, name: str) -> None:
         self._service = service
         self._name = name
 
     async def _travel(self) -> None:
-        """The way to the service, or back. The simulator makes it slow and unreliable."""
+        """Model one network hop to or from the service.
+
+        The simulator adds delays and failures here.
+        """
         await anyio.lowlevel.checkpoint()
 
     async def _reach(self) -> LogContents:

@@ -1,7 +1,8 @@
-"""The log "nats": two JetStream streams (docs/log-services.md). Needs `distinv[nats]`.
+"""The "nats" log, stored in two JetStream streams (docs/log-services.md). Requires `distinv[nats]`.
 
-One stream holds the records: their indexes are its sequence numbers. The other holds the blobs,
-one subject each. It is created last, so the log exists if that stream does.
+One stream holds the records, whose indexes are the stream's sequence numbers. The other holds the
+blobs, each under its own subject. The blob stream is created last, so the log exists if that stream
+exists.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ from distinv.sharedlog.nats_connection import (
     Connection,
     JetStreamError,
     Json,
-    PayloadRefused,
+    PayloadRejected,
     WrongGreeting,
 )
 from distinv.sharedlog.nats_reader import NatsReader
@@ -45,7 +46,7 @@ logger = logging.getLogger("distinv.sharedlog")
 
 _POLL_S = 0.5
 _MESSAGE_BYTES = VALUE_BYTES_MAX + HEADER_BYTES
-_RAISE_LIMIT = "larger commands are refused until it is 1MB or more"
+_RAISE_LIMIT = "larger commands are rejected; raise the limit to 1MB or more"
 _EPOCH = datetime.fromtimestamp(0, UTC)
 _WRITER_SUBJECTS = "the subjects listed in docs/log-services.md"
 _READER_SUBJECTS = (
@@ -62,28 +63,32 @@ _NOT_CLUSTERED = 10074
 _SUBJECT_TAKEN = (10071, 10164)
 _ACCOUNT_WITHOUT_JETSTREAM = 10039
 _NO_JETSTREAM = (NO_RESPONDERS, 10076)
-"""Also from a server that is shutting down."""
+"""Error codes for missing JetStream support. A server that is shutting down also returns them."""
 _CANNOT_CREATE = (10027, 10052, 10065, _NOT_CLUSTERED, 10113)
-"""Too many streams, invalid settings, overlapping subjects, no cluster, max_bytes required."""
+"""Permanent errors when creating a stream.
+
+These are too many streams, invalid settings, overlapping subjects, no cluster and a missing
+max_bytes.
+"""
 
 
 async def open_nats(context: LogContext) -> SharedLog:
-    """A `LogFactory`."""
+    """Create a NATS log. This function is a `LogFactory`."""
     log = NatsLog(read_settings(context.url), context.name, context.read_only)
     if anyio.get_cancelled_exc_class() is asyncio.CancelledError:
         return log
-    from distinv.sharedlog.threaded import ThreadedLog  # imports trio
+    from distinv.sharedlog.threaded import ThreadedLog  # This imports trio.
 
     return ThreadedLog(log)
 
 
 def stream_names(name: str) -> tuple[str, str]:
-    """The streams of a log's records and blobs."""
+    """Return the names of a log's record stream and blob stream."""
     return f"distinv_{_token(name)}_records", f"distinv_{_token(name)}_blobs"
 
 
 def _token(name: str) -> str:
-    """A log's name as a part of a subject, and of a directory's name on any file system."""
+    """Encode a log's name for use in a subject and in a directory name on any file system."""
     if re.fullmatch(r"[a-z0-9-]{1,40}", name):
         return name
     readable = re.sub(r"[^a-z0-9]+", "-", name.lower())[:20]
@@ -99,7 +104,7 @@ def _payload_limit(connection: Connection) -> str:
 
 
 class NatsLog:
-    """A `SharedLog` for asyncio. All calls share one connection."""
+    """A `SharedLog` in NATS, for asyncio. All calls share one connection."""
 
     def __init__(self, settings: Settings, name: str, read_only: bool = False) -> None:
         self._settings = settings
@@ -111,7 +116,7 @@ class NatsLog:
         self._hosts = Hosts(settings.hosts)
         self._current: Connection | None = None
         self._connections: list[Connection] = []
-        """All that have not finished closing."""
+        """All connections that have not finished closing."""
         self._has_worked = False
         self._closed = False
 
@@ -128,15 +133,15 @@ class NatsLog:
             await NatsReader(connection, self._records, first).run(deliver)
 
     async def last_index(self) -> int:
-        info = await self._ask("INFO", self._records)
+        info = await self._stream_api("INFO", self._records)
         return int(info["state"]["last_seq"]) if info else 0
 
     async def trim(self, before: int) -> None:
-        if before > 1:  # to JetStream, 0 means everything
-            await self._ask("PURGE", self._records, seq=before)
+        if before > 1:  # JetStream would treat 0 as "purge everything".
+            await self._stream_api("PURGE", self._records, seq=before)
 
     async def put(self, name: str, data: bytes) -> None:
-        if await self._ask("INFO", self._blobs) is None:
+        if await self._stream_api("INFO", self._blobs) is None:
             await self._create(self._records, subjects=[f"{self._prefix}.records"])
             subjects = [self._subject("*"), f"{self._prefix}.barrier"]
             await self._create(self._blobs, subjects=subjects, max_msgs_per_subject=1)
@@ -150,35 +155,39 @@ class NatsLog:
 
     async def get(self, name: str) -> bytes | None:
         try:
-            answer = await self._ask("MSG.GET", self._blobs, last_by_subj=self._subject(name))
+            response = await self._stream_api(
+                "MSG.GET", self._blobs, last_by_subj=self._subject(name)
+            )
         except JetStreamError as error:
             if error.number != _NO_MESSAGE:
                 raise
             if not await self._list(name):
                 return None
-            answer = await self._ask("MSG.GET", self._blobs, last_by_subj=self._subject(name))
-        return b64decode(answer["message"].get("data", "")) if answer else None
+            response = await self._stream_api(
+                "MSG.GET", self._blobs, last_by_subj=self._subject(name)
+            )
+        return b64decode(response["message"].get("data", "")) if response else None
 
     async def names(self) -> Sequence[str]:
-        return await self._list("*") if await self._ask("INFO", self._blobs) else []
+        return await self._list("*") if await self._stream_api("INFO", self._blobs) else []
 
     async def delete(self, name: str) -> None:
-        await self._ask("PURGE", self._blobs, filter=self._subject(name))
+        await self._stream_api("PURGE", self._blobs, filter=self._subject(name))
 
     async def warnings(self) -> Sequence[str]:
         found: list[str] = []
         for stream in (self._records, self._blobs):
-            if info := await self._ask("INFO", stream):
+            if info := await self._stream_api("INFO", stream):
                 found += stream_warnings(info["config"], blobs=stream == self._blobs)
                 if 0 < (limit := info["config"].get("max_msg_size", 0)) < _MESSAGE_BYTES:
-                    found.append(f"{_stream_limit(stream, limit)}: {_RAISE_LIMIT}")
+                    found.append(f"{_stream_limit(stream, limit)}, so {_RAISE_LIMIT}")
         if (connection := await self._connect()).max_payload < _MESSAGE_BYTES:
-            found.append(f"{_payload_limit(connection)}: {_RAISE_LIMIT}")
+            found.append(f"{_payload_limit(connection)}, so {_RAISE_LIMIT}")
         return found + await sync_warnings(self._settings.monitors)
 
     async def destroy(self) -> None:
-        await self._ask("DELETE", self._blobs)
-        await self._ask("DELETE", self._records)
+        await self._stream_api("DELETE", self._blobs)
+        await self._stream_api("DELETE", self._records)
 
     async def aclose(self) -> None:
         self._closed = True
@@ -194,12 +203,12 @@ class NatsLog:
     async def _store(
         self, stream: str, subject: str, data: bytes, headers: dict[str, str] | None = None
     ) -> int:
-        """Returns the message's sequence number. Raises ValueTooLarge."""
+        """Publish a message and return its sequence number. Raises ValueTooLarge."""
         connection, header_bytes = await self._connect(), HEADER_BYTES if headers else 0
         try:
             return await connection.store(stream, subject, data, headers)
-        except PayloadRefused:
-            # Only a new connection learns the present limit, which may be lower or higher.
+        except PayloadRejected:
+            # Only a new connection reveals the current limit, which may have changed either way.
             probe = connection
             with suppress(LogUnavailable):
                 probe = await self._hosts.connect(self._connect_to_host)
@@ -211,7 +220,7 @@ class NatsLog:
         except JetStreamError as error:
             if error.number != _EXCEEDS_MAX_MSG_SIZE:
                 raise
-            info = await self._ask("INFO", stream)
+            info = await self._stream_api("INFO", stream)
             limit = info["config"]["max_msg_size"] if info else 0
             text = _stream_limit(stream, limit)
             if not 0 < limit < len(data) + header_bytes:
@@ -219,7 +228,10 @@ class NatsLog:
         raise ValueTooLarge(text, limit - header_bytes)
 
     async def _poll(self, connection: Connection, index: int, deliver: Deliver) -> None:
-        """Follow without a consumer: whoever may create one may also change those of servers."""
+        """Follow the log by polling.
+
+        Permission to create a consumer would also let a reader change the servers' consumers.
+        """
         call, subject = f"STREAM.MSG.GET.{self._records}", f"{self._prefix}.records"
         while True:
             try:
@@ -236,7 +248,11 @@ class NatsLog:
             index = message["seq"] + 1
 
     async def _list(self, pattern: str) -> list[str]:
-        """Names of blobs. A former leader may answer, so the answer must include a new write."""
+        """Return the names of matching blobs.
+
+        A deposed stream leader may respond, so the response must reflect a barrier written just
+        before.
+        """
         connection = await self._connect()
         barrier = 0
         if not self._read_only:
@@ -245,34 +261,34 @@ class NatsLog:
             f"STREAM.INFO.{self._blobs}", subjects_filter=self._subject(pattern)
         )
         if info["state"]["last_seq"] < barrier:
-            raise LogUnavailable(f"the NATS stream {self._blobs} is changing its leader")
+            raise LogUnavailable(f"the NATS stream {self._blobs} is electing a new leader")
         return [subject.rpartition(".")[2] for subject in info["state"].get("subjects") or ()]
 
-    async def _ask(self, call: str, stream: str, **arguments: object) -> Json | None:
-        """Call a stream's leader. None if there is no such stream."""
+    async def _stream_api(self, call: str, stream: str, **arguments: object) -> Json | None:
+        """Call the JetStream API for a stream. Return None if the stream does not exist."""
         connection = await self._connect()
         try:
-            answer = await connection.api(f"STREAM.{call}.{stream}", **arguments)
+            response = await connection.api(f"STREAM.{call}.{stream}", **arguments)
         except JetStreamError as error:
             disabled = error.number in _NO_JETSTREAM and not connection.offers_jetstream
             if disabled or error.number == _ACCOUNT_WITHOUT_JETSTREAM:
                 connection.close()
                 raise self._problem(
-                    f"NATS at {connection.host} has no JetStream: enable it for the server "
-                    "(nats-server --jetstream) and for the account"
+                    f"JetStream is disabled on NATS at {connection.host}; enable it for the "
+                    "server (nats-server --jetstream) and for the account"
                 ) from None
             if error.number == _NO_STREAM:
-                # A server that is still loading the stream says so, too. Only the leader of the
-                # whole cluster answers this second question.
+                # A server that is still loading the stream returns this error too, so confirm it
+                # with a request that only the cluster's leader handles.
                 listed = await connection.api("STREAM.NAMES", subject=f"{self._prefix}.>")
                 if stream not in (listed.get("streams") or ()):
                     return None
             elif error.number != _NO_MESSAGE:
-                connection.close(str(error))  # this server may be cut off from the others
+                connection.close(str(error))  # This server may be isolated from its cluster.
             raise
-        if "cluster" in answer and not answer["cluster"].get("leader"):
+        if "cluster" in response and not response["cluster"].get("leader"):
             raise LogUnavailable(f"the NATS stream {stream} has no leader")
-        return answer
+        return response
 
     async def _create(self, stream: str, **config: object) -> None:
         connection, wanted = await self._connect(), self._settings.replicas
@@ -294,8 +310,8 @@ class NatsLog:
                     continue
                 if error.number in _CANNOT_CREATE:
                     raise self._problem(
-                        f"cannot create the stream {stream}: {error}: check replicas in the URL, "
-                        "and the account's limits and other streams"
+                        f"cannot create the stream {stream} ({error}); check replicas in the "
+                        "URL, the account's limits and its other streams"
                     ) from None
                 if error.number != _STREAM_EXISTS:
                     raise
@@ -313,7 +329,7 @@ class NatsLog:
         if self._current is None or self._current.closing:
             self._current = connection
         else:
-            connection.close()  # another call was faster
+            connection.close()  # A concurrent call connected first.
         return self._current
 
     async def _connect_to_host(self, host: str) -> Connection:
@@ -322,7 +338,10 @@ class NatsLog:
         )
 
     async def _open(self, host: str, address: str) -> Connection:
-        """A server with handshake_first sends no greeting. What has worked is tried first."""
+        """Log in, trying both orders of greeting and TLS handshake.
+
+        The order that last worked is tried first.
+        """
         first = self._handshake_first
         try:
             return await self._log_in(host, address, first)
@@ -347,5 +366,8 @@ class NatsLog:
         return connection
 
     def _problem(self, text: str) -> Exception:
-        """Settings that have worked before are no reason to stop a server."""
+        """Return the exception for a configuration problem.
+
+        If the settings worked before, it is LogUnavailable, so that the server keeps running.
+        """
         return LogUnavailable(text) if self._has_worked else ConfigError(text)

@@ -1,4 +1,4 @@
-"""One connection to one NATS server, under asyncio. It never reconnects."""
+"""A single asyncio connection to one NATS server. It never reconnects."""
 
 from __future__ import annotations
 
@@ -19,40 +19,46 @@ from nats.errors import NoServersError
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.nats_settings import read_credentials, split_host
 
-ANSWER_S = 2.0
-"""A request that reaches no leader is never answered, so this adds to the time of a failover."""
+RESPONSE_TIMEOUT_S = 2.0
+"""Request timeout.
+
+A request that reaches no leader gets no reply, so this adds to failover time.
+"""
 NO_RESPONDERS = 503
 HEADER_BYTES = 100
-"""Headers count as payload. Those that distinv sends take less than this."""
+"""Upper bound on the size of distinv's message headers, which count toward the payload."""
 _PAYLOAD_BYTES_MIN = 2_048
-"""Every call of JetStream's API, and every record without commands, fits into this."""
+"""Smallest usable max_payload. Every JetStream API call and every record without commands fits."""
 _NOT_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH_TOO_LONG")
-"""OpenSSL's errors for a greeting in plain text, which differ by version."""
+"""Errors that different OpenSSL versions report when they receive a plain-text greeting."""
 
 Json = dict[str, Any]
 
 
 class JetStreamError(LogUnavailable):
-    """JetStream has answered with an error."""
+    """An error response from JetStream."""
 
     def __init__(self, number: int, description: str) -> None:
         super().__init__(f"NATS JetStream: {description}")
         self.number = number
 
 
-class PayloadRefused(LogUnavailable):
-    """The message exceeds max_payload, and has certainly not reached a stream."""
+class PayloadRejected(LogUnavailable):
+    """The message exceeds max_payload and has definitely not reached a stream."""
 
 
 class WrongGreeting(LogUnavailable):
-    """The server may expect the other order of greeting and TLS handshake."""
+    """The server may expect the greeting and the TLS handshake in the opposite order."""
 
 
 class _Client(Client):
-    """All use of the driver's private members. pyproject.toml pins the versions that have them."""
+    """Contains all uses of the driver's private API.
+
+    pyproject.toml pins the compatible versions.
+    """
 
     info: Json
-    """The server's latest INFO."""
+    """The latest INFO message from the server."""
     exceeded_max_payload = False
 
     async def _process_err(self, err_msg: str) -> None:
@@ -61,14 +67,15 @@ class _Client(Client):
         await super()._process_err(err_msg)
 
     async def _process_info(self, info: Json, initial_connection: bool = False) -> None:
-        # An account's max_payload comes in a second INFO, after the login. The driver drops it.
+        # An account's max_payload arrives in a second INFO after the login, which the driver
+        # ignores.
         self.info = info
         await super()._process_info(info, initial_connection)
 
     async def _close(self, status: int, do_cbs: bool = True) -> None:
-        # The driver has no public way to close without sending what is buffered. That takes for
-        # ever if the server is paused, and leaves the driver's tasks running if it fails. It also
-        # comes here by itself, when the connection is lost.
+        # The driver has no public way to close without flushing its buffer. Flushing hangs if the
+        # server is paused, and leaks the driver's tasks if it fails. The driver also calls this
+        # method when the connection is lost.
         self._pending_data_size = 0
         if not self.is_closed and (writer := getattr(self._transport, "_io_writer", None)):
             writer.transport.abort()
@@ -76,14 +83,15 @@ class _Client(Client):
 
 
 class Connection:
-    """For any number of tasks. A request without an answer closes it."""
+    """A NATS connection that tasks can share. It closes when a request times out."""
 
     def __init__(
         self, host: str, address: str, problem: Callable[[str], Exception], subjects: str
     ) -> None:
-        """`problem` makes the error for what a change of settings would mend.
+        """Create an unopened connection.
 
-        `subjects` names those that the user needs, for the error if one is denied.
+        `problem` builds the exception for errors that a configuration change would fix. `subjects`
+        describes the required subjects, for use in permission errors.
         """
         self._subjects = subjects
         self.host = host
@@ -97,7 +105,7 @@ class Connection:
         self._last_error: Exception | None = None
         self._inbox = self._client.new_inbox()
         self._last_large = ""
-        """The reply subject of the last request that could exceed a max_payload."""
+        """Reply subject of the last request that was large enough to exceed a max_payload."""
         self._waiting: dict[str, asyncio.Future[Msg | None]] = {}
         self._reason = "the connection was lost"
         self._denied = False
@@ -108,7 +116,10 @@ class Connection:
 
     @property
     def max_payload(self) -> int:
-        """The lowest limit of server, account and user. A later change is not always announced."""
+        """The lowest of the server, account and user limits.
+
+        NATS does not always announce changes.
+        """
         announced = self._client.info.get("max_payload", 0)
         return (
             min(announced, self._client.max_payload) if announced > 0 else self._client.max_payload
@@ -119,14 +130,14 @@ class Connection:
             with self._login_scope:
                 if failure := await self._log_in(login):
                     raise failure
-                await self.subscribe(f"{self._inbox}.*", self._on_answer)
+                await self.subscribe(f"{self._inbox}.*", self._on_reply)
                 with suppress(DriverError, OSError):
-                    await self._client.flush()  # the second INFO precedes its answer
+                    await self._client.flush()  # The second INFO arrives before the reply.
             if self.closing:
                 raise self.error()
             if self.max_payload < _PAYLOAD_BYTES_MIN:
                 raise self._problem(
-                    f"NATS at {self.host} has a max_payload of {self.max_payload} bytes: "
+                    f"NATS at {self.host} has a max_payload of only {self.max_payload} bytes; "
                     "set it to 1MB (the default) or more"
                 )
         except BaseException:
@@ -136,12 +147,15 @@ class Connection:
             self._login_ended.set()
 
     async def _log_in(self, login: dict[str, Any]) -> Exception | None:
-        """Returns the error, so that the driver's is not chained: it may quote a secret."""
+        """Log in, and return any error instead of raising it.
+
+        This avoids chaining the driver's exception, which may contain a secret.
+        """
         where = f"NATS at {self.host}"
         name, port = split_host(self.host)
         address = f"[{self.address}]" if ":" in self.address else self.address
         try:
-            if path := login.get("user_credentials"):  # the file may have been renewed
+            if path := login.get("user_credentials"):  # The file may have been renewed.
                 login = login | {"user_credentials": RawCredentials(read_credentials(path))}
             await self._client.connect(
                 [f"nats://{address}:{port}"],
@@ -150,7 +164,7 @@ class Connection:
                 allow_reconnect=False,
                 max_reconnect_attempts=1,
                 reconnect_time_wait=0,
-                pending_size=0,  # `publish` never waits
+                pending_size=0,  # Keep `publish` from blocking.
                 error_cb=self._on_error,
                 closed_cb=self._on_closed,
                 **login,
@@ -158,29 +172,33 @@ class Connection:
         except ConfigError as error:
             return self._problem(str(error))
         except ImportError:
-            return self._problem("this login needs the package nkeys: install distinv[nats]")
+            return self._problem(
+                "this login method requires the package nkeys; install distinv[nats]"
+            )
         except NoServersError:
-            return LogUnavailable(f"{where}: {str(self._last_error or '') or 'no answer'}")
+            return LogUnavailable(f"{where}: {str(self._last_error or '') or 'no response'}")
         except TimeoutError:
-            return WrongGreeting(f"{where}: no answer")
+            return WrongGreeting(f"{where}: no response")
         except ssl.SSLError as error:
             if login["tls_handshake_first"] and error.reason in _NOT_TLS:
                 return WrongGreeting(f"{where} does not begin with a TLS handshake")
-            return self._problem(f"{where}: {error}: check NATS_CA, NATS_CERT and NATS_KEY")
+            return self._problem(f"{where}: {error}; check NATS_CA, NATS_CERT and NATS_KEY")
         except (DriverError, OSError) as error:
             if "authorization" in str(error).lower():
                 return self._problem(
-                    f"{where} refuses the login: check NATS_USER and NATS_PASSWORD, NATS_TOKEN, "
+                    f"{where} rejected the login; check NATS_USER and NATS_PASSWORD, NATS_TOKEN, "
                     "NATS_CREDS or NATS_NKEY"
                 )
-            if "expecting INFO" in str(error):  # the server has given up waiting for a handshake
-                return WrongGreeting(f"{where} has closed the connection without a greeting")
+            if "expecting INFO" in str(error):  # The server timed out waiting for a handshake.
+                return WrongGreeting(f"{where} closed the connection without a greeting")
             if "secure connection" in str(error).lower():
-                return self._problem(f"{where} has no TLS: enable it, or unset NATS_CA, NATS_CERT")
-            return LogUnavailable(f"{where}: {str(error) or 'no answer'}")
-        except Exception as error:  # the driver does not check the files that it reads
+                return self._problem(
+                    f"{where} does not offer TLS; enable it, or unset NATS_CA and NATS_CERT"
+                )
+            return LogUnavailable(f"{where}: {str(error) or 'no response'}")
+        except Exception as error:  # The driver does not validate the files that it reads.
             return self._problem(
-                f"{where}: cannot log in ({type(error).__name__}): check NATS_CREDS and NATS_NKEY"
+                f"{where}: cannot log in ({type(error).__name__}); check NATS_CREDS and NATS_NKEY"
             )
         return None
 
@@ -192,26 +210,30 @@ class Connection:
     async def store(
         self, stream: str, subject: str, body: bytes, headers: dict[str, str] | None = None
     ) -> int:
-        """Publish to a stream. Returns the message's sequence number."""
-        answer = await self.request(subject, body, headers)
-        if answer.get("stream") != stream or not isinstance(answer.get("seq"), int):
-            raise LogUnavailable(f"NATS: something else than the stream {stream} answers {subject}")
-        return int(answer["seq"])
+        """Publish a message to a stream and return its sequence number."""
+        response = await self.request(subject, body, headers)
+        if response.get("stream") != stream or not isinstance(response.get("seq"), int):
+            raise LogUnavailable(
+                f"NATS: the reply on {subject} did not come from the stream {stream}"
+            )
+        return int(response["seq"])
 
     async def request(
         self, subject: str, body: bytes, headers: dict[str, str] | None = None
     ) -> Json:
-        # The driver's own requests go on waiting when the connection is lost.
+        # The driver's own request method keeps waiting after the connection is lost.
         loop = asyncio.get_running_loop()
-        # Random, so that whoever sees one answer cannot send the next.
+        # The subject is random, so that a client that sees one reply cannot forge the next.
         reply = f"{self._inbox}.{secrets.token_hex(12)}"
         size = len(body) + (HEADER_BYTES if headers else 0)
         if size > self.max_payload:
-            raise PayloadRefused(f"NATS at {self.host}: the message exceeds max_payload")
+            raise PayloadRejected(f"NATS at {self.host}: the message exceeds max_payload")
         if size > _PAYLOAD_BYTES_MIN:
             self._last_large = reply
         future = self._waiting[reply] = loop.create_future()
-        timer = loop.call_later(ANSWER_S, self.close, "no answer; JetStream may have no leader")
+        timer = loop.call_later(
+            RESPONSE_TIMEOUT_S, self.close, "no response; JetStream may have no leader"
+        )
         try:
             await self.publish(subject, body, reply, headers)
             message = await future
@@ -219,20 +241,22 @@ class Connection:
             timer.cancel()
             del self._waiting[reply]
         if message is None:
-            # The server has read nothing from the offending message on, which is this or an
-            # earlier one.
+            # The server discarded the oversized message and everything after it. The last large
+            # request is either that message or a later one.
             if self._client.exceeded_max_payload and reply == self._last_large:
-                raise PayloadRefused(f"NATS at {self.host}: the message exceeds max_payload")
+                raise PayloadRejected(f"NATS at {self.host}: the message exceeds max_payload")
             raise self.error()
         if not message.data:
-            raise JetStreamError(NO_RESPONDERS, "the stream has no leader, or does not exist")
+            raise JetStreamError(NO_RESPONDERS, "the stream has no leader or does not exist")
         try:
-            answer: Json = msgspec.json.decode(message.data, type=dict)
+            response: Json = msgspec.json.decode(message.data, type=dict)
         except msgspec.DecodeError:
-            raise LogUnavailable(f"NATS: something else than JetStream answers {subject}") from None
-        if error := answer.get("error"):
+            raise LogUnavailable(
+                f"NATS: the reply on {subject} did not come from JetStream"
+            ) from None
+        if error := response.get("error"):
             raise JetStreamError(error.get("err_code", 0), error.get("description", ""))
-        return answer
+        return response
 
     async def publish(
         self,
@@ -250,7 +274,7 @@ class Connection:
     async def subscribe(
         self, subject: str, receive: Callable[[Msg], Awaitable[None]]
     ) -> Callable[[], Awaitable[None]]:
-        """Returns what ends the subscription."""
+        """Subscribe to a subject, and return a function that unsubscribes."""
         try:
             subscription = await self._client.subscribe(subject, cb=receive)
         except (DriverError, OSError):
@@ -265,7 +289,7 @@ class Connection:
         return unsubscribe
 
     def error(self) -> Exception:
-        """Why it is closed."""
+        """Return an exception that explains why the connection is closed."""
         text = f"NATS at {self.host}: {self._reason}"
         return self._problem(text) if self._denied else LogUnavailable(text)
 
@@ -282,12 +306,12 @@ class Connection:
             callback()
 
     async def _close(self) -> None:
-        await self._login_ended.wait()  # the driver would go on connecting after it is closed
-        with suppress(Exception):  # it may never have been open
-            async with asyncio.timeout(ANSWER_S):
+        await self._login_ended.wait()  # Otherwise the driver keeps connecting after the close.
+        with suppress(Exception):  # The client may never have connected.
+            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 await self._client.close()
 
-    async def _on_answer(self, message: Msg) -> None:
+    async def _on_reply(self, message: Msg) -> None:
         future = self._waiting.get(message.subject)
         if future is not None and not future.done():
             future.set_result(message)
@@ -296,7 +320,7 @@ class Connection:
         self._last_error = error
         if "permissions violation" in str(error).lower():
             self._denied = True
-            self.close(f"{error}: allow {self._subjects}")
+            self.close(f"{error}; allow {self._subjects}")
 
     async def _on_closed(self) -> None:
         self.close()

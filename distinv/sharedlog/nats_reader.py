@@ -1,7 +1,8 @@
-"""Read a JetStream stream through a push consumer, and notice when that stops working.
+"""Read a JetStream stream through a push consumer, and detect when the consumer stops working.
 
-Others may send to the consumer's inbox. Only JetStream can set an acknowledgement's reply subject,
-so that identifies records. Any client can imitate a status message, so these are only hints.
+Other clients can publish to the consumer's inbox. Only JetStream can set an acknowledgement reply
+subject, so that subject identifies real records. Any client can forge a status message, so status
+messages are treated only as hints.
 """
 
 from __future__ import annotations
@@ -21,15 +22,15 @@ from distinv.sharedlog.nats_connection import Connection
 
 _HEARTBEAT_NS = 500_000_000
 _SILENCE_S = 2.0
-"""Four heartbeats. The consumer is gone, with its server or its stream."""
+"""Silence (four heartbeats) after which the consumer is assumed lost with its server or stream."""
 _BEHIND_HEARTBEATS_MAX = 4
 _CLEAN_UP_NS = 30_000_000_000
-"""JetStream removes a consumer that has had no subscriber for so long."""
+"""Time after which JetStream removes a consumer that has no subscriber."""
 _BATCH_RECORDS = 256
 
 
 class NatsReader:
-    """One call of `follow`. JetStream's flow control bounds what is read ahead."""
+    """The state of one `follow` call. JetStream's flow control limits the read-ahead."""
 
     def __init__(self, connection: Connection, stream: str, first: int) -> None:
         self._connection = connection
@@ -43,7 +44,7 @@ class NatsReader:
         self._check_at = 0.0
         self._received = 0
         self._behind = 0
-        """Heartbeats in a row at which the stream's leader had more than was delivered."""
+        """Number of consecutive heartbeats at which the stream's leader had undelivered records."""
         self._queue: deque[Msg] = deque()
         self._changed = asyncio.Event()
 
@@ -61,7 +62,7 @@ class NatsReader:
                     await deliver(records)
         finally:
             connection.on_close.remove(self._changed.set)
-            # An account may allow only a few consumers. Nobody waits for the answer.
+            # Delete the consumer, since an account may allow only a few. The reply is not awaited.
             with suppress(ConfigError, LogUnavailable):
                 await connection.publish(
                     f"$JS.API.CONSUMER.DELETE.{self._stream}.{name}", reply=f"_INBOX.{name}"
@@ -90,7 +91,7 @@ class NatsReader:
         if (
             self._ack.match(message.reply)
             or self._flow_control.fullmatch(message.reply)
-            or (is_status and not self._queue)  # heartbeats must not pile up
+            or (is_status and not self._queue)  # Do not let heartbeats pile up.
         ):
             self._queue.append(message)
             self._changed.set()
@@ -104,7 +105,7 @@ class NatsReader:
             finally:
                 timer.cancel()
             if not self._queue:
-                self._connection.close(f"the stream {self._stream} is silent")
+                self._connection.close(f"no records or heartbeats from the stream {self._stream}")
         if self._connection.closing:
             raise self._connection.error()
 
@@ -117,8 +118,8 @@ class NatsReader:
             index, count, time_ns = map(int, ack.groups())
             self._received += 1
             if count != self._received:
-                raise LogUnavailable("NATS has dropped a message, or restarted the consumer")
-            if index >= self._next:  # a replica that is behind may begin too early
+                raise LogUnavailable("NATS dropped a message or restarted the consumer")
+            if index >= self._next:  # A lagging replica may start too early.
                 records.append(LogRecord(index, time_ns // 1_000, message.data))
                 self._next = index + 1
         self._behind = 0
@@ -126,19 +127,19 @@ class NatsReader:
 
     async def _on_status(self, message: Msg) -> None:
         headers = message.headers or {}
-        # Any other subject would let the sender publish with this user's permissions.
+        # Replying to any other subject would let the sender publish with this user's permissions.
         flow_control = message.reply or headers.get("Nats-Consumer-Stalled", "")
         if self._flow_control.fullmatch(flow_control):
             await self._connection.publish(flow_control)
             return
-        if headers.get("Status") != "100":  # this raises if the consumer is really gone
+        if headers.get("Status") != "100":  # The call below raises if the consumer is gone.
             await self._connection.api(f"CONSUMER.INFO.{self._stream}.{self._name}")
             return
         if time.monotonic() < self._check_at:
             return
         self._check_at = time.monotonic() + _HEARTBEAT_NS / 2e9
-        # A replica that is cut off from the leader goes on sending heartbeats.
+        # A replica that is cut off from its leader keeps sending heartbeats.
         info = await self._connection.api(f"STREAM.INFO.{self._stream}")
         self._behind = self._behind + 1 if info["state"]["last_seq"] >= self._next else 0
         if self._behind > _BEHIND_HEARTBEATS_MAX:
-            raise LogUnavailable(f"NATS does not deliver the new records of {self._stream}")
+            raise LogUnavailable(f"NATS is not delivering the new records of {self._stream}")

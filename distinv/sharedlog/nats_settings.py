@@ -1,4 +1,4 @@
-"""What the URL and the environment say about a NATS log."""
+"""Read the settings of a NATS log from its URL and the environment."""
 
 from __future__ import annotations
 
@@ -21,19 +21,22 @@ _HOST = re.compile(r"(?:nats://)?([\w.-]+|\[[0-9a-fA-F:.]+\])(?::([0-9]{1,5}))?"
 @frozen
 class Settings:
     hosts: list[str]
-    """Each as HOST:PORT."""
+    """Server addresses as HOST:PORT."""
     replicas: int | None
     monitors: list[str]
     """URLs of the servers' monitoring ports."""
     login: dict[str, Any] = field(repr=False)
-    """Credentials and TLS, as arguments of the driver's `connect`."""
+    """Credentials and TLS settings, as keyword arguments for the driver's `connect`."""
     handshake_first: bool = False
-    """Always begin with the TLS handshake, without waiting for the server's greeting."""
+    """Whether to always start with the TLS handshake, without waiting for a greeting."""
 
 
 def read_settings(url: str) -> Settings:
-    """Raises ConfigError, which quotes no part of the URL."""
-    # Other clients take a list of whole URLs, each with the credentials.
+    """Parse the URL and the environment.
+
+    Raises ConfigError, without quoting any part of the URL.
+    """
+    # Like other NATS clients, accept a list of full URLs that each repeat the credentials.
     if login := re.match(r"nats://([^@/?]*@)", url):
         url = re.sub(rf", *(?:nats://)?{re.escape(login[1])}", ",", url)
     parts = _URL.fullmatch(url)
@@ -41,13 +44,14 @@ def read_settings(url: str) -> Settings:
     hosts = [f"{h[1]}:{h[2] or 4222}" for h in found if h and 0 < int(h[2] or 1) < 2**16]
     if parts is None or len(hosts) < len(found):
         raise ConfigError(
-            "invalid NATS URL: write nats://HOST:PORT,HOST:PORT, and give credentials in "
+            "invalid NATS URL: expected nats://HOST:PORT,HOST:PORT, with credentials in "
             "NATS_USER and NATS_PASSWORD, NATS_TOKEN or NATS_CREDS"
         )
     options = dict(parse_qsl(parts[3] or "", keep_blank_values=True))
     if options.keys() - {"replicas", "monitor", "handshake_first"}:
         raise ConfigError(
-            "unknown option in the NATS URL: the options are replicas, monitor and handshake_first"
+            "unknown option in the NATS URL; valid options are replicas, monitor and "
+            "handshake_first"
         )
     if options.get("handshake_first") not in (None, "true", "false"):
         raise ConfigError("handshake_first in the NATS URL must be true or false")
@@ -64,7 +68,10 @@ def read_settings(url: str) -> Settings:
 
 
 def read_credentials(path: str) -> str:
-    """The driver's own reading fails at CRLF, and loops for ever in a file without a JWT."""
+    """Read a credentials file.
+
+    The driver's own reader fails on CRLF and hangs if there is no JWT.
+    """
     with suppress(OSError):
         text = Path(path).read_text(encoding="ascii", errors="replace")
         if "BEGIN NATS USER JWT" in text and "BEGIN USER NKEY SEED" in text:
@@ -97,7 +104,7 @@ def _login(in_url: str | None) -> dict[str, Any]:
 
 
 def split_host(host: str) -> tuple[str, str]:
-    """The name or address of one of `Settings.hosts`, and its port."""
+    """Split an entry of `Settings.hosts` into its host and port."""
     name, _, port = host.rpartition(":")
     return name.strip("[]"), port
 
@@ -109,7 +116,7 @@ def _tls() -> dict[str, Any]:
     try:
         context = ssl.create_default_context(cafile=authority)
         if certificate:
-            context.load_cert_chain(certificate, key, password="")  # never ask at the terminal
+            context.load_cert_chain(certificate, key, password="")  # Never prompt for a password.
     except OSError as error:
         raise ConfigError(f"NATS_CA, NATS_CERT and NATS_KEY must be PEM files: {error}") from None
     return {"tls": context}

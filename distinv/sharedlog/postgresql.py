@@ -1,18 +1,21 @@
-"""The log "postgresql": rows in a table (docs/log-services.md). Needs `distinv[postgresql]`.
+"""The "postgresql" log, stored in tables (docs/log-services.md). Requires `distinv[postgresql]`.
 
-*Order.* An append locks the row that counts the log's records until it has committed.
+*Order.* An append locks the row that holds the log's record counter until the append commits.
 
-*Durability.* A visible row is not always replicated: a commit that waits for a standby becomes
-visible when its backend is terminated, or the primary restarts. So a reader delivers only
-*confirmed* records. After its commit has succeeded, the writer stores the record's index in the
-blob `.confirmed`, and notifies the readers. If that does not happen, or the writer is of a release
-that only notifies, the reader commits a write of its own, which confirms all that is before it.
-A reader of blobs always does so. That also fails on a former primary, which lacks the newer blobs.
+*Durability.* A visible row is not necessarily replicated. A commit that is waiting for a standby
+becomes visible if its backend is terminated or the primary restarts. Readers therefore deliver only
+*confirmed* records. After a successful commit, the writer stores the record's index in the blob
+`.confirmed` and notifies the readers. If the writer fails to do so, or runs an older release that
+only notifies, the reader commits a write of its own, which confirms everything before it. Reading a
+blob always commits such a write. That write also fails on a former primary, which may lack newer
+blobs.
 
-*Notifications.* Every role may send one, so they only tell a reader when to look at the tables.
+*Notifications.* Any role can send a notification, so notifications only tell a reader when to check
+the tables.
 
-*Missing standbys.* A backend that waits for a standby stays, even when its client has left. Every
-write therefore takes one of two locks per log: two backends wait, the others time out.
+*Missing standbys.* A backend that is waiting for a standby keeps running after its client
+disconnects. Every write therefore takes one of two locks per log, so that at most two backends wait
+and the others time out.
 """
 
 from __future__ import annotations
@@ -31,13 +34,16 @@ from distinv.sharedlog.postgresql_connection import Connection, Connector, Row
 from distinv.sharedlog.postgresql_schema import LOCK_CLASS, LaterSchema, has_tables, migrate
 
 _IDLE_S = 1.0
-"""A reader that hears nothing for so long asks."""
+"""Time without a notification after which a reader polls the tables."""
 _IDLE_CONNECTIONS_MAX = 2
 _INLINE_BYTES_MAX = 5_900
-"""Up to this size a record fits into its notification (8,000 bytes). See `_Appended`."""
+"""Largest record that fits in its notification, which is limited to 8,000 bytes.
+
+See `_Appended`.
+"""
 _LEADING_INDEX = re.compile(rb"[0-9]{1,18}")
 _TRIM_RECORDS = 2_000
-"""Per statement, so that each one is short."""
+"""Maximum number of records deleted per statement, to keep each statement short."""
 
 _SESSION = """
 SET statement_timeout = 0;
@@ -50,13 +56,13 @@ SELECT set_config(name, wanted, false) FROM pg_settings JOIN (VALUES
     ('lock_timeout', '2s'),
     ('default_transaction_isolation', 'read committed'),
     ('client_min_messages', 'warning'),
-    -- A client that is cut off must not fill the queue of notifications, or keep its place under
-    -- a connection limit: it needs that place when it comes back.
+    -- A client that is cut off must not fill the notification queue, or keep its slot under
+    -- a connection limit, because it needs that slot when it reconnects.
     ('tcp_user_timeout', '10s'),
     ('tcp_keepalives_idle', '5s'),
     ('tcp_keepalives_interval', '1s'),
     ('tcp_keepalives_count', '5'),
-    -- Plans are kept, and may be made while the tables are empty.
+    -- Plans are cached, and may be created while the tables are empty.
     ('enable_seqscan', 'off'),
     ('enable_bitmapscan', 'off'),
     ('jit', 'off')
@@ -75,7 +81,8 @@ INSERT INTO distinv.records
 SELECT id, last_index, extract(epoch FROM clock_timestamp()) * 1000000, $2::bytea FROM next
 RETURNING log, index, time_us, (SELECT channel FROM next)
 """
-# A row, not a column: released servers refuse a later schema. Its digits are padded, so they sort.
+# The confirmed index is a row rather than a new column, because released servers reject a newer
+# schema. It is zero-padded so that it sorts correctly.
 _ANNOUNCE = b"""
 INSERT INTO distinv.blobs VALUES ($1, '.confirmed', $2)
 ON CONFLICT (log, name) DO UPDATE SET data = greatest(blobs.data, excluded.data)
@@ -117,16 +124,16 @@ _SETTINGS = b"SELECT current_setting('synchronous_standby_names'), current_setti
 
 
 async def open_postgresql(context: LogContext) -> SharedLog:
-    """A `LogFactory`."""
+    """Create a PostgreSQL log. This function is a `LogFactory`."""
     connector = Connector(context.url, context.read_only, context.allow_stale)
     return PostgresqlLog(connector, context.name)
 
 
 class _Appended(NamedTuple):
-    """An own append that PostgreSQL has acknowledged.
+    """One of this server's appends that PostgreSQL has acknowledged.
 
-    A reader that hears exactly this notification delivers the record without a query. Readers of
-    earlier releases take the record from the notification.
+    When the local reader receives exactly this notification, it delivers the record without a
+    query. Readers of earlier releases take the record from the notification itself.
     """
 
     record: LogRecord
@@ -134,7 +141,7 @@ class _Appended(NamedTuple):
 
 
 class PostgresqlLog:
-    """A `SharedLog`. Each running call has a connection of its own."""
+    """A `SharedLog` in PostgreSQL. Each concurrent call uses its own connection."""
 
     def __init__(self, connector: Connector, name: str) -> None:
         self._connector = connector
@@ -143,7 +150,7 @@ class PostgresqlLog:
         self._has_connected = False
         self._closed = False
         self._appended: _Appended | None = None
-        """The last append since `follow` began."""
+        """The most recent append since `follow` started."""
 
     async def append(self, payload: bytes) -> int:
         async with self._connection() as connection:
@@ -200,11 +207,11 @@ class PostgresqlLog:
         if not standbys.strip():
             found.append(
                 "PostgreSQL's synchronous_standby_names is empty, so a failover can lose "
-                "acknowledged records: name the standbys there, as in 'ANY 1 (db2, db3)'"
+                "acknowledged records; list the standbys there, as in 'ANY 1 (db2, db3)'"
             )
         if fsync != b"on":
             found.append(
-                "PostgreSQL's fsync is off, so a power failure can lose acknowledged records: "
+                "PostgreSQL's fsync is off, so a power failure can lose acknowledged records; "
                 "set fsync = on"
             )
         return found
@@ -226,7 +233,7 @@ class PostgresqlLog:
     async def _read_confirmed(self, statement: bytes, *values: bytes) -> list[Row]:
         if self._connector.read_only:
             return await self._query(statement, *values)
-        # Two statements, so that appends do not wait while a large blob is sent.
+        # Use two statements, so that appends are not blocked while a large blob is transferred.
         async with self._connection() as connection:
             rows = await connection.query(statement, self._name, *values)
             await connection.query(_CONFIRM_BY_NAME, self._name)
@@ -264,14 +271,14 @@ class PostgresqlLog:
                 raise
         except ConfigError as error:
             if self._has_connected and not isinstance(error, LaterSchema):
-                raise LogUnavailable(str(error)) from None  # the settings have worked before
+                raise LogUnavailable(str(error)) from None  # These settings worked before.
             raise
         self._has_connected = True
         return connection
 
     def _failed(self, connection: Connection, error: Exception) -> Exception:
         self._connector.failed(connection)
-        self._close_idle()  # each would cost another timeout
+        self._close_idle()  # Each idle connection would cost another timeout.
         return error if connection.read_only else LogUnavailable(str(error))
 
     def _close_idle(self) -> None:
@@ -280,9 +287,9 @@ class PostgresqlLog:
 
 
 class _Reader:
-    """Reads the confirmed records of one log on one connection.
+    """Reads the confirmed records of one log over one connection.
 
-    On a read-only connection it can confirm nothing, and polls for the visible ones.
+    A read-only connection cannot confirm records, so it polls for all visible records instead.
     """
 
     def __init__(
@@ -300,7 +307,7 @@ class _Reader:
         self._id = self._channel = b""
 
     async def read(self) -> list[LogRecord]:
-        """The next records, or none after a while."""
+        """Return the next records, or an empty list if none arrive soon."""
         connection = self._connection
         if not self._channel:
             self._id, self._channel, _ = _existing(await connection.query(_FIND, self._name))
@@ -308,7 +315,7 @@ class _Reader:
                 quoted = self._channel.decode().replace('"', '""')
                 await connection.script(f'LISTEN "{quoted}"')
         elif self._confirmed < self._next:
-            await self._wait_for_news()
+            await self._wait_for_announcement()
         own = self._appended()
         if own and own.record.number == self._next and own.notification in connection.notifications:
             self._next += 1
@@ -319,8 +326,8 @@ class _Reader:
         await self._poll()
         return []
 
-    async def _wait_for_news(self) -> None:
-        """Until a notification names a record that was not read yet, or some were dropped."""
+    async def _wait_for_announcement(self) -> None:
+        """Wait until a notification announces an unread record or the queue is full."""
         notifications = self._connection.notifications
         with anyio.move_on_after(_IDLE_S):
             while len(notifications) != notifications.maxlen:

@@ -1,8 +1,8 @@
-"""A connection to a PostgreSQL primary, on libpq's non-blocking calls.
+"""A connection to a PostgreSQL primary, built on libpq's non-blocking API.
 
-The connection classes of psycopg and asyncpg send a cancel request when a task is cancelled. That
-ends a commit's wait for a standby, and leaves it committed on the primary alone. This class never
-sends one, and runs under trio as well.
+The connection classes of psycopg and asyncpg send a cancel request when a task is cancelled. Such a
+request interrupts a commit's wait for a standby, leaving the transaction committed only on the
+primary. This implementation never sends cancel requests, and it also works under trio.
 """
 
 from __future__ import annotations
@@ -23,25 +23,28 @@ from psycopg.pq.abc import PGconn, PGresult
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.sharedlog.hosts import Hosts
 
-ANSWER_S = 3.0
-"""A host that needs longer for a statement is given up."""
+RESPONSE_TIMEOUT_S = 3.0
+"""Timeout for a statement, after which the connection is abandoned."""
 _GREETING_S = 2.0
-"""For the first statement. Less than `hosts.CONNECT_S`, which covers it too."""
+"""Timeout for the first statement. It must be less than `hosts.CONNECT_S`, which includes it."""
 _POOLER_S = 1.0
-"""Within this time a pooler has passed a notification on, or dropped it."""
+"""Time after which a notification is assumed to have been dropped by a pooler."""
 _NOTIFICATIONS_MAX = 256
-"""Older ones are dropped. Each has less than 8 kB."""
+"""Maximum number of queued notifications, each under 8 kB. The oldest are dropped first."""
 
 _BAD_URL = (
-    "invalid PostgreSQL URL: write postgresql://USER@HOST:PORT,HOST:PORT/DATABASE?OPTION=VALUE, "
-    "use only libpq's options, and percent-encode special characters such as @ and /"
+    "invalid PostgreSQL URL: expected "
+    "postgresql://USER@HOST:PORT,HOST:PORT/DATABASE?OPTION=VALUE; use only libpq's options, and "
+    "percent-encode special characters such as @ and /"
 )
-_ADVICE = {  # libpq gives no error code for a failed login
-    r"authentication failed|no password supplied": "check the user, and PGPASSWORD or ~/.pgpass",
-    r'database ".*" does not exist': "create the database, or correct the URL",
-    r"no such database": "name a database that the pooler knows",
-    r"unsupported startup parameter": "remove this option: the pooler does not pass it on",
-    r'role ".*" (does not exist|is not permitted)': "name a role that may log in",
+_ADVICE = {  # libpq provides no error code for a failed login.
+    r"authentication failed|no password supplied": (
+        "check the user name, and the password in PGPASSWORD or ~/.pgpass"
+    ),
+    r'database ".*" does not exist': "create the database or correct the URL",
+    r"no such database": "use a database that is configured in the pooler",
+    r"unsupported startup parameter": "remove this option, which the pooler does not support",
+    r'role ".*" (does not exist|is not permitted)': "use a role that is allowed to log in",
     r"pg_hba\.conf": "allow this host and user in pg_hba.conf",
     r"permission denied for database": "grant the role CONNECT on the database",
     r"certificate|does not support SSL": "check sslmode and the certificates",
@@ -55,8 +58,8 @@ SELECT pg_catalog.current_setting('transaction_read_only'), pg_catalog.pg_backen
        pg_catalog.pg_is_in_recovery()
 """
 _GRANT_WRITING = (
-    "let an administrator run CREATE SCHEMA distinv AUTHORIZATION <role>, or grant the privileges "
-    "listed in docs/log-services.md"
+    "ask an administrator to run CREATE SCHEMA distinv AUTHORIZATION <role>, or to grant the "
+    "privileges listed in docs/log-services.md"
 )
 _GRANT_READING = (
     "to read the log, a role needs USAGE on the schema distinv and SELECT on its tables"
@@ -66,7 +69,7 @@ _LOCK_NOT_AVAILABLE = b"55P03"
 _NO_SUCH_STATEMENT = b"26000"
 
 Row = list[bytes]
-"""Values in PostgreSQL's binary format. NULL is empty."""
+"""Column values in PostgreSQL's binary format. NULL becomes empty bytes."""
 
 
 @frozen
@@ -80,17 +83,20 @@ class Host:
 
 
 class Connection:
-    """For one task at a time. It must be closed after any exception, also after cancellation."""
+    """A connection for one task at a time.
+
+    It must be closed after any exception or cancellation.
+    """
 
     def __init__(self, raw: PGconn, host: Host, address: str, read_only: bool) -> None:
         self.host = host
         self.address = address
         self.read_only = read_only
-        """The privileges that its user needs. The role may have more privileges."""
+        """Whether the caller only needs to read, regardless of the role's actual privileges."""
         self.notifications: deque[bytes] = deque(maxlen=_NOTIFICATIONS_MAX)
         self.is_pooled = False
         self.lost_session = False
-        """A pooler has given it another backend."""
+        """Whether a pooler has moved this connection to another backend."""
         self._raw = raw
         self._prepared: dict[bytes, bytes] = {}
         self._unreplicated = False
@@ -105,10 +111,10 @@ class Connection:
             raise self._lost(error) from None
 
     async def greet(self, allow_standby: bool) -> None:
-        """Raises LogUnavailable unless it accepts writes, or suits a reader.
+        """Check that the host is writable or suitable for a reader, or raise LogUnavailable.
 
-        What a pooler says at the login does not count: it makes the process id up, and may call a
-        host a standby long after its promotion.
+        The information sent at login is not trusted, because a pooler invents the process id and
+        may report a host as a standby long after its promotion.
         """
         try:
             with anyio.fail_after(_GREETING_S):
@@ -118,21 +124,23 @@ class Connection:
             raise self._lost(error) from None
         except TimeoutError:
             raise LogUnavailable(
-                f"{self.host} does not answer after the login; a pooler may have no free connection"
+                f"{self.host} did not respond after the login; a pooler may have no free connection"
             ) from None
         if not self.read_only and result.get_value(0, 0) != b"off":
             raise LogUnavailable(f"{self.host}: session is read-only")
         if not allow_standby and result.get_value(0, 2) != b"f":
-            raise LogUnavailable(f"{self.host} is a standby, and may lag behind: name the primary")
+            raise LogUnavailable(
+                f"{self.host} is a standby and may be lagging; specify the primary instead"
+            )
         self.is_pooled = result.get_value(0, 1) != b"%d" % self._raw.backend_pid
 
     async def query(self, statement: bytes, *values: bytes | int) -> list[Row]:
-        """Run a statement, which is prepared once. An `int` is sent as a bigint."""
+        """Run a statement, preparing it on first use. An `int` is sent as a bigint."""
         binary = [v.to_bytes(8, signed=True) if isinstance(v, int) else v for v in values]
         try:
             name = self._prepared.get(statement)
             if name is None:
-                # Random, so that it never means another statement in somebody else's session.
+                # A random name cannot collide with a statement in another client's pooled session.
                 name = self._prepared[statement] = _random_name().encode()
                 self._raw.send_prepare(name, statement)
                 await self._result()
@@ -157,7 +165,7 @@ class Connection:
 
     async def _result(self) -> PGresult:
         raw, last = self._raw, None
-        with anyio.move_on_after(ANSWER_S):
+        with anyio.move_on_after(RESPONSE_TIMEOUT_S):
             while raw.flush():
                 await anyio.wait_writable(raw.socket)
             while True:
@@ -170,7 +178,9 @@ class Connection:
                     self._check(last)
                     return last
                 self._check(last := result)
-        raise LogUnavailable(f"{self.host} does not answer, or waits for a synchronous standby")
+        raise LogUnavailable(
+            f"{self.host} did not respond; it may be waiting for a synchronous standby"
+        )
 
     def _read(self) -> None:
         self._raw.consume_input()
@@ -181,7 +191,7 @@ class Connection:
             self.notifications.append(notification.extra)
 
     def _on_notice(self, notice: PGresult) -> None:
-        # After pg_cancel_backend() the commit "succeeds", with nothing but this warning.
+        # After pg_cancel_backend(), the commit reports success, and this warning is the only sign.
         if notice.error_field(pq.DiagnosticField.SOURCE_FUNCTION) == b"SyncRepWaitForLSN":
             self._unreplicated = True
 
@@ -194,11 +204,11 @@ class Connection:
         text = _line(result.error_field(pq.DiagnosticField.MESSAGE_PRIMARY) or result.error_message)
         if code == _INSUFFICIENT_PRIVILEGE:
             advice = _GRANT_READING if self.read_only else _GRANT_WRITING
-            raise ConfigError(f"{self.host}: {text}: {advice}")
+            raise ConfigError(f"{self.host}: {text}; {advice}")
         if code == _NO_SUCH_STATEMENT:
             self.lost_session, text = True, "a pooler has replaced the session"
         if code == _LOCK_NOT_AVAILABLE:
-            text = "an earlier write has not finished; it may wait for a synchronous standby"
+            text = "an earlier write has not finished; it may be waiting for a synchronous standby"
         raise LogUnavailable(f"{self.host}: {text}")
 
     def _lost(self, error: psycopg.Error) -> LogUnavailable:
@@ -206,7 +216,7 @@ class Connection:
 
 
 class Connector:
-    """Finds the primary among the hosts of a URL. Raises ConfigError for a bad URL."""
+    """Finds the primary among the hosts in a URL. Raises ConfigError if the URL is invalid."""
 
     def __init__(self, url: str, read_only: bool = False, allow_standby: bool = False) -> None:
         self.read_only = read_only
@@ -216,13 +226,16 @@ class Connector:
         self._keep_sessions: set[tuple[Host, str]] = set()
 
     async def connect(self) -> Connection:
-        """Raises ConfigError for a pooler that shares sessions, before anything is set in one."""
+        """Connect to a host.
+
+        A pooler that shares sessions causes ConfigError before any SET is sent.
+        """
         connection = await self.hosts.connect(self._connect_to_host)
-        place = connection.host, connection.address
+        endpoint = connection.host, connection.address
         try:
-            if connection.is_pooled and place not in self._keep_sessions:
+            if connection.is_pooled and endpoint not in self._keep_sessions:
                 await self._check_pooler(connection)
-                self._keep_sessions.add(place)
+                self._keep_sessions.add(endpoint)
         except BaseException:
             self.failed(connection)
             connection.close()
@@ -235,18 +248,18 @@ class Connector:
             self._keep_sessions.discard((connection.host, connection.address))
 
     async def _check_pooler(self, connection: Connection) -> None:
-        """Only a client that keeps its backend hears a notification between two statements."""
+        """Detect session sharing, under which an idle client receives no notifications."""
         host, channel = connection.host, _random_name()
         log_in = partial(self._log_in, address=connection.address)
         with closing(await Hosts([host]).connect(log_in)) as other:
             await connection.script(f"LISTEN {channel}")
             await other.script(f"NOTIFY {channel}")
         await connection.wait_for_notification(_POOLER_S)
-        await connection.script(f"UNLISTEN {channel}")  # one that is only late precedes the answer
+        await connection.script(f"UNLISTEN {channel}")  # A late notification precedes the reply.
         if not connection.notifications:
             raise ConfigError(
-                f"{host} is a pooler that shares sessions between clients: connect directly, or "
-                "use its session mode (in PgBouncer: pool_mode = session)"
+                f"{host} is a pooler that shares sessions between clients; connect directly, or "
+                "use its session mode (pool_mode = session in PgBouncer)"
             )
         connection.notifications.clear()
 
@@ -279,7 +292,7 @@ class Connector:
             text = re.sub(r"^connection to server .*? failed: ", "", _line(raw.error_message))
             for pattern, advice in _ADVICE.items():
                 if re.search(pattern, text):
-                    raise ConfigError(f"{host}: {text}: {advice}")
+                    raise ConfigError(f"{host}: {text}; {advice}")
             raise LogUnavailable(f"{host}: {text}")
         except BaseException:
             raw.finish()
@@ -295,8 +308,8 @@ def _start(options: dict[str, str], **overrides: str) -> PGconn:
 
 
 def _parse(url: str) -> dict[str, str]:
-    # With a stray @ or /, libpq takes a part of the password for a host or a database, and prints
-    # it. Its parse errors quote the URL, so they are not even chained.
+    # With a stray @ or /, libpq mistakes part of the password for a host or database name and
+    # prints it. Its parse errors also quote the URL, so they are not chained.
     if re.fullmatch(r"postgres(ql)?://([^@/?\0]*@)?[^@\0]*", url):
         with suppress(psycopg.Error, UnicodeError):
             parsed = pq.Conninfo.parse(url.encode())
@@ -305,7 +318,7 @@ def _parse(url: str) -> dict[str, str]:
 
 
 def _hosts_of(options: dict[str, str]) -> list[Host]:
-    # libpq reads the environment and the service file, and then stops at the invalid value.
+    # The invalid value stops libpq right after it has read the environment and the service file.
     probe = _start(options, target_session_attrs="do-not-connect")
     found = {option.keyword: option.val or b"" for option in probe.info}
     problem = _line(probe.error_message)

@@ -1,4 +1,4 @@
-"""The tables of the PostgreSQL log, and the migration that makes them."""
+"""The tables of the PostgreSQL log, and the migrations that create them."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from distinv.sharedlog.postgresql_connection import Connection
 logger = logging.getLogger("distinv.sharedlog")
 
 LOCK_CLASS = 0x64696E76
-"""The first key of distinv's advisory locks: "dinv"."""
+"""First key of distinv's advisory locks. It spells "dinv" in ASCII."""
 
-_MIGRATIONS = (  # append only: the position is the version
+_MIGRATIONS = (  # Only append to this list, because an entry's position is its version.
     (
         "create the tables migrations, logs, records and blobs",
         """
@@ -57,31 +57,31 @@ WHERE NOT has_table_privilege(name, privilege)
 
 
 class LaterSchema(ConfigError):
-    """A later version of distinv has changed the tables."""
+    """The schema was migrated by a newer version of distinv."""
 
 
 async def migrate(connection: Connection) -> None:
-    """Bring the tables up to date, and check that this role may use them."""
+    """Apply pending migrations, and check that this role has the required privileges."""
     if await _version(connection) < len(_MIGRATIONS):
         await _upgrade(connection)
     if missing := await connection.query(_MISSING_PRIVILEGES):
         grants = ", ".join(row[0].decode() for row in missing)
-        raise ConfigError(f"{connection.host}: privileges are missing: grant the role {grants}")
+        raise ConfigError(f"{connection.host}: missing privileges; grant the role {grants}")
 
 
 async def has_tables(connection: Connection) -> bool:
-    """For a connection that only reads. Raises LaterSchema."""
+    """Return whether the tables exist, without migrating them. Raises LaterSchema."""
     return await _version(connection) > 0
 
 
 async def _upgrade(connection: Connection) -> None:
     await connection.script(f"BEGIN; SELECT pg_advisory_xact_lock({LOCK_CLASS}, 0)")
     done = []
-    # IF NOT EXISTS would need the privilege to create a schema even if it exists.
+    # IF NOT EXISTS would require the privilege to create schemas even if this one exists.
     if not await connection.query(_HAS_SCHEMA):
         await connection.script("CREATE SCHEMA distinv")
         done.append("created the schema distinv")
-    current = await _version(connection)  # another server may have been first
+    current = await _version(connection)  # Another server may have migrated first.
     for version, (description, statements) in enumerate(_MIGRATIONS[current:], current + 1):
         await connection.script(statements)
         await connection.query(
@@ -100,7 +100,7 @@ async def _version(connection: Connection) -> int:
     version = int.from_bytes(found)
     if version > len(_MIGRATIONS):
         raise LaterSchema(
-            f"{connection.host}: the schema distinv has version {version}, and this distinv knows "
-            f"version {len(_MIGRATIONS)}: upgrade distinv"
+            f"{connection.host}: the schema distinv is at version {version}, but this release "
+            f"supports only version {len(_MIGRATIONS)}; upgrade distinv"
         )
     return version

@@ -1,7 +1,7 @@
-"""What servers write into a shared log, and the log entry that each record becomes.
+"""The format of records in a shared log, and their conversion to log entries.
 
-Every server makes the same entry of a record, from nothing but the record and the entry before.
-These formats are stored: fields are only added at the end, with a default.
+Every server derives the same entry from a record, using only the record and the previous entry.
+These formats are persistent, so new fields must be added at the end and have a default.
 """
 
 from __future__ import annotations
@@ -28,28 +28,28 @@ from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord
 from distinv.wire.shared_limits import Limit
 
 HEADER = "header"
-"""The name of the blob."""
+"""Name of the blob that holds the log's header."""
 ADDRESSES_MAX = 4
 BATCH_BYTES_MAX = VALUE_BYTES_MAX - 5_000
 COMMAND_BYTES_MAX = BATCH_BYTES_MAX - 5_000
 
 _MAGIC = b"distinv\x00"
 _PREFIX = _MAGIC + b"\x01"
-"""The last byte is the version of the format."""
+"""Prefix of every encoded value. Its last byte is the format version."""
 _CHECKSUM_BITS = 20
 
 
 class Header(msgspec.Struct, frozen=True, array_like=True):
-    """Whose log it is. Written once, before the first record."""
+    """Identifies the cluster that owns the log. It is written once, before the first record."""
 
     cluster_name: Text
     cluster_id: Number
     restored: bool = False
-    """It begins with a snapshot. Otherwise it begins with `first_entry`."""
+    """Whether the log starts from a snapshot rather than from `first_entry`."""
 
     @property
     def voters(self) -> VoterSet:
-        """Nobody votes: that marks a journal or a store as one of a shared log."""
+        """An empty voter set, which marks a journal or store as belonging to a shared log."""
         return VoterSet(self.cluster_name, self.cluster_id, ())
 
     def first_entry(self) -> Entry:
@@ -57,18 +57,21 @@ class Header(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Sender(msgspec.Struct, frozen=True, array_like=True):
-    """How a server announces itself, in each of its records."""
+    """A server's description of itself, included in each of its records."""
 
     node: Number
     boot: Number
-    """Random for each run."""
+    """Random number that identifies one run of the server process."""
     name: Text
     addresses: Annotated[tuple[Place, ...], msgspec.Meta(max_length=ADDRESSES_MAX)]
     oldest_protocol: Number
     newest_protocol: Number
     limits: tuple[Limit, ...]
     advertised: bool = False
-    """The operator gave its address: clients are sent there, wherever servers hear it from."""
+    """Whether the operator set the address.
+
+    If so, clients use it instead of the observed address.
+    """
 
 
 class Envelope(msgspec.Struct, frozen=True, array_like=True):
@@ -77,23 +80,32 @@ class Envelope(msgspec.Struct, frozen=True, array_like=True):
     cluster_id: Number
     sender: Sender
     number: Number
-    """Counts the sender's records. A record that is sent again keeps it."""
+    """Sequence number among the sender's records. A resent record keeps its number."""
     read_index: Number
     read_hash: Hash
-    """The sender's last entry. Whoever has another one there has read another log."""
+    """Hash of the sender's last entry.
+
+    A reader with a different hash there has seen a different log.
+    """
     earliest_us: Number
     latest_us: Number
-    """The service's clock is believed between these two times."""
+    """Upper bound on the record's time.
+
+    The service's timestamp is clamped to `earliest_us`..`latest_us`.
+    """
     term: Number
-    """In which the commands were admitted. In a later one they have no effect."""
+    """Term in which the commands were admitted. They have no effect in a later term."""
     batch: bytes = b""
     ends_term: bool = False
-    """The batch changes what is admitted: it holds a revocation, a key drop or an agreement.
-    Without a batch: the sender has given up its previous record."""
+    """Whether this record ends the term, because its batch changes which commands are admitted.
+
+    This applies to a revocation, a key drop or a change of cluster settings. On a record without a
+    batch, it means that the sender has abandoned its previous record.
+    """
     stops: bool = False
-    """The sender's last record."""
+    """Whether this is the sender's last record before it stops."""
     lost: Text = ""
-    """How the sender has found that the log lost records. Every reader stops here."""
+    """The sender's evidence that the log lost records. If this is set, every reader stops here."""
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -107,18 +119,21 @@ def encode(value: Header | Envelope) -> bytes:
 
 
 def decode_header_untrusted(data: bytes) -> Header:
-    """Raises StorageError, UpgradeNeeded."""
+    """Decode the header.
+
+    Raises StorageError if it is malformed, or UpgradeNeeded if it is too new.
+    """
     try:
         return _decode_header(_body(data))
     except _MALFORMED:
         raise StorageError(
-            "the header of the shared log is damaged, or was not written by distinv: check the "
-            "URL, or make a new log with `distinv recover --log`"
+            "the header of the shared log is damaged or was not written by distinv; check the "
+            "URL, or create a new log with `distinv recover --log`"
         ) from None
 
 
 def decode_envelope_untrusted(payload: bytes) -> Envelope | None:
-    """None for what no server has written. Raises UpgradeNeeded."""
+    """Decode a record, or return None if it is malformed. Raises UpgradeNeeded if it is too new."""
     try:
         return _decode_envelope(_body(payload))
     except _MALFORMED:
@@ -129,14 +144,17 @@ def _body(data: bytes) -> bytes:
     if data.startswith(_PREFIX):
         return data[len(_PREFIX) :]
     if data.startswith(_MAGIC) and data > _PREFIX:
-        raise UpgradeNeeded("the shared log holds a format of a later release: upgrade this server")
+        raise UpgradeNeeded("the shared log contains data in a newer format; upgrade this server")
     return b""
 
 
 def entry_of(
     record: LogRecord, envelope: Envelope | None, previous: Position, time_us: int, term: int
 ) -> Entry:
-    """`time_us` and `term` are those in force behind `previous`."""
+    """Convert a record to an entry.
+
+    `time_us` and `term` are the values in effect after `previous`.
+    """
     batch = b""
     if envelope is not None:
         time_us = max(time_us, envelope.earliest_us, min(record.time_us, envelope.latest_us))
@@ -148,12 +166,15 @@ def entry_of(
 
 
 def is_source(record: LogRecord, position: Position) -> bool:
-    """Whether the entry at `position` was made of this very record."""
+    """Return whether the entry at `position` was derived from exactly this record."""
     return position.ballot.node == _fingerprint(record)
 
 
 def _fingerprint(record: LogRecord) -> int:
-    """It takes the place of the leader in an entry's ballot, so journals, stores and snapshots
-    keep it. Ballots have to rise along the log: the record's index comes first."""
+    """Return a fingerprint of the record, to be used as the node id in its entry's ballot.
+
+    Journals, stores and snapshots all keep the ballot, and so preserve the fingerprint. Ballots
+    must increase along the log, so the record's index forms the high bits.
+    """
     checksum = crc32(record.payload, crc32(b"%d" % record.time_us))
     return record.number << _CHECKSUM_BITS | checksum % (1 << _CHECKSUM_BITS)

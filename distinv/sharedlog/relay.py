@@ -1,24 +1,24 @@
-"""The `Sequencer` of a server whose log is kept by a service. No I/O.
+"""The `Sequencer` of a server whose log is stored in an external service. It does no I/O.
 
-There is no leader. Every server takes commands, appends them in batches, and applies what it reads.
-To the rest of the server a relay that serves looks like a leader.
+There is no leader. Every server accepts commands, appends them in batches, and applies the records
+that it reads. To the rest of the server, a serving relay looks like a leader.
 
-1. *One record at a time.* A relay sends its record again until it has read it back, and only then
-   makes the next one. So a session's commands first appear in their order, and sessions drop every
-   later copy.
-2. *Terms.* A revocation, a dropped key or an agreement ends the term. A batch has an effect only in
-   the term in which it was admitted: none gets behind a revocation that its server did not know,
-   and a second copy of a revocation does nothing.
-3. *Serving begins when all own batches are applied.* Whoever still waits then is certainly not in
-   the log, and is told so.
-4. *A linearizable read waits for a record that was made after it arrived.* Whatever any server had
-   answered by then is before that record.
-5. *An entry is applied only when it is in the own journal.* What a server has answered survives a
-   service that forgets it.
-6. *A log that has lost records stops every server.* After each connection the last record is read
-   again, a snapshot must hold the store's last command and be of no earlier term, and
-   each record says what its sender had read.
-7. *A batch is given up only when no copy of it can take effect any more:* the service has refused
+1. *One record at a time.* A relay resends its record until it has read that record back, and only
+   then creates the next one. A session's commands therefore first appear in order, and the session
+   drops any later duplicates.
+2. *Terms.* A revocation, a key drop or a change of cluster settings ends the term. A batch takes
+   effect only in the term in which it was admitted. So no batch can follow a revocation that its
+   server had not seen, and a duplicate of a revocation has no effect.
+3. *A relay starts serving only when all of its own batches are applied.* Any command that is still
+   waiting at that point is definitely not in the log, and its client is notified.
+4. *A linearizable read waits for a record that was created after the read arrived.* Every command
+   that any server had acknowledged by then precedes that record.
+5. *An entry is applied only once it is in the server's own journal.* Acknowledged commands
+   therefore survive even if the service loses them.
+6. *A log that has lost records stops every server.* To detect a loss, a relay rereads its last
+   record after every reconnect, and each record states what its sender had read. A snapshot must
+   contain the store's last command and must not be from an earlier term.
+7. *A batch is abandoned only when no copy of it can still take effect:* either the service rejected
    the only copy as too large, or a later record has ended the batch's term.
 """
 
@@ -56,39 +56,39 @@ from distinv.wire.messages import Join, LogStatus, ServerInfo
 from distinv.wire.shared_limits import told
 
 _BALLOT = Ballot(1, 0)
-"""What clients are told by every relay: none outranks another."""
+"""The ballot that every relay reports to clients, so that no relay outranks another."""
 _BACKLOG_ENTRIES = 256
-"""Read and not applied: then the reader waits."""
+"""Number of unapplied entries at which the reader pauses."""
 _RECORD_BYTES = 200
-"""What a record takes in the service besides its batch, roughly."""
+"""Approximate storage used by a record in the service, excluding its batch."""
 _SMALL_BATCH_BYTES = 1_000
-"""If a batch of this size keeps failing, its size is not the reason."""
-_WAY_BACK = (
-    "This server has stopped, and its data directory holds all that it has answered. Check that "
-    "the URL names the right log. If it does, make a new log from the server that has most: "
-    "distinv recover --data DIR --log URL#NEW-NAME"
+"""Size up to which a batch's repeated failures are not blamed on its size."""
+_RECOVERY_ADVICE = (
+    "This server has stopped, and its data directory holds every command that it acknowledged. "
+    "Check that the URL points to the right log. If it does, create a new log from the most "
+    "up-to-date server: distinv recover --data DIR --log URL#NEW-NAME"
 )
 
 
 @frozen
 class LogSettings:
     label: str
-    """Names the log for people: no password."""
+    """Human-readable name of the log. It contains no password."""
     addresses: Callable[[], Sequence[Address]]
-    """Where others may reach this server, the most likely first."""
+    """Returns the addresses at which this server may be reachable, the most likely first."""
     advertised: bool = False
-    """The operator gave the address."""
+    """Whether the operator set the address explicitly."""
 
 
 @define
 class _Pending:
-    """The own record that has not been read back yet."""
+    """This relay's record that has not yet been read back."""
 
     number: int
     term: int
     overdue_at: int
     send_at: int = 0
-    """0 until it is sent."""
+    """Time of the next resend, or 0 if the record has not been sent yet."""
     sends: int = 0
     commands: tuple[LogCommand, ...] = ()
     batch: bytes = b""
@@ -100,15 +100,15 @@ class Relay(Sequencer):
     def __init__(self, settings: LogSettings, startup: Startup) -> None:
         super().__init__(startup)
         timing, limits, now, boot = self.timing, self.limits, self.now, startup.boot
-        self.touch()  # its cluster never gives way to another of its name
+        self.touch()  # A cluster on a shared log never dissolves in favor of a duplicate.
         self.commit = self.log.last_index
         self.leader_ballot = _BALLOT
         self.settings = settings
         self.members = Members(timing, limits)
         self.warnings: Sequence[str] = ()
-        """About the service's settings."""
+        """Warnings about the service's settings."""
         self.problem = ""
-        """Why the log cannot be used just now."""
+        """Reason why the log is currently unusable, or empty."""
         self.needs_snapshot = False
         self.signed_off = False
         current = self.membership.current()
@@ -123,27 +123,30 @@ class Relay(Sequencer):
             settings.advertised,
         )
         self._addresses_at = now
-        self._complaints = Throttle(timing.alarm_us, limits.notices_max)
+        self._log_throttle = Throttle(timing.alarm_us, limits.notices_max)
         self._ticks = Throttle(timing.log_patience_us, limits.notices_max)
 
         self._queue: deque[LogCommand] = deque()
         self._reads: list[int] = []
         self._pending: _Pending | None = None
         self._batch_bytes_max = records.BATCH_BYTES_MAX
-        """Lower after a batch was given up, until the next check of the service's settings."""
+        """Batch size limit.
+
+        It is lowered after an oversized batch, until the next settings check.
+        """
         self._large_batch_failed = False
         self._number = 0
         self._announce_at = now
-        """When to make a record though no client wants anything."""
+        """Time at which to append a record even if there are no client requests."""
         self._appending: int | None = None
-        """While an append runs: the last record that had been read when it began."""
+        """Index of the last record read when the current append started, or None if idle."""
 
         self._following = False
         self._connected = False
         self._working_since: int | None = None
-        """Since when own records have come back in time."""
+        """Time since which this relay's records have been read back on time, or None."""
         self._serve_from = 0
-        """It begins to serve only when this entry is applied."""
+        """Index of the entry that must be applied before the relay starts serving."""
         self._stopping = False
         self._lost = ""
 
@@ -153,7 +156,10 @@ class Relay(Sequencer):
         self._snapshot_at = now + timing.compact_us + startup.random.randrange(timing.compact_us)
 
     def step(self, event: events.Event, now: int) -> list[events.Effect]:
-        """Raises LogLost, ConfigError for another cluster's log, and UpgradeNeeded."""
+        """Handle an event.
+
+        Raises LogLost, UpgradeNeeded, or ConfigError for another cluster's log.
+        """
         self.now = max(self.now, now)
         handle = _EVENTS.get(type(event))
         if handle is not None:
@@ -164,7 +170,7 @@ class Relay(Sequencer):
     def deadline(self) -> int:
         times, pending = [self._snapshot_at], self._pending
         if self.serving and self.durability.writing:
-            times.append(self.now + self.timing.retry_us)  # has the disk stalled?
+            times.append(self.now + self.timing.retry_us)  # Check for a stalled disk.
         if pending is not None and (self._working_since is not None or self._lost):
             times.append(pending.overdue_at)
         if self._may_append:
@@ -172,13 +178,15 @@ class Relay(Sequencer):
         return min(times)
 
     def is_due(self, now: int) -> bool:
-        return True  # looking costs no more than asking
+        return True  # Running the step is as cheap as checking whether it is due.
 
     def check(self) -> None:
         assert self.applied <= self.durability.durable_index <= self.commit == self.log.last_index
-        assert self.serving or not (self._queue or self._reads), "waits, and nobody serves"
+        assert self.serving or not (self._queue or self._reads), (
+            "requests are queued while not serving"
+        )
 
-    # --- what the rest of the server asks ---------------------------------------------------------
+    # --- interface for the rest of the server -----------------------------------------------------
 
     @property
     def standing(self) -> events.ServerState:
@@ -186,13 +194,13 @@ class Relay(Sequencer):
 
     @property
     def cluster_protocol(self) -> int:
-        """The newest that every running server speaks."""
+        """The newest protocol version that every running server supports."""
         others = self.members.alive(self.time_us)
         return min([self.protocol, *[each.newest_protocol for each in others]])
 
     @property
     def may_change_agreement(self) -> bool:
-        """It has had time to hear all the others, and they are configured as it is."""
+        """Whether this relay has had time to see all its peers, and they all share its limits."""
         since, others = self._working_since, self.members.alive(self.time_us)
         if since is None or self.now - since < self.members.silence_us:
             return False
@@ -221,7 +229,7 @@ class Relay(Sequencer):
         return self.serving
 
     def hears_quorum(self) -> bool:
-        """The service stands for the quorum."""
+        """Return whether the log service, which takes the place of a quorum, is usable."""
         return not self.problem
 
     def name_of(self, node: NodeId) -> str:
@@ -229,7 +237,7 @@ class Relay(Sequencer):
         return next((each.name for each in senders if each.node == node), f"{node:016x}")
 
     def new_header(self) -> Header | None:
-        """What to begin the log with, if there is none. A server that has read one begins none."""
+        """Return the header for a new log, or None if this server has already read a log."""
         return None if self.cluster_id else Header(self.cluster_name, self._sender.boot)
 
     @property
@@ -243,7 +251,7 @@ class Relay(Sequencer):
 
     @property
     def term(self) -> int:
-        """Above that of any log that the store comes from."""
+        """The current term. It exceeds the terms of any log from which the store was restored."""
         return self.log.last.ballot.term + (self.last_record == 0)
 
     # --- serving ----------------------------------------------------------------------------------
@@ -253,7 +261,7 @@ class Relay(Sequencer):
             return
         if self.applied >= self._serve_from and not (self._pending and self._pending.batch):
             self.serving, self.leader = True, self.self_id
-            self.tell(f"serves from entry {self.applied} of {self.settings.label}")
+            self.tell(f"serving from entry {self.applied} of {self.settings.label}")
             self.emit(events.DropSubmissions())
             self.emit(events.LeaderChanged(self.self_id, _BALLOT, True))
 
@@ -272,10 +280,10 @@ class Relay(Sequencer):
     def _on_problem(self, problem: str) -> None:
         if self._lost:
             return
-        if self._complaints.allows(problem, self.now) or not self.problem:
-            self.tell(f"cannot use {self.settings.label}, and tries again: {problem}", "warning")
+        if self._log_throttle.allows(problem, self.now) or not self.problem:
+            self.tell(f"cannot use {self.settings.label}, retrying: {problem}", "warning")
         self.problem, self._working_since = problem, None
-        if self._pending is None:  # else an empty record would delay the first commands
+        if self._pending is None:  # Otherwise an empty record would delay the first commands.
             self._announce_at = self.now
         self._stop_serving()
 
@@ -289,9 +297,9 @@ class Relay(Sequencer):
             if self._lost:
                 raise self._lost_error()
             if self._working_since is not None:
-                self._on_problem("a record has not come back in time")
+                self._on_problem("timed out waiting to read back an appended record")
         if self.serving and self.stalled:
-            self.tell("takes nothing while its disk does not finish a write", "warning")
+            self.tell("not accepting requests until a stalled disk write finishes", "warning")
             self._stop_serving()
         if self.now >= self._snapshot_at:
             self._snapshot_at = self.now + self.timing.compact_us
@@ -314,7 +322,10 @@ class Relay(Sequencer):
             self.emit(events.ReadFailed((event.ticket,), "no_leader"))
 
     def _on_tick(self, event: events.Tick) -> None:
-        """Due by this server's clock. By the service's it may not be, for a long time."""
+        """Append a record for a due timer.
+
+        This is throttled, because the service's clock may reach that time much later.
+        """
         if self.time_us >= event.due_us or self._ticks.allows(event.due_us, self.now):
             self._announce_at = self.now
 
@@ -332,7 +343,7 @@ class Relay(Sequencer):
             self._following = True
             self.emit(log_events.FollowLog())
             self.emit(log_events.WatchSettings())
-            self._hand_over_durable()
+            self._commit_durable()
         self._maybe_serve()
         if self._may_append:
             wanted = self._queue or self._reads or self.now >= self._announce_at
@@ -347,10 +358,8 @@ class Relay(Sequencer):
     def _next_record(self) -> _Pending:
         self._number += 1
         self._announce_at = self.now + self.timing.beacon_us
-        patience_us = self.timing.alarm_us if self._lost else self.timing.log_patience_us
-        pending = _Pending(
-            self._number, self.term, self.now + patience_us, reads=tuple(self._reads)
-        )
+        timeout_us = self.timing.alarm_us if self._lost else self.timing.log_patience_us
+        pending = _Pending(self._number, self.term, self.now + timeout_us, reads=tuple(self._reads))
         self._reads.clear()
         batch: list[LogCommand] = []
         size, queue = 0, self._queue
@@ -388,20 +397,22 @@ class Relay(Sequencer):
             self._stopping,
             self._lost,
         )
-        pending.send_at = self.now + self.timing.beacon_us  # sooner after a failure
+        pending.send_at = self.now + self.timing.beacon_us  # It is sooner after a failure.
         pending.sends += 1
         self._appending = self.last_record
         self.emit(log_events.AppendRecord(records.encode(envelope)))
 
     def _on_appended(self, event: log_events.Appended) -> None:
         read, self._appending = self._appending, None
-        assert read is not None, "nothing was appended"
+        assert read is not None, "no append was in progress"
         if self._lost:
             assert self._pending is not None
-            if self._pending.send_at:  # that was the alarm
+            if self._pending.send_at:  # The alarm record has been appended.
                 raise self._lost_error()
         elif event.number <= read:
-            self._on_lost(f"it ended at record {event.number - 1} after record {read} was read")
+            self._on_lost(
+                f"the log ended at record {event.number - 1}, although record {read} had been read"
+            )
 
     def _on_append_failed(self, event: log_events.AppendFailed) -> None:
         self._appending, pending = None, self._pending
@@ -410,21 +421,22 @@ class Relay(Sequencer):
         pending.send_at = self.now + self.timing.retry_us
         self._on_problem(event.problem)
         if len(pending.batch) > _SMALL_BATCH_BYTES and self.now >= pending.overdue_at:
-            # It may be too large for a limit that the log does not report, or for a slow link.
-            if self._large_batch_failed:  # the first time, an outage is more likely
+            # The batch may be too large for a limit that the log does not report, or for a slow
+            # link.
+            if self._large_batch_failed:  # A first failure is more likely an outage.
                 self._batch_bytes_max = len(pending.batch) // 2
             self._large_batch_failed = True
             self._fence(pending)
 
-    def _on_append_refused(self, event: log_events.AppendRefused) -> None:
+    def _on_append_rejected(self, event: log_events.AppendRejected) -> None:
         pending = self._pending
         if pending is None or not pending.batch:
             self._on_append_failed(log_events.AppendFailed(event.problem))
             return
         self._appending = None
         self._batch_bytes_max = len(pending.batch) - event.excess_bytes
-        if self._complaints.allows("too large", self.now):
-            self.tell(f"{self.settings.label} has refused a record: {event.problem}", "warning")
+        if self._log_throttle.allows("too large", self.now):
+            self.tell(f"{self.settings.label} rejected a record: {event.problem}", "warning")
         if pending.sends > 1:
             self._fence(pending)
             return
@@ -437,20 +449,23 @@ class Relay(Sequencer):
         if len(pending.commands) == 1:
             reason = (
                 "invalid_request: The command is too large for the shared log: its batch has "
-                f"{len(pending.batch)} bytes, and {event.problem}. Split the command, or raise "
+                f"{len(pending.batch)} bytes, but {event.problem}. Split the command or raise "
                 "that limit."
             )
         self.emit(events.NotAppended(pending.commands, reason[:TEXT_CHARS_MAX]))
         self.emit(events.ReadFailed(pending.reads, "no_leader"))
-        # The session's later commands must not leave a gap, so the front starts afresh. With this
-        # reason their clients try again here.
+        # Reset the client handler, so that the session's later commands do not leave a gap. The
+        # reason "overloaded" makes their clients retry on this server.
         self.emit(events.NotAppended(tuple(self._queue), "overloaded"))
         self._queue.clear()
         self._stop_serving()
         self._maybe_serve()
 
     def _fence(self, pending: _Pending) -> None:
-        """Give up a batch that may still arrive. Rule 3 then answers its clients."""
+        """Abandon a batch that may still arrive, by ending its term.
+
+        Rule 3 then informs its clients.
+        """
         self._working_since = None
         self._stop_serving()
         self._number += 1
@@ -463,17 +478,19 @@ class Relay(Sequencer):
     def _on_connected(self, event: log_events.Connected) -> None:
         header, label = event.header, self.settings.label
         if header is None:
-            raise LogLost(f"{label} does not exist, but this server has read it. {_WAY_BACK}")
+            raise LogLost(
+                f"{label} no longer exists, but this server has read from it. {_RECOVERY_ADVICE}"
+            )
         if header.cluster_name != self.cluster_name:
             raise ConfigError(
                 f"{label} belongs to the cluster {header.cluster_name!r}, not to "
-                f"{self.cluster_name!r}: name another log"
+                f"{self.cluster_name!r}; use a different log"
             )
         if self.cluster_id not in (0, header.cluster_id):
             raise LogLost(
-                f"{label} is not the log that this server has read. If it was restored or "
-                "recovered, start the server with an empty data directory. Otherwise the old log "
-                f"is gone. {_WAY_BACK}"
+                f"{label} is not the log that this server read before. If the log was restored "
+                "or recovered, start the server with an empty data directory. Otherwise the old "
+                f"log has been lost. {_RECOVERY_ADVICE}"
             )
         if not self.cluster_id:
             self.cluster_id = header.cluster_id
@@ -508,15 +525,17 @@ class Relay(Sequencer):
             if self._lost:
                 return
             if ahead > 1:
-                self.tell(f"needs a snapshot: the log is trimmed up to record {record.number}")
+                self.tell(
+                    f"a snapshot is needed, because the log is trimmed up to record {record.number}"
+                )
                 self.needs_snapshot, self._connected, self._working_since = True, False, None
                 self._announce_at = self.now
                 self._stop_serving()
                 return
             if ahead == 1:
-                self._take(record)
+                self._process_record(record)
             elif not records.is_source(record, self.log.last):
-                self._on_lost(f"record {record.number} is not the one that was read before")
+                self._on_lost(f"record {record.number} has changed since it was first read")
 
     def _on_tail(self, event: log_events.TailRead) -> None:
         for record in event.records:
@@ -524,44 +543,49 @@ class Relay(Sequencer):
             if envelope is not None and envelope.lost and envelope.cluster_id == self.cluster_id:
                 self._on_alarm(envelope)
 
-    def _take(self, record: LogRecord) -> None:
+    def _process_record(self, record: LogRecord) -> None:
         log, term = self.log, self.term
         envelope = records.decode_envelope_untrusted(record.payload)
         if envelope is None or envelope.cluster_id != self.cluster_id:
-            if self._complaints.allows("foreign", self.now):
-                self.tell(f"skips record {record.number}: this cluster did not write it", "warning")
+            if self._log_throttle.allows("foreign", self.now):
+                self.tell(
+                    f"skipping record {record.number}, which this cluster did not write", "warning"
+                )
             self._add(records.entry_of(record, None, log.last, log.last_time_us, term))
             return
         sender, own = envelope.sender, log.position(envelope.read_index)
         if envelope.lost:
             self._on_alarm(envelope)
         if envelope.read_index > log.last_index or (own and own.hash != envelope.read_hash):
-            self._on_lost(f"{sender.name} has read an entry {envelope.read_index} that is gone")
+            self._on_lost(f"entry {envelope.read_index}, which {sender.name} has read, is missing")
             return
         entry = records.entry_of(record, envelope, log.last, log.last_time_us, term)
         self._add(entry)
         if sender.boot == self._sender.boot:
             self._check_clock(record, envelope)
-            self._on_own(envelope, entry.index)
+            self._on_own_record(envelope, entry.index)
             return
         if entry.ballot.term > term:
             self._serve_from = entry.index
             self._stop_serving()
-        if sender.node != self.self_id and self.members.heard(envelope, entry.time_us, self.now):
-            # It does not know this server either.
+        if sender.node != self.self_id and self.members.observe(envelope, entry.time_us, self.now):
+            # A new peer does not know this server yet, so announce it soon.
             self._announce_at = min(self._announce_at, self.now + self.timing.retry_us)
             self.emit(events.MembersChanged())
 
     def _check_clock(self, record: LogRecord, envelope: Envelope) -> None:
         skew_us = self.timing.max_clock_skew_us
         possible = envelope.latest_us - 2 * skew_us <= record.time_us <= self.clock_us + skew_us
-        if not possible and self._complaints.allows("clock", self.now):
-            self.tell("this clock differs from the log service's: set both right (NTP)", "error")
+        if not possible and self._log_throttle.allows("clock", self.now):
+            self.tell(
+                "this server's clock differs from the log service's; synchronize both with NTP",
+                "error",
+            )
 
-    def _on_own(self, envelope: Envelope, index: int) -> None:
+    def _on_own_record(self, envelope: Envelope, index: int) -> None:
         pending = self._pending
         if pending is None or pending.number != envelope.number:
-            return  # a second copy
+            return  # This is a duplicate.
         self._pending, self.problem, self.signed_off = None, "", envelope.stops
         if len(pending.batch) > _SMALL_BATCH_BYTES:
             self._large_batch_failed = False
@@ -579,31 +603,31 @@ class Relay(Sequencer):
         self.commit = entry.index
         self._bytes_since_snapshot += len(entry.payload)
 
-    def _on_lost(self, how: str) -> None:
-        """The others may have no way to notice: write it into the log, then stop."""
-        self._lost, self.problem = how, f"it has lost records: {how}"
-        self.tell(f"stops when it has told the others about the log: {self.problem}", "error")
+    def _on_lost(self, evidence: str) -> None:
+        """Append an alarm record and then stop, since peers may be unable to detect the loss."""
+        self._lost, self.problem = evidence, f"the log has lost records: {evidence}"
+        self.tell(f"{self.problem}; notifying the other servers, then stopping", "error")
         self._working_since = None
         self._stop_serving()
         self._pending = self._next_record()
 
     def _on_alarm(self, envelope: Envelope) -> NoReturn:
-        self._lost = self._lost or f"{envelope.sender.name} has found that {envelope.lost}"
+        self._lost = self._lost or f"{envelope.sender.name} reported that {envelope.lost}"
         raise self._lost_error()
 
     def _lost_error(self) -> LogLost:
         return LogLost(
             f"{self.settings.label} has lost records that it had acknowledged: {self._lost}. "
-            + _WAY_BACK
+            + _RECOVERY_ADVICE
         )
 
     # --- the journal and the store ----------------------------------------------------------------
 
     def _on_persisted(self, event: events.Persisted) -> None:
         self.durability.persisted(event.ticket, self.now)
-        self._hand_over_durable()
+        self._commit_durable()
 
-    def _hand_over_durable(self) -> None:
+    def _commit_durable(self) -> None:
         if self.durability.durable_index > self.commit_told:
             self.commit_told = self.durability.durable_index
             self.emit(events.Committed(self.commit_told))
@@ -624,14 +648,18 @@ class Relay(Sequencer):
         self.durability.installed(index)
         self.commit = self.commit_told = self.applied = index
         self.needs_snapshot = False
-        self.tell(f"goes on from a snapshot at entry {index}")
+        self.tell(f"continuing from a snapshot at entry {index}")
 
     def _on_snapshot_differs(self, event: log_events.SnapshotDiffers) -> None:
         if not self._lost:
-            self._on_lost(f"its snapshot lacks a command that {self.server_name} has applied")
+            self._on_lost(f"the log's snapshot lacks a command that {self.server_name} has applied")
 
     def _is_snapshot_due(self) -> bool:
-        """The running server with the lowest id saves them. The next waits twice as long."""
+        """Return whether this server should save a snapshot.
+
+        The running server with the lowest id normally saves snapshots. The server with the next id
+        waits twice as long, and so on.
+        """
         if self._saving or not self.serving:
             return False
         rank = 1 + sum(each.node < self.self_id for each in self.members.alive(self.time_us))
@@ -645,21 +673,24 @@ class Relay(Sequencer):
     def _on_saved(self, event: log_events.SnapshotSaved) -> None:
         self._saving = False
         if event.head is None:
-            self.tell(f"cannot save a snapshot, and tries again: {event.problem}", "warning")
+            self.tell(f"cannot save a snapshot, will retry: {event.problem}", "warning")
         else:
             self._snapshot = event.head
             self.tell(f"the log has a snapshot at entry {event.head.position.index}")
 
-    # --- what only a cluster with consensus does --------------------------------------------------
+    # --- requests that apply only to the built-in log ---------------------------------------------
 
     def _on_request(self, event: events.VoteChange | events.TransferLeadership) -> None:
-        why = "on a shared log nobody votes or leads: simply start and stop servers"
-        self.emit(events.RequestAnswered(event.ticket, False, why))
+        reason = (
+            "a cluster on a shared log has no voters or leader; just start or stop servers as "
+            "needed"
+        )
+        self.emit(events.RequestAnswered(event.ticket, False, reason))
 
     def _on_received(self, event: events.Received) -> None:
-        if isinstance(event.message, Join) and self._complaints.allows(event.source, self.now):
+        if isinstance(event.message, Join) and self._log_throttle.allows(event.source, self.now):
             name = event.message.server_name
-            self.tell(f"{name} cannot join: it was started without --log", "error")
+            self.tell(f"{name} cannot join because it was started without --log", "error")
 
 
 _EVENTS: dict[type, Callable[[Relay, Any], None]] = {
@@ -683,9 +714,9 @@ _EVENTS: dict[type, Callable[[Relay, Any], None]] = {
     log_events.TailRead: Relay._on_tail,
     log_events.Appended: Relay._on_appended,
     log_events.AppendFailed: Relay._on_append_failed,
-    log_events.AppendRefused: Relay._on_append_refused,
+    log_events.AppendRejected: Relay._on_append_rejected,
     log_events.SnapshotSaved: Relay._on_saved,
     log_events.SnapshotDiffers: Relay._on_snapshot_differs,
     log_events.SignOff: Relay._on_sign_off,
 }
-"""The other events concern consensus."""
+"""Handlers by event type. All other events concern consensus and are ignored."""

@@ -1,6 +1,6 @@
-"""Snapshots among the blobs of a shared log: the pieces first, and last the head that names them.
+"""Store snapshots as blobs in a shared log, writing the chunks first and the head last.
 
-A snapshot is removed only when a later one is whole, so the latest head always has its pieces.
+A snapshot is removed only after a newer one is complete, so the latest head always has its chunks.
 """
 
 from __future__ import annotations
@@ -18,59 +18,68 @@ _NAME = re.compile(r"snapshot-([0-9a-f]{16})-(\d{20})-[0-9a-f]{32}-(head|\d+)")
 _decode_head = msgspec.msgpack.Decoder(SnapshotHead).decode
 
 
-def piece_name(head: SnapshotHead, offset: int | str) -> str:
+def chunk_name(head: SnapshotHead, offset: int | str) -> str:
     cluster, index = head.voters.cluster_id, head.position.index
     return f"snapshot-{cluster:016x}-{index:020}-{head.digest.hex()}-{offset}"
 
 
 class Upload:
-    """Writes one snapshot. A call that has raised LogUnavailable may be repeated."""
+    """The upload of one snapshot. Any call that raised LogUnavailable can be retried."""
 
     def __init__(
         self, log: SharedLog, head: SnapshotHead, read: Callable[[int, int], bytes], size: int
     ) -> None:
-        """`read(offset, size)` reads the snapshot. Pieces have `size` bytes, if the log allows."""
+        """`read(offset, size)` reads the snapshot.
+
+        Chunks have `size` bytes if the log allows it.
+        """
         self.head = head
         self._log = log
         self._read = read
         self._size = size
         self._has_shrunk = False
         self._offset = 0
-        self._pieces: list[str] = []
+        self._chunks: list[str] = []
 
     @property
     def is_complete(self) -> bool:
         return self._offset >= self.head.size_bytes
 
     async def put_piece(self) -> None:
-        """Write the next piece, or find out that it has to be smaller."""
-        name, data = piece_name(self.head, self._offset), self._read(self._offset, self._size)
+        """Write the next chunk, or reduce the chunk size if the service rejects it as too large."""
+        name, data = chunk_name(self.head, self._offset), self._read(self._offset, self._size)
         try:
             await self._log.put(name, data)
-        except ValueTooLarge as refusal:
-            if not 0 < refusal.bytes_max < len(data):
+        except ValueTooLarge as error:
+            if not 0 < error.bytes_max < len(data):
                 raise
-            self._size, self._has_shrunk = refusal.bytes_max, True
+            self._size, self._has_shrunk = error.bytes_max, True
             return
-        if self._has_shrunk:  # an earlier attempt with another size may have been first
+        if self._has_shrunk:  # An earlier attempt may have stored a chunk of another size.
             data = await self._log.get(name) or data
-        self._pieces.append(name)
+        self._chunks.append(name)
         self._offset += len(data)
 
     async def publish(self) -> bool:
-        """Call it after the last piece. False: the service has lost one; the rest is removed."""
-        log, name = self._log, piece_name(self.head, "head")
-        if await _has_all(log, self._pieces):
+        """Write the head after the last chunk, and return whether the snapshot is complete.
+
+        If the service has lost a chunk, the remaining blobs are removed.
+        """
+        log, name = self._log, chunk_name(self.head, "head")
+        if await _has_all(log, self._chunks):
             await log.put(name, msgspec.msgpack.encode(self.head))
-            if await _has_all(log, [name, *self._pieces]):
+            if await _has_all(log, [name, *self._chunks]):
                 return True
-        for blob in (name, *self._pieces):
+        for blob in (name, *self._chunks):
             await log.delete(blob)
         return False
 
 
 async def _has_all(log: SharedLog, names: list[str]) -> bool:
-    """The list of names may be a moment old. Only `get` is certain that a blob is gone."""
+    """Return whether all the blobs exist.
+
+    The listing may be stale, so `get` confirms any absence.
+    """
     listed = set(await log.names())
     for name in names:
         if name not in listed and await log.get(name) is None:
@@ -85,15 +94,15 @@ async def latest(log: SharedLog, cluster_id: int) -> SnapshotHead | None:
         return None
     data = await log.get(max(heads))
     if data is None:
-        raise LogUnavailable("its snapshot is being replaced")
+        raise LogUnavailable("the log's snapshot is being replaced")
     try:
         return _decode_head(data)
     except (msgspec.MsgspecError, ValueError, RecursionError):
-        return None  # servers that do not need it go on, and save another
+        return None  # Servers that do not need it continue and save a new one.
 
 
 async def remove_earlier(log: SharedLog, head: SnapshotHead) -> None:
-    """Also those that were never finished."""
+    """Remove all snapshots older than `head`, including incomplete ones."""
     for found in await _blobs(log):
         if int(found[2]) < head.position.index:
             await log.delete(found[0])

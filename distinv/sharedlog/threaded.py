@@ -1,4 +1,4 @@
-"""Use a log that needs asyncio under trio: it gets a thread with an event loop of its own."""
+"""Use an asyncio-only log from trio, by running it in a thread with its own event loop."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 
 class ThreadedLog:
-    """A `SharedLog` for trio. It belongs to no task, so any task may close it."""
+    """Adapts an asyncio `SharedLog` to trio. No task owns it, so any task may close it."""
 
     def __init__(self, log: SharedLog) -> None:
         self._log = log
@@ -36,20 +36,20 @@ class ThreadedLog:
         return await self._call(self._log.append(payload))
 
     async def follow(self, first: int, deliver: Deliver) -> None:
-        # Room for one batch, and for the None that says that `follow` has ended.
+        # The channel holds one batch, plus the None that marks the end of `follow`.
         send, receive = trio.open_memory_channel[Sequence[LogRecord] | None](2)
-        room = asyncio.Semaphore(1)
+        capacity = asyncio.Semaphore(1)
 
-        async def hand_over(records: Sequence[LogRecord]) -> None:
-            await room.acquire()
+        async def forward(records: Sequence[LogRecord]) -> None:
+            await capacity.acquire()
             self._in_trio(lambda: send.send_nowait(records))
 
-        future = self._start(self._log.follow(first, hand_over), lambda: send.send_nowait(None))
+        future = self._start(self._log.follow(first, forward), lambda: send.send_nowait(None))
         try:
             while (records := await receive.receive()) is not None:
                 await deliver(records)
                 if not self._closed:
-                    self._loop.call_soon_threadsafe(room.release)
+                    self._loop.call_soon_threadsafe(capacity.release)
             _result(future)
         finally:
             future.cancel()
@@ -102,7 +102,7 @@ class ThreadedLog:
         if self._closed:
             call.close()
             raise LogUnavailable("the log is closed")
-        # This task's context would tell anyio in the other thread that it runs under trio.
+        # This task's context would make anyio in the other thread believe that it runs under trio.
         future = Context().run(asyncio.run_coroutine_threadsafe, call, self._loop)
         future.add_done_callback(lambda _: self._in_trio(on_done))
         return future

@@ -1,4 +1,7 @@
-"""The URL of a shared log: `SCHEME://...[#NAME]`. It may hold a password, so it is never shown."""
+"""Parse shared log URLs, `SCHEME://...[#NAME]`.
+
+A URL may contain a password, so it is never shown.
+"""
 
 from __future__ import annotations
 
@@ -31,16 +34,16 @@ class ChosenLog:
 
 
 def parse_url(url: str, cluster_name: str) -> tuple[str, LogContext]:
-    """The plugin's name, and what its factory gets. Raises ConfigError."""
+    """Return the plugin name and the context for its factory. Raises ConfigError."""
     url, named, name = url.strip().partition("#")
     scheme = _SCHEME.match(url)
     if scheme is None:
         raise ConfigError(
-            "a log is given by its URL, such as postgresql://HOST/DATABASE or nats://HOST:4222"
+            "invalid log URL: expected a URL such as postgresql://HOST/DATABASE or nats://HOST:4222"
         )
     if named and not _NAME.fullmatch(name):
         raise ConfigError(
-            "what follows # in a log's URL is its name: 1 to 50 letters, digits, '.', '_' or '-'. "
-            "In a password write # as %23"
+            "the log name after # in the URL must be 1 to 50 letters, digits, '.', '_' or '-'; "
+            "in a password, write # as %23"
         )
     return scheme[1], LogContext(url, name or cluster_name)

@@ -1,7 +1,7 @@
-"""Carries out what a relay asks of its log.
+"""Execute a relay's requests against its log.
 
-It awaits nothing but the log and its `WorkerHost`, so it needs no event loop: the simulator runs
-these very coroutines in virtual time.
+The worker awaits only the log and its `WorkerHost`, so it needs no event loop. The simulator runs
+the same coroutines in virtual time.
 """
 
 from __future__ import annotations
@@ -24,33 +24,36 @@ from distinv.sharedlog.relay import Relay
 T = TypeVar("T")
 
 _TAIL_RECORDS = 256
-"""Where a server without a snapshot looks for an alarm. Few records follow one: readers stop."""
+"""Number of final records searched for an alarm.
+
+An alarm stops readers, so few records follow it.
+"""
 
 
 class WorkerHost(Protocol):
-    """What drives the server."""
+    """The services that the worker needs from the server's driver."""
 
     def on_log_event(self, event: LogEvent) -> None:
-        """Give it to the engine, and see to a turn."""
+        """Pass an event to the engine and schedule a turn."""
         ...
 
     async def sleep(self, duration_us: int) -> None: ...
 
     async def copy_store(self) -> SnapshotSource:
-        """Raises StorageError."""
+        """Take a snapshot of the store. Raises StorageError."""
         ...
 
     async def install(self, head: SnapshotHead) -> None:
-        """All pieces are written: make them the store, if they are sound and continue it."""
+        """Replace the store with the downloaded snapshot, if it is valid and extends the store."""
         ...
 
 
 class _StopReading(Exception):
-    """Ends a `follow` from inside."""
+    """Raised in a `deliver` callback to end `follow`."""
 
 
 async def read_range(log: SharedLog, first: int, last: int) -> Sequence[LogRecord]:
-    """What is left of these records, and perhaps later ones. Waits until there is `last`."""
+    """Return the untrimmed records from `first` to at least `last`, waiting until `last` exists."""
     found: list[LogRecord] = []
 
     async def keep(delivered: Sequence[LogRecord]) -> None:
@@ -65,21 +68,24 @@ async def read_range(log: SharedLog, first: int, last: int) -> Sequence[LogRecor
 
 class LogWorker:
     def __init__(self, log: SharedLog, relay: Sequencer, pieces: Pieces, host: WorkerHost) -> None:
-        assert isinstance(relay, Relay), "the engine was made without `shared_log_backend`"
+        assert isinstance(relay, Relay), "the engine was created without `shared_log_backend`"
         self._log = log
         self._relay = relay
-        self._pieces = pieces
+        self._sink = pieces
         self._host = host
         self._timing = relay.timing
         self._limits = relay.limits
 
     @property
     def signed_off(self) -> bool:
-        """Whether the log holds the record that says that this server stops."""
+        """Whether the log contains the record that announces this server's shutdown."""
         return self._relay.signed_off
 
     async def run(self, request: LogRequest) -> None:
-        """Each request in a task of its own. What it raises stops the server."""
+        """Execute one request.
+
+        Each request needs its own task, and an exception stops the server.
+        """
         if isinstance(request, events.AppendRecord):
             self._host.on_log_event(await self._append(request.payload))
         elif isinstance(request, events.SaveSnapshot):
@@ -93,7 +99,7 @@ class LogWorker:
         try:
             return events.Appended(await self._log.append(payload))
         except ValueTooLarge as problem:
-            return events.AppendRefused(str(problem), max(1, len(payload) - problem.bytes_max))
+            return events.AppendRejected(str(problem), max(1, len(payload) - problem.bytes_max))
         except LogUnavailable as problem:
             return events.AppendFailed(str(problem))
 
@@ -142,38 +148,41 @@ class LogWorker:
     # --- snapshots --------------------------------------------------------------------------------
 
     async def _fetch(self, head: SnapshotHead | None) -> str:
-        """Install it, or say why this snapshot is of no use."""
-        advice = "If that lasts, make a new log with `distinv recover --log`"
+        """Download and install a snapshot.
+
+        Return the reason if it is unusable, or else an empty string.
+        """
+        advice = "If this persists, create a new log with `distinv recover --log`"
         if head is None or head.position.index <= self._relay.commit:
             wanted = self._relay.last_record + 1
-            return f"record {wanted} is gone, and no snapshot holds it. {advice}"
+            return f"record {wanted} is missing, and no snapshot covers it. {advice}"
         if head.position.ballot.term < self._relay.log.last.ballot.term:
             self._host.on_log_event(events.SnapshotDiffers())
-            return "its snapshot lacks a revocation or an agreement"
+            return "the log's snapshot lacks a revocation or a change of cluster settings"
         if head.size_bytes > self._limits.snapshot_bytes_max:
-            return "its snapshot is larger than Limits.snapshot_bytes_max"
+            return "the log's snapshot exceeds Limits.snapshot_bytes_max"
         while not self._relay.may_fetch_snapshot:
             await self._host.sleep(self._timing.tick_us)
-        begun, offset = self._pieces.resume() or (None, 0)
-        if begun != head or not await self._log.get(snapshots.piece_name(head, offset)):
-            self._pieces.begin(head)
+        begun, offset = self._sink.resume() or (None, 0)
+        if begun != head or not await self._log.get(snapshots.chunk_name(head, offset)):
+            self._sink.begin(head)
             offset = 0
         while offset < head.size_bytes:
-            piece = await self._log.get(snapshots.piece_name(head, offset))
-            if not piece:
-                return f"a piece of its snapshot is missing. {advice}"
-            self._pieces.write(offset, piece)
-            offset += len(piece)
-        while self._relay.applied < self._relay.commit:  # it is compared with the store
+            chunk = await self._log.get(snapshots.chunk_name(head, offset))
+            if not chunk:
+                return f"a chunk of the log's snapshot is missing. {advice}"
+            self._sink.write(offset, chunk)
+            offset += len(chunk)
+        while self._relay.applied < self._relay.commit:  # Installing compares it with the store.
             await self._host.sleep(self._timing.tick_us)
         await self._host.install(head)
-        return "its snapshot cannot be used" if self._relay.needs_snapshot else ""
+        return "the log's snapshot cannot be used" if self._relay.needs_snapshot else ""
 
-    async def _wait_for_snapshot(self, problem: str, useless: SnapshotHead | None) -> None:
-        """None will come if the other servers have stopped, so look for their alarm."""
+    async def _wait_for_snapshot(self, problem: str, unusable: SnapshotHead | None) -> None:
+        """Wait for a usable snapshot, and check for an alarm in case the peers have stopped."""
         log = self._log
-        if await snapshots.latest(log, self._relay.cluster_id) != useless:
-            return  # it was replaced meanwhile
+        if await snapshots.latest(log, self._relay.cluster_id) != unusable:
+            return  # The snapshot has been replaced.
         self._host.on_log_event(events.Disconnected(problem))
         if last := await log.last_index():
             tail = await read_range(log, max(1, last - _TAIL_RECORDS), last)
@@ -196,13 +205,15 @@ class LogWorker:
         return await self._retry(partial(self._publish, upload))
 
     async def _publish(self, upload: snapshots.Upload) -> LogEvent:
-        """The service may have lost records or pieces since the upload began."""
+        """Publish a snapshot and trim the log, unless the service lost data during the upload."""
         log, head = self._log, upload.head
         number = head.position.index - head.voters_index
         if not records.is_source((await read_range(log, number, number))[0], head.position):
-            return events.SnapshotSaved(None, "the log no longer holds its last record")
+            return events.SnapshotSaved(
+                None, "the log no longer contains the snapshot's last record"
+            )
         if not await upload.publish():
-            return events.SnapshotSaved(None, "some of its pieces are gone")
+            return events.SnapshotSaved(None, "some of the snapshot's chunks are missing")
         limits = self._limits
         oldest = self._relay.log.dispensable(limits.log_keep_entries, limits.log_keep_bytes)
         await log.trim(max(1, min(number, oldest - head.voters_index)))
@@ -210,7 +221,10 @@ class LogWorker:
         return events.SnapshotSaved(head)
 
     async def _retry(self, call: Callable[[], Awaitable[T]]) -> T:
-        """Beginning another snapshot instead would leave the pieces of this one behind."""
+        """Retry `call` until it succeeds.
+
+        Starting a new snapshot would orphan this one's chunks.
+        """
         while True:
             with suppress(LogUnavailable):
                 return await call()

@@ -1,4 +1,4 @@
-"""One plain PostgreSQL and one NATS server for all tests that cause no faults."""
+"""One PostgreSQL server and one NATS server, shared by all tests that inject no faults."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def nats() -> Iterator[LogService]:
 
 @pytest.fixture
 def dns(monkeypatch):
-    """The addresses of each name, for the test to fill in."""
+    """Replace DNS lookups with a dict from names to addresses, which the test fills in."""
     names = {}
 
     async def getaddrinfo(name, port, **_):

@@ -1,4 +1,4 @@
-"""Which address of a name is tried first."""
+"""The order in which the addresses of a host name are tried."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ async def chosen(hosts):
     return (await hosts.connect_by_name("db:1", "db", connect)).address
 
 
-async def test_an_address_that_has_failed_is_tried_last(dns):
+async def test_failed_address_is_tried_last(dns):
     hosts, dns["db"] = Hosts(["db:1"]), ["a", "b", "c"]
     for address in "abca":
         assert [await chosen(hosts), await chosen(hosts)] == [address, address]
         hosts.try_last("db:1", address)
 
 
-async def test_a_name_is_looked_up_each_time(dns):
+async def test_host_name_is_resolved_on_every_connect(dns):
     hosts = Hosts(["db:1"])
     with pytest.raises(LogUnavailable, match="db:1: unknown name"):
         await chosen(hosts)

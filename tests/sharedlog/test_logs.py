@@ -1,4 +1,4 @@
-"""The three logs pass the conformance suite, and broken ones fail it."""
+"""The three log implementations pass the conformance suite, and broken ones fail it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from distinv.testing import SharedLogSuite
 
 
 def in_memory(kind):
-    """A factory with one service for each event loop."""
+    """Return a log factory that uses one in-memory service per event loop."""
     service = RunVar("service")
 
     async def factory(context):
@@ -110,6 +110,6 @@ class KeepsEverything(MemoryLog):
         (KeepsEverything, SharedLogSuite.test_a_destroyed_log_is_like_none),
     ],
 )
-async def test_a_broken_log_fails(broken, test):
+async def test_conformance_suite_detects_a_broken_log(broken, test):
     with pytest.raises(AssertionError):
         await test(SharedLogSuite.of(in_memory(broken))(), "")

@@ -1,4 +1,4 @@
-"""What is special about the log in NATS: logins, the streams' settings, and lost streams."""
+"""NATS-specific behavior of the shared log: logins, stream settings and lost streams."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ def assert_no_secret(error):
         "127.0.0.1?monitor=hunter",
     ],
 )
-async def test_a_bad_url_is_refused_without_its_password(rest):
+async def test_invalid_url_is_rejected_without_leaking_the_password(rest):
     with pytest.raises(ConfigError) as raised:
         await open_nats(LogContext(f"nats://{rest}", "shop"))
     assert_no_secret(raised.value)
@@ -90,7 +90,7 @@ async def test_credentials_come_from_the_environment(login, monkeypatch):
             assert await log.get("header") is None
 
 
-async def test_a_credentials_file_without_a_jwt_is_refused(tmp_path, monkeypatch):
+async def test_credentials_file_without_a_jwt_is_rejected(tmp_path, monkeypatch):
     (tmp_path / "creds").write_text("-----BEGIN USER NKEY SEED-----\nhunter\n")
     monkeypatch.setenv("NATS_CREDS", str(tmp_path / "creds"))
     with pytest.raises(ConfigError, match="user JWT"):
@@ -98,7 +98,7 @@ async def test_a_credentials_file_without_a_jwt_is_refused(tmp_path, monkeypatch
 
 
 @pytest.mark.parametrize("separator", [",", ", nats://", ",u:p%40@", ",nats://u:p%40@"])
-def test_a_list_of_urls_is_read_as_by_other_clients(separator):
+def test_url_list_is_parsed_like_in_other_nats_clients(separator):
     settings = read_settings(f"nats://u:p%40@n1:1{separator}n2")
     assert settings.hosts == ["n1:1", "n2:4222"]
     assert settings.login == {"user": "u", "password": "p@"}
@@ -106,7 +106,7 @@ def test_a_list_of_urls_is_read_as_by_other_clients(separator):
 
 @pytest.fixture
 def operator():
-    """The settings of a server that checks JWTs, and the text of a user's credentials file."""
+    """Return the settings of a server that checks JWTs, and a user's credentials as text."""
     nkeys = pytest.importorskip("nkeys")
     kinds = [nkeys.PREFIX_BYTE_OPERATOR, *[nkeys.PREFIX_BYTE_ACCOUNT] * 2, nkeys.PREFIX_BYTE_USER]
     seeds = [nkeys.encode_seed(secrets.token_bytes(32), kind) for kind in kinds]
@@ -140,7 +140,7 @@ def operator():
 
 
 @pytest.mark.parametrize("newline", ["\n", "\r\n"])
-async def test_a_credentials_file_is_read_at_each_login(operator, newline, tmp_path, monkeypatch):
+async def test_credentials_file_is_reread_at_each_login(operator, newline, tmp_path, monkeypatch):
     (settings, text), file = operator, tmp_path / "creds"
     file.write_text(text, newline=newline)
     monkeypatch.setenv("NATS_CREDS", str(file))
@@ -152,7 +152,7 @@ async def test_a_credentials_file_is_read_at_each_login(operator, newline, tmp_p
         await log.put("header", b"h")
 
 
-async def test_a_missing_package_is_named(nats, tmp_path, monkeypatch):
+async def test_missing_nkeys_package_is_reported(nats, tmp_path, monkeypatch):
     (tmp_path / "seed").write_text("hunter")
     monkeypatch.setenv("NATS_NKEY", str(tmp_path / "seed"))
     monkeypatch.setitem(sys.modules, "nkeys", None)
@@ -161,14 +161,14 @@ async def test_a_missing_package_is_named(nats, tmp_path, monkeypatch):
             await log.get("header")
 
 
-async def test_the_documented_permissions_are_enough():
+async def test_documented_permissions_are_sufficient():
     allowed = {"publish": ["distinv.shop.>", "$JS.API.>", "$JS.FC.>"], "subscribe": ["_INBOX.>"]}
     users = [{"user": "u", "password": "p@", "permissions": allowed}]
     async with NatsService(1, {"authorization": {"users": users}}) as service:
         url = service.url.replace("nats://", "nats://u:p%40@")
         async with opened(url, "shop") as log:
             await log.put("header", b"h")
-            for _ in range(8):  # enough for flow control
+            for _ in range(8):  # This is enough to trigger flow control.
                 await log.append(bytes(VALUE_BYTES_MAX))
             assert len(await read_records(log, 1, 8)) == 8
         async with opened(url, "other") as log:
@@ -184,13 +184,13 @@ async def test_the_documented_permissions_are_enough():
         ({}, "&replicas=3", "check replicas"),
     ],
 )
-async def test_an_unfit_server_is_refused(settings, option, advice):
+async def test_misconfigured_nats_server_is_rejected(settings, option, advice):
     async with NatsService(1, settings) as service, opened(service.url + option) as log:
         with pytest.raises(ConfigError, match=advice):
             await log.put("header", b"h")
 
 
-async def test_a_lowered_max_payload_does_not_stop_a_running_server(nats, monkeypatch):
+async def test_lowered_max_payload_does_not_stop_a_running_server(nats, monkeypatch):
     async with opened(nats.url) as log:
         await log.put("header", b"h")
         await log.append(b"r")
@@ -217,24 +217,24 @@ async def assert_limit(log, setting, limit):
 
 
 @pytest.mark.parametrize("settings", [account, lambda limit: {"max_payload": limit}])
-async def test_max_payload_is_reported_also_after_a_change(settings):
+async def test_max_payload_is_reported_after_a_reload(settings):
     async with NatsService(1, settings(100_000)) as service:
         url = service.url.replace("nats://", "nats://u:p@")
         async with opened(url) as log:
             await log.put("header", bytes(90_000))
             await assert_limit(log, "max_payload", 100_000)
             await service.reconfigure(settings(10_000))
-            with suppress(LogUnavailable):  # the old connection, which the reload may have closed
+            with suppress(LogUnavailable):  # The reload may have closed the old connection.
                 await log.last_index()
             await assert_limit(log, "max_payload", 10_000)
             assert await log.get("header") == bytes(90_000)
             await service.reconfigure(settings(100_000))
-            with suppress(LogUnavailable):  # the old connection
+            with suppress(LogUnavailable):  # The old connection may fail once.
                 await log.append(bytes(50_000))
             await assert_limit(log, "max_payload", 100_000)
 
 
-async def test_a_lowered_max_msg_size_is_reported(nats):
+async def test_lowered_max_msg_size_is_reported(nats):
     name = secrets.token_hex(8)
     async with opened(nats.url, name) as log, await connect(nats.url.partition("?")[0]) as client:
         await log.put("header", b"h")
@@ -244,8 +244,8 @@ async def test_a_lowered_max_msg_size_is_reported(nats):
         await assert_limit(log, "max_msg_size", 10_000)
 
 
-def test_only_the_tested_minor_version_of_the_driver_is_allowed():
-    """Before you move the pin, compare `nats_connection._Client` with the driver's source."""
+def test_driver_is_pinned_to_the_tested_minor_version():
+    """Before changing the pin, compare `nats_connection._Client` with the driver's source."""
     project = tomllib.loads((Path(__file__).parents[2] / "pyproject.toml").read_text())["project"]
     major, minor = map(int, version("nats-py").split(".")[:2])
     pin = f"nats-py>={major}.{minor},<{major}.{minor + 1}"
@@ -253,7 +253,7 @@ def test_only_the_tested_minor_version_of_the_driver_is_allowed():
 
 
 @both_loops
-async def test_a_reader_needs_no_permission_to_write_or_to_create():
+async def test_read_only_log_needs_no_write_or_create_permission():
     calls = [f"$JS.API.STREAM.{call}" for call in ("INFO.*", "MSG.GET.*", "NAMES")]
     users = [
         {"user": "server", "password": "p"},
@@ -303,7 +303,7 @@ async def test_stray_messages_neither_end_follow_nor_add_a_record(nats):
         ]:
             await client.publish(inbox, b"stray", reply, headers)
             await client.flush()
-            for _ in range(3):  # round trips in which the reader reacts
+            for _ in range(3):  # These round trips give the reader time to react.
                 assert await log.last_index() == 1
         assert (await jetstream.stream_info(stream)).state.messages == 1
         await log.append(b"second")
@@ -317,7 +317,7 @@ async def test_stray_messages_neither_end_follow_nor_add_a_record(nats):
     assert seen == [b"first", b"second"]
 
 
-async def test_an_answer_does_not_reveal_the_next_reply_subject(nats):
+async def test_reply_subjects_are_unpredictable(nats):
     async with opened(nats.url) as log, await connect(nats.url.partition("?")[0]) as client:
         await log.put("header", b"h")
         answers = await client.subscribe("_INBOX.>")
@@ -329,7 +329,7 @@ async def test_an_answer_does_not_reveal_the_next_reply_subject(nats):
 
 
 @pytest.mark.parametrize("option", ["", "?handshake_first=true"])
-async def test_a_server_with_handshake_first_is_reached(option, tmp_path, monkeypatch):
+async def test_connects_to_a_server_with_handshake_first(option, tmp_path, monkeypatch):
     authority, ca, pem = trustme.CA(), str(tmp_path / "ca"), str(tmp_path / "server")
     authority.cert_pem.write_to_path(ca)
     authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(pem)
@@ -347,7 +347,7 @@ async def test_handshake_first_never_falls_back_to_plain_text(nats):
             await log.get("header")
 
 
-async def test_a_failure_to_connect_says_why():
+async def test_connection_failure_reports_its_cause():
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         async with opened(f"nats://127.0.0.1:{closed.getsockname()[1]}") as log:
@@ -355,11 +355,11 @@ async def test_a_failure_to_connect_says_why():
                 await log.get("header")
 
 
-async def test_a_connection_lost_with_unsent_data_leaves_no_task(nats):
+async def test_connection_lost_with_unsent_data_leaks_no_task(nats):
     before = asyncio.all_tasks()
     async with opened(nats.url) as log:
         await log.put("header", b"h")
-        # What asyncio does at a reset. The driver sees it before it sends the record.
+        # This is how asyncio reports a reset. The driver sees it before sending the record.
         log._current._client._transport._io_reader.set_exception(ConnectionResetError())
         with pytest.raises(LogUnavailable, match="connection was lost"):
             await log.append(b"unsent")
@@ -367,7 +367,7 @@ async def test_a_connection_lost_with_unsent_data_leaves_no_task(nats):
     assert asyncio.all_tasks() <= before
 
 
-async def test_closing_during_a_login_leaves_no_task(nats):
+async def test_closing_during_a_login_leaks_no_task(nats):
     before = asyncio.all_tasks()
     for steps in range(12):
         async with opened(nats.url) as log:
@@ -391,7 +391,7 @@ async def test_follow_removes_its_consumer(nats, monkeypatch):
             pass
 
 
-async def test_unsafe_settings_are_warned_of():
+async def test_unsafe_settings_produce_warnings():
     async with NatsService(1, {"jetstream": {"store_dir": "node0"}}) as service:
         plain = service.url.partition("?")[0]
         async with await connect(plain) as client:
@@ -407,11 +407,11 @@ async def test_unsafe_settings_are_warned_of():
         for expected in ("1 of the 3 replicas", "in memory", "max_msgs", "does not sync"):
             assert expected in text
         async with opened(plain) as log:
-            assert "sync_interval cannot be seen" in (await log.warnings())[-1]
+            assert "cannot check the NATS sync_interval" in (await log.warnings())[-1]
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="needs a second loopback address")
-async def test_a_silent_address_of_a_name_is_passed_over(nats, dns):
+async def test_unresponsive_address_of_a_host_is_skipped(nats, dns):
     dns["nats.test"] = ["127.0.0.2", "127.0.0.1"]
     port = urlsplit(nats.url).port
     with socket.create_server(("127.0.0.2", port)):
@@ -419,7 +419,7 @@ async def test_a_silent_address_of_a_name_is_passed_over(nats, dns):
             assert await log.get("header") is None
 
 
-async def test_tls_checks_the_name_in_the_url_and_sends_a_certificate(dns, tmp_path, monkeypatch):
+async def test_tls_verifies_host_name_and_sends_client_certificate(dns, tmp_path, monkeypatch):
     authority = trustme.CA()
     ca, server, client = (str(tmp_path / name) for name in ("ca", "server", "client"))
     authority.cert_pem.write_to_path(ca)
@@ -438,7 +438,7 @@ async def test_tls_checks_the_name_in_the_url_and_sends_a_certificate(dns, tmp_p
                 await log.get("header")
 
 
-async def test_a_silent_host_is_passed_over(nats):
+async def test_unresponsive_host_is_skipped(nats):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = nats.url.replace("nats://", f"nats://127.0.0.1:{silent.getsockname()[1]},")
         async with opened(url) as log:
@@ -465,7 +465,7 @@ async def test_follow_ends_when_the_service_is_rolled_back():
     async with log_service("nats", nodes=1) as service, opened(service.url) as log:
         await log.put("header", b"h")
         await service.save()
-        with suppress(LogUnavailable):  # the old connection
+        with suppress(LogUnavailable):  # The old connection may fail once.
             await log.get("header")
         await log.append(b"forgotten")
         with pytest.raises(LogUnavailable):
@@ -473,7 +473,7 @@ async def test_follow_ends_when_the_service_is_rolled_back():
         assert (await log.get("header"), await log.last_index()) == (b"h", 0)
 
 
-async def test_a_cluster_gets_three_replicas():
+async def test_streams_get_three_replicas_in_a_nats_cluster():
     async with log_service("nats") as service, opened(service.url) as log:
         while True:
             with suppress(LogUnavailable):

@@ -1,4 +1,4 @@
-"""What is special about the log in PostgreSQL: logins, the migration, and waiting commits."""
+"""PostgreSQL-specific behavior of the shared log: logins, migrations and unreplicated commits."""
 
 from __future__ import annotations
 
@@ -66,7 +66,7 @@ async def empty(postgresql):
 async def role(empty):
     name = f"role_{secrets.token_hex(4)}"
     await empty.sql(
-        "SET password_encryption = 'scram-sha-256'",  # PostgreSQL 13 would use MD5
+        "SET password_encryption = 'scram-sha-256'",  # PostgreSQL 13 would use MD5.
         f"CREATE ROLE {name} LOGIN PASSWORD 'hunter2'",
     )
     return name
@@ -86,36 +86,38 @@ async def role(empty):
         "127.0.0.1/db?password=a&hunter",
     ],
 )
-async def test_a_bad_url_is_refused_without_its_password(rest):
+async def test_invalid_url_is_rejected_without_leaking_the_password(rest):
     with pytest.raises(ConfigError) as raised:
         await open_postgresql(LogContext(f"postgresql://{rest}", "shop"))
     assert_no_secret(raised.value)
 
 
-async def test_a_first_failure_says_what_to_do(empty, role):
-    async def refused(url, advice):
+async def test_first_connection_failure_includes_advice(empty, role):
+    async def assert_rejected(url, advice):
         with pytest.raises(ConfigError, match=advice) as raised:
             async with opened(url) as log:
                 await log.get("header")
         assert_no_secret(raised.value)
 
     url = empty.url.replace("distinv@", f"{role}:hunter2@")
-    await refused(url.replace("hunter2", "hunter3"), "PGPASSWORD")
-    await refused(url + "-missing", "create the database")
-    await refused(url + "?channel_binding=require", "check sslmode")
-    await refused(url + "?options=-cunknown%3D1", "correct this option")
-    await refused(url, "CREATE SCHEMA distinv")
+    await assert_rejected(url.replace("hunter2", "hunter3"), "PGPASSWORD")
+    await assert_rejected(url + "-missing", "create the database")
+    await assert_rejected(url + "?channel_binding=require", "check sslmode")
+    await assert_rejected(url + "?options=-cunknown%3D1", "correct this option")
+    await assert_rejected(url, "CREATE SCHEMA distinv")
     async with opened(empty.url) as owner:
         await owner.put("header", b"h")
     await empty.sql(
         f"GRANT USAGE ON SCHEMA distinv TO {role}",
         f"GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA distinv TO {role}",
     )
-    await refused(url, "DELETE ON distinv.records")
+    await assert_rejected(url, "DELETE ON distinv.records")
 
 
 @pytest.mark.parametrize("variable", ["PGPASSWORD", "PGPASSFILE", "PGSERVICEFILE"])
-async def test_a_role_with_only_a_schema_logs_in(empty, role, variable, tmp_path, monkeypatch):
+async def test_role_that_only_owns_the_schema_can_log_in(
+    empty, role, variable, tmp_path, monkeypatch
+):
     await empty.sql(f"CREATE SCHEMA distinv AUTHORIZATION {role}")
     port = await empty.sql("SHOW port")
     url, file = f"postgres://{role}@localhost:{port}/distinv", tmp_path / "file"
@@ -132,7 +134,7 @@ async def test_a_role_with_only_a_schema_logs_in(empty, role, variable, tmp_path
             await read_records(log, 1, 1)
 
 
-async def test_servers_migrate_once_and_refuse_a_later_version(empty, caplog):
+async def test_servers_migrate_once_and_reject_a_newer_schema(empty, caplog):
     async def start():
         async with opened(empty.url) as log:
             await log.put("header", b"h")
@@ -147,25 +149,25 @@ async def test_servers_migrate_once_and_refuse_a_later_version(empty, caplog):
         await start()
 
 
-async def test_every_address_of_a_name_is_tried(empty, dns):
+async def test_every_address_of_a_host_is_tried(empty, dns):
     dns["db.test"] = ["127.0.0.2", "127.0.0.1"]
     async with opened(empty.url.replace("127.0.0.1", "db.test")) as log:
         assert await log.get("header") is None
 
 
-async def test_a_silent_host_is_passed_over(empty):
+async def test_unresponsive_host_is_skipped(empty):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         async with opened(empty.url.replace("@", f"@127.0.0.1:{silent.getsockname()[1]},")) as log:
             assert await log.get("header") is None
 
 
-async def test_a_host_that_accepts_no_writes_is_not_used(empty):
+async def test_read_only_host_is_not_used(empty):
     async with opened(empty.url + "?options=-cdefault_transaction_read_only%3Don") as log:
         with pytest.raises(LogUnavailable, match="session is read-only"):
             await log.last_index()
 
 
-async def test_postgresql_is_told_to_drop_a_client_that_is_cut_off(empty):
+async def test_session_sets_tcp_timeouts_to_drop_isolated_clients(empty):
     log = PostgresqlLog(postgresql_connection.Connector(empty.url), "shop")
     async with aclosing(log), log._connection() as connection:
         rows = await connection.query(b"SELECT name, setting FROM pg_settings WHERE name ~ '^tcp_'")
@@ -173,7 +175,7 @@ async def test_postgresql_is_told_to_drop_a_client_that_is_cut_off(empty):
     assert tcp["idle"] + tcp["interval"] * tcp["count"] == tcp["timeout"] / 1000 == 10
 
 
-async def test_unsafe_settings_are_warned_of(empty):
+async def test_unsafe_settings_produce_warnings(empty):
     async with opened(empty.url) as log:
         [warning] = await log.warnings()
         assert "synchronous_standby_names" in warning
@@ -200,7 +202,7 @@ async def test_stray_notifications_neither_add_nor_hide_a_record(empty, monkeypa
             await writer.append(b"second")
             await log.append(b"third")
         elif len(seen) == 3:
-            await writer.append(b"fourth")  # its notification is pushed out of the reader's queue
+            await writer.append(b"fourth")  # The notifications below evict this one.
             await empty.sql(
                 "SELECT pg_notify(channel, 'x' || n) FROM distinv.logs, generate_series(1, 300) n"
             )
@@ -215,8 +217,8 @@ async def test_stray_notifications_neither_add_nor_hide_a_record(empty, monkeypa
     assert seen == [(1, b"first"), (2, b"second"), (3, b"third"), (4, b"fourth")]
 
 
-async def test_a_writer_that_only_notifies_is_read_at_once(empty, monkeypatch):
-    """As servers of earlier releases do."""
+async def test_record_from_notify_only_writer_is_read_immediately(empty, monkeypatch):
+    """Servers of earlier releases notify readers without updating the confirmed index."""
     monkeypatch.setattr(postgresql_log, "_IDLE_S", 600)
     seen = []
 
@@ -239,7 +241,7 @@ async def test_a_writer_that_only_notifies_is_read_at_once(empty, monkeypatch):
     assert seen == [b"new", b"old"]
 
 
-async def test_a_reader_needs_only_select_and_creates_nothing(empty, role):
+async def test_read_only_log_needs_only_select_and_creates_nothing(empty, role):
     url = empty.url.replace("distinv@", f"{role}:hunter2@")
     async with opened(empty.url, read_only=True) as log:
         assert (await log.get("header"), await log.last_index()) == (None, 0)
@@ -267,7 +269,7 @@ async def test_blobs_are_not_read_from_a_primary_without_its_standbys(empty, cal
         while True:
             await empty.sql(f"SELECT pg_cancel_backend(pid) {WAITING}")
 
-    monkeypatch.setattr(postgresql_connection, "ANSWER_S", 60)
+    monkeypatch.setattr(postgresql_connection, "RESPONSE_TIMEOUT_S", 60)
     async with opened(empty.url) as log:
         await log.put("first", b"")
         try:
@@ -275,7 +277,7 @@ async def test_blobs_are_not_read_from_a_primary_without_its_standbys(empty, cal
             async with anyio.create_task_group() as tasks:
                 tasks.start_soon(cancel_waiting_commits)
                 with suppress(LogUnavailable):
-                    while True:  # until the setting takes effect
+                    while True:  # Repeat until the setting takes effect.
                         await log.put("first", b"")
                 with pytest.raises(LogUnavailable, match="was cancelled"):
                     await log.put("header", b"on the primary alone")
@@ -287,13 +289,13 @@ async def test_blobs_are_not_read_from_a_primary_without_its_standbys(empty, cal
 
 
 @pytest.mark.skipif(not is_installed("postgresql"), reason="postgresql is not installed")
-async def test_only_replicated_records_count(monkeypatch):
+async def test_only_replicated_records_are_delivered(monkeypatch):
     async def append_fails():
         with pytest.raises(LogUnavailable, match="was cancelled"):
             await log.append(b"cancelled by an administrator")
 
     async with log_service("postgresql") as service, opened(service.url) as log:
-        monkeypatch.setattr(postgresql_connection, "ANSWER_S", 60)
+        monkeypatch.setattr(postgresql_connection, "RESPONSE_TIMEOUT_S", 60)
         await service.sql("ALTER ROLE distinv SET synchronous_commit = off")
         await log.put("header", b"h")
         assert await log.warnings() == []
@@ -302,23 +304,23 @@ async def test_only_replicated_records_count(monkeypatch):
         async with opened(standby, read_only=True, allow_stale=True) as reader:
             assert await reader.last_index() == 0
         async with opened(standby, read_only=True) as reader:
-            with pytest.raises(LogUnavailable, match="name the primary"):
+            with pytest.raises(LogUnavailable, match="specify the primary"):
                 await reader.last_index()
         await service.lose_quorum()
 
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(append_fails)
             await until(service, f"SELECT pg_cancel_backend(pid) {WAITING}")
-        assert await log.last_index() == 1  # visible, but on the primary alone
+        assert await log.last_index() == 1  # It is visible but not replicated.
 
-        # A follower waits for a standby instead of delivering it.
+        # `follow` waits for a standby instead of delivering the record.
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(log.follow, 1, lambda records: pytest.fail(f"read {records}"))
             await until(service, f"SELECT 1 {WAITING}")
             tasks.cancel_scope.cancel()
         await until(service, f"SELECT count(pg_terminate_backend(pid)) {WAITING} HAVING count(*)=0")
 
-        # Nor does a notification confirm it, although it comes while the follower is idle.
+        # A notification does not confirm the record either, even if the reader is idle.
         async with anyio.create_task_group() as tasks:
             await service.sql(LOCAL, "UPDATE distinv.logs SET last_index = 0")
             monkeypatch.setattr(postgresql_log, "_IDLE_S", 600)
@@ -329,7 +331,7 @@ async def test_only_replicated_records_count(monkeypatch):
             tasks.cancel_scope.cancel()
         await until(service, f"SELECT count(pg_terminate_backend(pid)) {WAITING} HAVING count(*)=0")
 
-        # A cancelled task leaves its commit waiting, and no second backend stays behind it.
+        # A cancelled task leaves its commit waiting, and no second backend queues up after it.
         async with anyio.create_task_group() as tasks:
             tasks.start_soon(log.append, b"given up")
             await until(service, f"SELECT 1 {WAITING}")

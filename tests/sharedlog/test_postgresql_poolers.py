@@ -1,4 +1,4 @@
-"""The log in PostgreSQL behind a connection pooler, for which a small proxy stands."""
+"""The PostgreSQL log behind a connection pooler, simulated by a small proxy."""
 
 from __future__ import annotations
 
@@ -29,7 +29,10 @@ def anyio_backend():
 
 
 class Pooler:
-    """What a client sees of PgBouncer: another process id and, if it shares, no notifications."""
+    """A proxy that mimics PgBouncer.
+
+    It changes the process id, and drops notifications if `shares` is set.
+    """
 
     def __init__(self, port):
         self.port = port
@@ -47,7 +50,7 @@ class Pooler:
         ):
             tasks.start_soon(self.answer, BufferedByteReceiveStream(server), client)
             with suppress(*CLOSED):
-                await server.send(await client.receive())  # the login
+                await server.send(await client.receive())  # Forward the login.
                 async for data in client:
                     self.sent += data
                     if not self.is_full:
@@ -86,7 +89,7 @@ async def pooled(service):
         tasks.cancel_scope.cancel()
 
 
-async def test_a_pooler_in_session_mode_works(postgresql):
+async def test_pooler_in_session_mode_works(postgresql):
     async with pooled(postgresql) as (_, log):
         await log.put("header", b"h")
         await log.append(b"one")
@@ -94,22 +97,22 @@ async def test_a_pooler_in_session_mode_works(postgresql):
         await log.destroy()
 
 
-async def test_a_promoted_standby_is_used_whatever_the_pooler_remembers(postgresql):
+async def test_promoted_standby_is_used_despite_stale_pooler_status(postgresql):
     async with pooled(postgresql) as (pooler, log):
         pooler.saw_standby = True
         assert await log.get("header") is None
 
 
-async def test_a_pooler_that_shares_sessions_is_refused_untouched(postgresql, monkeypatch):
+async def test_session_sharing_pooler_is_rejected_before_any_set(postgresql, monkeypatch):
     monkeypatch.setattr(postgresql_connection, "_POOLER_S", 0)
     async with pooled(postgresql) as (pooler, log):
         pooler.shares = True
         with pytest.raises(ConfigError, match="pool_mode = session"):
             await log.get("header")
-        assert b"SET" not in pooler.sent  # other programs would get that session
+        assert b"SET" not in pooler.sent  # Other clients would inherit those settings.
 
 
-async def test_a_pooler_is_checked_again_when_it_has_replaced_a_session(postgresql, monkeypatch):
+async def test_pooler_is_rechecked_after_replacing_a_session(postgresql, monkeypatch):
     async with pooled(postgresql) as (pooler, _):
         connector = Connector(pooler.url)
         connection = await connector.connect()
@@ -125,7 +128,7 @@ async def test_a_pooler_is_checked_again_when_it_has_replaced_a_session(postgres
             await connector.connect()
 
 
-async def test_connections_give_their_statements_different_names(postgresql):
+async def test_prepared_statement_names_differ_between_connections(postgresql):
     connector, names = Connector(postgresql.url), []
     for _ in range(2):
         connection = await connector.connect()
@@ -134,7 +137,7 @@ async def test_connections_give_their_statements_different_names(postgresql):
     assert names[0] != names[1]
 
 
-async def test_a_full_pooler_is_not_taken_for_a_missing_standby(postgresql, monkeypatch):
+async def test_full_pooler_is_not_mistaken_for_a_missing_standby(postgresql, monkeypatch):
     monkeypatch.setattr(postgresql_connection, "_GREETING_S", 0.01)
     async with pooled(postgresql) as (pooler, log):
         pooler.is_full = True

@@ -1,6 +1,6 @@
-"""A log service that accepts less than VALUE_BYTES_MAX fails single commands, never the cluster.
+"""A service limit below VALUE_BYTES_MAX fails individual commands, but never the cluster.
 
-Invariant: a client hears "not applied" only if no copy of the command's record can take effect.
+Invariant: a command is reported as not applied only if no copy of its record can take effect.
 """
 
 from contextlib import asynccontextmanager
@@ -47,8 +47,8 @@ class LimitedService(MemoryLogService):
         super().__init__(driver.calendar_us)
         self.bytes_max = VALUE_BYTES_MAX
         self.timeouts = 0
-        """How many of the next large values get no answer."""
-        self.refused = []
+        """Number of upcoming oversized values that time out instead of being rejected."""
+        self.rejected = []
 
     async def open(self, context):
         return LimitedLog(self, context.name)
@@ -56,7 +56,7 @@ class LimitedService(MemoryLogService):
     async def check(self, value):
         await anyio.sleep(0.001)
         if len(value) > self.bytes_max:
-            self.refused.append(value)
+            self.rejected.append(value)
             if self.timeouts:
                 self.timeouts -= 1
                 raise LogUnavailable("no answer")
@@ -80,7 +80,7 @@ async def skus(client):
     return [item.sku for item in (await client.list_items()).items]
 
 
-async def test_only_the_command_that_is_too_large_fails():
+async def test_only_the_oversized_command_fails():
     async with shop(2) as (service, _, client):
 
         async def too_large():
@@ -97,8 +97,8 @@ async def test_only_the_command_that_is_too_large_fails():
         await client.execute(LARGE)
 
 
-async def test_a_refusal_does_not_send_the_client_to_another_server(monkeypatch):
-    """With a copy under way at the first one, it could not be sure of the next refusal."""
+async def test_size_rejection_does_not_move_the_client_to_another_server(monkeypatch):
+    """With an attempt in flight on the first server, a later rejection would not be definite."""
     async with shop(2) as (_, cluster, client):
 
         async def too_large():
@@ -119,30 +119,30 @@ async def test_a_refusal_does_not_send_the_client_to_another_server(monkeypatch)
         assert "no_leader" not in reasons
 
 
-@pytest.mark.parametrize("timeouts", [0, 10**6], ids=["refused", "never answered"])
-async def test_a_batch_of_small_commands_is_split(timeouts):
+@pytest.mark.parametrize("timeouts", [0, 10**6], ids=["rejected", "timed out"])
+async def test_oversized_batch_of_small_commands_is_split(timeouts):
     async with shop(1) as (service, _, client):
         service.timeouts = timeouts
         async with anyio.create_task_group() as tasks:
             for n in range(60):
                 tasks.start_soon(lambda n=n: client.ship({"MUG": 1}, reference=f"{n:080}"))
-        assert service.refused
+        assert service.rejected
         assert await client.available("MUG") == 440
 
 
-async def test_a_copy_that_arrives_after_the_refusal_has_no_effect():
-    """The first append times out, the second is refused, and then the first one arrives."""
+async def test_delayed_append_after_a_rejection_has_no_effect():
+    """The first append times out, the second is rejected, and then the first one arrives."""
     async with shop(1) as (service, _, client):
         service.timeouts = 1
         with pytest.raises(InvalidRequest):
             await client.execute(LARGE)
         service.bytes_max = VALUE_BYTES_MAX
-        await (await service.open(LogContext("", "shop"))).append(service.refused[0])
+        await (await service.open(LogContext("", "shop"))).append(service.rejected[0])
         assert await skus(client) == ["MUG"]
 
 
-async def test_a_log_that_never_names_its_limit_does_not_block_the_server():
-    """As plugins do that were written before ValueTooLarge."""
+async def test_log_with_unreported_size_limit_does_not_block_the_server():
+    """Plugins written before ValueTooLarge existed do not report their limit."""
     async with shop(1) as (service, _, client):
         service.timeouts = 10**6
         with pytest.raises((OutcomeUnknown, Unavailable)):
@@ -151,7 +151,7 @@ async def test_a_log_that_never_names_its_limit_does_not_block_the_server():
         assert await skus(client) == ["MUG"]
 
 
-async def test_snapshots_are_cut_into_pieces_that_fit():
+async def test_snapshot_chunks_shrink_to_fit_the_limit():
     config = quick()
     config = evolve(config, limits=evolve(config.limits, log_keep_entries=5, log_growth_percent=0))
     async with shop(2, config=config) as (service, cluster, client):
@@ -166,8 +166,8 @@ async def test_snapshots_are_cut_into_pieces_that_fit():
         assert away.cluster.status().seq == 17
 
 
-async def test_a_restore_fits_its_pieces_to_those_that_arrived(tmp_path: Path):
-    """A piece that was stored before the limit was lowered is longer than the next try."""
+async def test_restore_continues_after_the_chunk_actually_stored(tmp_path: Path):
+    """A chunk stored before the limit was lowered is longer than the chunk in the retry."""
 
     class Lowered(LimitedLog):
         async def put(self, name, data):
@@ -187,7 +187,7 @@ async def test_a_restore_fits_its_pieces_to_those_that_arrived(tmp_path: Path):
         assert await skus(client) == ["MUG"]
 
 
-async def test_import_skips_no_rows_for_the_size_of_their_batch(tmp_path):
+async def test_import_skips_no_rows_because_their_batch_is_too_large(tmp_path):
     skus = [f"ARTICLE-{number:04}" for number in range(400)]
     (tmp_path / "items.csv").write_text("\n".join(["sku", *skus]))
     (tmp_path / "delivery.csv").write_text("\n".join(["sku,quantity", *[f"{s},1" for s in skus]]))

@@ -1,4 +1,4 @@
-"""`distinv` in processes of its own, beside real services."""
+"""The `distinv` command line against real log services."""
 
 import json
 import sys
@@ -40,21 +40,21 @@ def distinv(capsys):
 @pytest.mark.parametrize(
     "kind", [pytest.param("postgresql", marks=pytest.mark.sweep), "nats"], indirect=True
 )
-async def test_the_demo_survives_a_killed_server_and_a_killed_leader_of_the_service(kind):
+async def test_demo_survives_killed_server_and_log_service_failover(kind):
     async with log_service(kind) as service:
         command = [sys.executable, "-um", "distinv", "demo", "--orders=1000", "--log", service.url]
         async with await anyio.open_process(command, stderr=None) as demo:
-            said = b""
-            while b"half-way" not in said:
-                said += await demo.stdout.receive()
+            output = b""
+            while b"half-way" not in output:
+                output += await demo.stdout.receive()
             await service.kill_leader()
-            said += b"".join([chunk async for chunk in demo.stdout])
-    assert b"verdict ok" in said
-    assert said.count(b" relay ") == 3
+            output += b"".join([chunk async for chunk in demo.stdout])
+    assert b"verdict ok" in output
+    assert output.count(b" relay ") == 3
     assert demo.returncode == 0
 
 
-async def test_a_store_moves_to_a_service_which_forgets_and_is_recovered(kind, distinv, tmp_path):
+async def test_cli_restores_to_a_log_and_recovers_after_its_rollback(kind, distinv, tmp_path):
     with InventoryStore(tmp_path / "shop.db") as store:
         store.put_item("MUG")
         store.receive({"MUG": 10})
@@ -65,8 +65,8 @@ async def test_a_store_moves_to_a_service_which_forgets_and_is_recovered(kind, d
         await service.save()
         async with servers:
             await servers.watcher.ship({"MUG": 3})
-            said = await distinv("status", "--cluster", name, "--discovery", f"log:{service.url}")
-            assert f"on the {kind} log '{name}': 1 of 1 servers serve" in said
+            output = await distinv("status", "--cluster", name, "--discovery", f"log:{service.url}")
+            assert f"on the {kind} log '{name}': 1 of 1 servers serve" in output
             await service.roll_back()
             (server,) = servers.servers
             assert await server.wait_ended() == 3
@@ -81,7 +81,7 @@ async def test_a_store_moves_to_a_service_which_forgets_and_is_recovered(kind, d
 
 
 @pytest.mark.skipif(not is_installed("nats"), reason="nats is not installed")
-async def test_a_short_campaign_on_a_service_passes():
+async def test_short_torture_campaign_passes_on_nats():
     command = (
         *(sys.executable, "-m", "distinv"),
         *("torture", "--json", "--log=nats", "--duration=2", "--servers=2", "--clients=1"),

@@ -1,4 +1,4 @@
-"""Whole servers and clients on the log in memory, by a clock that jumps."""
+"""Complete servers and clients on the in-memory shared log, with a virtual clock."""
 
 from collections import Counter
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -44,7 +44,7 @@ pytestmark = pytest.mark.anyio
 
 
 both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"], indirect=True)
-"""For the tests that start, cancel or fail the tasks of the log's worker in a way of their own."""
+"""Marker for tests that start, cancel or fail the log worker's tasks in a distinct way."""
 
 
 @pytest.fixture
@@ -54,10 +54,10 @@ def anyio_backend(request):
 
 class LaggingLog(MemoryLog):
     lag_s = 0
-    refuses = staticmethod(lambda envelope: False)
+    rejects = staticmethod(lambda envelope: False)
 
     async def append(self, payload):
-        if self.refuses(records.decode_envelope_untrusted(payload)):
+        if self.rejects(records.decode_envelope_untrusted(payload)):
             raise LogUnavailable("the append fails")
         return await super().append(payload)
 
@@ -106,15 +106,15 @@ async def shop(count=3, **settings):
 
 
 async def until(condition):
-    await wait_until(lambda: bool(condition()), 120, "not so")
+    await wait_until(lambda: bool(condition()), 120, "the condition was not met")
 
 
-def home_of(client):
+def current_server_of(client):
     return next((each.name for each in client.servers if each.home), None)
 
 
 def client_at(cluster, number, **settings):
-    """It knows one address, and hears no beacons."""
+    """Return a client that knows only one server's address and receives no beacons."""
     return InventoryClient(
         "shop",
         servers=[cluster.servers[number].address],
@@ -132,30 +132,32 @@ def short_log():
 
 
 @both_loops
-async def test_one_server_of_three_is_enough():
+async def test_one_relay_of_three_keeps_the_cluster_available():
     async with shop() as (_, cluster, client):
         for _ in range(2):
-            await cluster.crash(next(s for s in cluster.servers if s.name == home_of(client)))
+            await cluster.crash(
+                next(s for s in cluster.servers if s.name == current_server_of(client))
+            )
             await client.ship({"MUG": 1})
         await cluster.start(*cluster.servers)
         await cluster.converged()
         assert await client.available("MUG") == 98
 
 
-async def test_clients_that_know_one_server_spread_over_all():
+async def test_clients_given_one_address_spread_over_all_relays():
     async with shop() as (_, cluster, _), AsyncExitStack() as stack:
         clients = [
             await stack.enter_async_context(client_at(cluster, 0, seed=n)) for n in range(45)
         ]
         for client in clients:
             await client.ship({"MUG": 1})
-        await until(lambda: len({home_of(client) for client in clients}) == 3)
+        await until(lambda: len({current_server_of(client) for client in clients}) == 3)
         await anyio.sleep_until(anyio.current_time() + 5)
-        assert max(Counter(map(home_of, clients)).values()) < 33
+        assert max(Counter(map(current_server_of, clients)).values()) < 33
         assert await clients[0].available("MUG") == 55
 
 
-def test_no_client_takes_a_far_server_while_a_near_one_serves():
+def test_client_prefers_a_nearby_serving_relay():
     def chosen(seed, *servers):
         nearest, known = Nearest(Random(seed), Timing()), []
         nearest.begin(0)
@@ -170,7 +172,7 @@ def test_no_client_takes_a_far_server_while_a_near_one_serves():
 
 
 @both_loops
-async def test_a_server_that_stops_leaves_the_list_and_a_crashed_one_is_unreachable():
+async def test_stopped_relay_is_unlisted_and_crashed_relay_is_unreachable():
     async with shop() as (_, cluster, _):
         first, second, third = cluster.servers
         await second.cluster.leave()
@@ -179,7 +181,7 @@ async def test_a_server_that_stops_leaves_the_list_and_a_crashed_one_is_unreacha
         await until(lambda: {s.name: s.role for s in first.cluster.status().servers} == wanted)
 
 
-async def test_without_the_service_nothing_is_taken_and_every_tool_says_why(capsys):
+async def test_log_outage_rejects_commands_and_shows_in_diagnostics(capsys):
     metrics = ServerMetrics()
     config = evolve(quick(), timing=evolve(quick().timing, alarm_us=2_000_000))
     async with shop(1, plugins=[metrics], config=config) as (service, cluster, client):
@@ -193,9 +195,9 @@ async def test_without_the_service_nothing_is_taken_and_every_tool_says_why(caps
         assert await client.available("MUG", read="local") == 100
         show(await client.cluster())
         findings = " ".join(each.text for each in diagnose("shop", await client.status()))
-        for said in (capsys.readouterr().out, findings):
-            assert "server-0 cannot use the shared log 'shop': the log service is stopped" in said
-            assert "no standby" in said
+        for output in (capsys.readouterr().out, findings):
+            assert "server-0 cannot use the shared log 'shop': the log service is stopped" in output
+            assert "no standby" in output
         assert metrics.why_not_ready() == "the server waits for its shared log"
         assert metrics.registry.get_sample_value("distinv_shared_log_failing") == 1
         service.start()
@@ -203,7 +205,7 @@ async def test_without_the_service_nothing_is_taken_and_every_tool_says_why(caps
         assert await client.available("MUG") == 98
 
 
-async def test_the_whole_log_once_more_backwards_changes_nothing():
+async def test_appending_all_records_again_in_reverse_changes_nothing():
     async with shop(key=new_key()) as (service, cluster, client):
         await client.revoke_credentials("till-7")
         await client.allow_credentials("till-7")
@@ -215,7 +217,7 @@ async def test_the_whole_log_once_more_backwards_changes_nothing():
         await cluster.converged()
 
 
-async def test_a_server_that_lags_does_not_take_a_name_for_revoked_already():
+async def test_lagging_relay_does_not_skip_a_new_revocation():
     key = new_key()
     async with shop(2, key=key) as (service, cluster, client):
         await client.revoke_credentials("till-7")
@@ -227,7 +229,7 @@ async def test_a_server_that_lags_does_not_take_a_name_for_revoked_already():
         assert [each.name for each in await client.revoked()] == ["till-7"]
 
 
-async def test_a_till_may_use_at_once_what_it_has_reserved_at_another_server():
+async def test_till_can_fulfill_a_fresh_reservation_on_another_relay():
     key = new_key()
     till = make_credential(key, make_claims("till-7", "till", locations=["main"]))
     async with (
@@ -243,7 +245,7 @@ async def test_a_till_may_use_at_once_what_it_has_reserved_at_another_server():
 
 
 @both_loops
-async def test_the_log_is_trimmed_and_a_server_that_was_away_takes_the_snapshot():
+async def test_server_catches_up_from_snapshot_after_log_is_trimmed():
     async with shop(config=short_log()) as (service, cluster, client):
         log, away = service.logs["shop"], cluster.servers[2]
         await cluster.crash(away)
@@ -253,14 +255,14 @@ async def test_the_log_is_trimmed_and_a_server_that_was_away_takes_the_snapshot(
                 await client.ship({"MUG": 1})
             await until(lambda last=last: log.trimmed > last)
         await until(lambda: sum(name.endswith("-head") for name in log.blobs) == 1)
-        assert len(log.blobs) > 3, "in pieces"
+        assert len(log.blobs) > 3, "the snapshot has several chunks"
         await cluster.start(away)
         await cluster.converged()
         assert away.cluster.status().seq == 32
 
 
-async def test_no_second_snapshot_is_fetched_before_the_journal_knows_of_the_first():
-    """After a crash in between, the server took its store for one without a journal."""
+async def test_second_snapshot_waits_until_the_first_is_journaled():
+    """Otherwise a crash between the two would leave a store that appears to have no journal."""
     async with shop(2, config=short_log()) as (service, cluster, _):
         log, away = service.logs["shop"], cluster.servers[1]
         await cluster.crash(away)
@@ -276,7 +278,7 @@ async def test_no_second_snapshot_is_fetched_before_the_journal_knows_of_the_fir
             await MemoryLog.follow(connection, first, deliver)
 
         connection.follow = follow_when_behind
-        engine.persisted = lambda ticket, now: held.append(ticket)  # No sync ends.
+        engine.persisted = lambda ticket, now: held.append(ticket)  # No sync completes.
         await until(lambda: engine.node.log.base.index > last)
         first = engine.node.log.base.index
         await until(lambda: log.trimmed > first + 5)
@@ -287,18 +289,18 @@ async def test_no_second_snapshot_is_fetched_before_the_journal_knows_of_the_fir
         await until(lambda: engine.node.log.base.index > first)
 
 
-def lose_first_pieces(log):
+def lose_first_chunks(log):
     for name in [name for name in log.blobs if name.endswith("-0")]:
         del log.blobs[name]
 
 
 @pytest.mark.parametrize("before", ["-20000", "-head"])
-async def test_nothing_is_trimmed_behind_a_snapshot_that_has_lost_a_piece(before, monkeypatch):
+async def test_log_is_not_trimmed_if_the_snapshot_lost_a_chunk(before, monkeypatch):
     losses = []
 
     async def put(self, name, data):
         if name.endswith(before):
-            lose_first_pieces(log)
+            lose_first_chunks(log)
             losses.append(name)
         await MemoryLog.put(self, name, data)
 
@@ -312,7 +314,7 @@ async def test_nothing_is_trimmed_behind_a_snapshot_that_has_lost_a_piece(before
         await until(lambda: log.trimmed)
 
 
-async def test_an_old_list_of_blobs_costs_no_snapshot(monkeypatch):
+async def test_stale_blob_listing_does_not_discard_a_snapshot(monkeypatch):
     async def names(self):
         return [name for name in await MemoryLog.names(self) if not name.endswith("-0")]
 
@@ -323,7 +325,7 @@ async def test_an_old_list_of_blobs_costs_no_snapshot(monkeypatch):
 
 
 @pytest.mark.parametrize("missing", ["-0", "-head"])
-async def test_a_server_that_waits_for_a_snapshot_is_told_of_a_loss(missing):
+async def test_server_waiting_for_a_snapshot_sees_the_loss_alarm(missing):
     async with shop(2, config=short_log()) as (service, cluster, client):
         log, (witness, away) = service.logs["shop"], cluster.servers
         await cluster.crash(away)
@@ -334,12 +336,12 @@ async def test_a_server_that_waits_for_a_snapshot_is_told_of_a_loss(missing):
         await client.ship({"MUG": 1})
         service.become({"shop": earlier})
         await until(lambda: witness.failure)
-        with pytest.raises(LogLost, match="server-0 has found"):
+        with pytest.raises(LogLost, match="server-0 reported"):
             await cluster.start(away)
 
 
 @both_loops
-async def test_a_server_that_cannot_notice_a_loss_is_told_by_one_that_can():
+async def test_loss_alarm_stops_a_server_that_cannot_detect_the_loss():
     async with shop(2) as (service, cluster, client):
         witness, unaware = cluster.servers
         await cluster.crash(unaware)
@@ -349,15 +351,15 @@ async def test_a_server_that_cannot_notice_a_loss_is_told_by_one_that_can():
         service.become({"shop": earlier})
         await cluster.start(unaware)
         async with cluster.client() as other:
-            for _ in range(9):  # the log is longer again than the witness has seen it
+            for _ in range(9):  # Grow the log beyond what the witness had read.
                 await other.ship({"MUG": 2})
-        with pytest.raises(LogLost, match="is not the one that was read before"):
+        with pytest.raises(LogLost, match="has changed since it was first read"):
             await cluster.start(witness)
         await until(lambda: unaware.failure)
         assert "distinv recover" in str(unaware.failure)
 
 
-async def test_a_lost_revocation_is_noticed_behind_a_snapshot():
+async def test_lost_revocation_is_detected_despite_a_newer_snapshot():
     async with shop(2, config=short_log(), key=new_key()) as (service, cluster, client):
         witness, unaware = cluster.servers
         await cluster.crash(unaware)
@@ -368,20 +370,20 @@ async def test_a_lost_revocation_is_noticed_behind_a_snapshot():
         service.become({"shop": earlier})
         await cluster.start(unaware)
         await until(lambda: earlier.trimmed > last)
-        with pytest.raises(LogLost, match="its snapshot lacks"):
+        with pytest.raises(LogLost, match="snapshot lacks"):
             await cluster.start(witness)
         await until(lambda: unaware.failure)
 
 
 @both_loops
-async def test_a_log_that_is_gone_is_not_begun_anew():
+async def test_deleted_log_is_not_recreated():
     async with shop() as (service, cluster, _):
         service.become({})
         await until(lambda: all(isinstance(each.failure, LogLost) for each in cluster.servers))
         assert not service.logs["shop"].blobs
 
 
-async def test_a_server_of_another_log_does_no_harm_to_this_one():
+async def test_server_from_another_log_stops_without_harming_this_one():
     async with shop(1) as (service, _, client), shop(1) as (other, strays, _):
         other.become(service.logs)
         await until(lambda: strays.servers[0].failure)
@@ -389,7 +391,7 @@ async def test_a_server_of_another_log_does_no_harm_to_this_one():
         assert (await client.ship({"MUG": 1})).seq == 3
 
 
-async def test_records_of_nobody_are_skipped_and_a_later_format_stops_the_servers():
+async def test_foreign_records_are_skipped_and_newer_format_stops_servers():
     async with shop() as (service, cluster, client):
         real = service.logs["shop"].records[-1].payload
         for payload in (b"", b"hello", b"distinv is nice", *(real[:n] for n in range(len(real)))):
@@ -401,7 +403,7 @@ async def test_records_of_nobody_are_skipped_and_a_later_format_stops_the_server
 
 
 @pytest.mark.parametrize("wrong_by_s", [0, 86_400, -86_400])
-async def test_reservations_last_their_time_whatever_the_clock_of_the_service_says(wrong_by_s):
+async def test_reservation_ttl_holds_despite_wrong_service_clock(wrong_by_s):
     async with shop(2) as (service, _, client):
         await client.reserve({"MUG": 10}, ttl=60)
         start, service.ahead_us = anyio.current_time(), wrong_by_s * 1_000_000
@@ -411,7 +413,7 @@ async def test_reservations_last_their_time_whatever_the_clock_of_the_service_sa
         assert await client.available("MUG", read="local") == 100
 
 
-async def test_other_limits_count_when_every_server_has_them():
+async def test_new_limits_apply_once_every_server_has_them():
     async with shop(2) as (_, cluster, client):
         cluster._config = evolve(quick(), limits=evolve(quick().limits, quantity_max=5))
         await cluster.restart(cluster.servers[0])
@@ -425,7 +427,7 @@ async def test_other_limits_count_when_every_server_has_them():
             await client.ship({"MUG": 6})
 
 
-async def test_the_largest_command_fits_a_record_and_a_larger_one_is_refused():
+async def test_largest_command_fits_a_record_and_larger_is_rejected():
     def command(count):
         return together(
             [PutItem(f"{n:03}", about=About(note="x" * 2_000)) for n in range(count)], None
@@ -442,15 +444,15 @@ async def test_the_largest_command_fits_a_record_and_a_larger_one_is_refused():
             await backend_of(client).send(command(count + 2), None)
 
 
-async def test_nobody_votes_or_leads():
+async def test_voter_and_leader_requests_are_rejected_on_a_shared_log():
     async with shop() as (_, cluster, client):
-        with pytest.raises(InvalidRequest, match="nobody votes"):
+        with pytest.raises(InvalidRequest, match="no voters or leader"):
             await client.remove_server("server-1")
         with pytest.raises(ConfigError, match="shared log has no leader"):
             await cluster.servers[0].cluster.transfer()
 
 
-async def test_the_key_is_changed_as_in_any_cluster():
+async def test_key_rotation_works_on_a_shared_log():
     old, new = new_key(), new_key()
     async with shop(key=old) as (_, cluster, client):
         await client.add_key(new)
@@ -462,22 +464,22 @@ async def test_the_key_is_changed_as_in_any_cluster():
 
 
 @pytest.mark.parametrize("stuck", ["barrier", "revocation"])
-async def test_a_request_that_hung_at_one_server_undoes_no_later_revocation(stuck):
+async def test_stuck_allow_request_does_not_undo_a_later_revocation(stuck):
     async with shop(2, key=new_key()) as (service, cluster, client):
         await client.revoke_credentials("till-7")
         await cluster.stop(cluster.servers[1])
         await client.ship({"MUG": 1})
-        service.opened[0].refuses = lambda envelope: envelope.ends_term or stuck == "barrier"
+        service.opened[0].rejects = lambda envelope: envelope.ends_term or stuck == "barrier"
         with pytest.raises(OutcomeUnknown):
             await client.allow_credentials("till-7")
         await cluster.start(cluster.servers[1])
         await client.revoke_credentials("till-7")
-        del service.opened[0].refuses
+        del service.opened[0].rejects
         await anyio.sleep_until(anyio.current_time() + 10)
         assert [each.name for each in await client.revoked()] == ["till-7"]
 
 
-async def test_servers_with_the_same_address_on_different_hosts_stay_quiet():
+async def test_servers_sharing_an_address_do_not_flood_the_log():
     service = Service()
     async with AsyncExitStack() as stack:
         hosts = [await stack.enter_async_context(MemoryCluster(1, log=service.open)) for _ in "abc"]
@@ -486,7 +488,7 @@ async def test_servers_with_the_same_address_on_different_hosts_stay_quiet():
         assert service.logs["shop"].last_index < 30
 
 
-async def test_a_slow_service_is_slow_and_no_more():
+async def test_slow_log_service_causes_no_errors():
     async with shop(1) as (service, _, client):
         service.opened[0].lag_s = 1.5
         for sold in range(1, 4):
@@ -494,7 +496,7 @@ async def test_a_slow_service_is_slow_and_no_more():
             assert await client.available("MUG") == 100 - sold
 
 
-async def test_a_loss_is_noticed_also_when_the_log_was_trimmed_since():
+async def test_loss_is_detected_even_after_the_log_was_trimmed():
     async with shop(2, config=short_log()) as (service, cluster, client):
         witness, unaware = cluster.servers
         await cluster.crash(unaware)
@@ -507,22 +509,22 @@ async def test_a_loss_is_noticed_also_when_the_log_was_trimmed_since():
             for _ in range(50):
                 await other.ship({"MUG": 1})
         await until(lambda: log.trimmed > 30)
-        with pytest.raises(LogLost, match="its snapshot lacks a command"):
+        with pytest.raises(LogLost, match="snapshot lacks a command"):
             await cluster.start(witness)
         await until(lambda: isinstance(unaware.failure, LogLost))
 
 
-async def test_who_has_noticed_a_loss_waits_until_it_can_tell_the_others():
+async def test_server_appends_the_loss_alarm_before_stopping():
     async with shop(1) as (service, cluster, client):
         log, back_at = service.logs["shop"].copy(), anyio.current_time() + 20
         await client.ship({"MUG": 1})
-        service.opened[0].refuses = lambda each: each.lost and anyio.current_time() < back_at
+        service.opened[0].rejects = lambda each: each.lost and anyio.current_time() < back_at
         service.become({"shop": log})
         await until(lambda: cluster.servers[0].failure)
         assert records.decode_envelope_untrusted(log.records[-1].payload).lost
 
 
-async def test_a_slow_clock_of_the_service_that_is_corrected_ends_no_reservation():
+async def test_correcting_a_slow_service_clock_expires_no_reservation():
     async with shop(2) as (service, _, client):
         service.ahead_us = -120_000_000
         await anyio.sleep_until(anyio.current_time() + 250)
@@ -532,7 +534,7 @@ async def test_a_slow_clock_of_the_service_that_is_corrected_ends_no_reservation
 
 
 @both_loops
-async def test_another_server_saves_the_snapshot_when_the_first_cannot():
+async def test_another_server_saves_the_snapshot_if_the_first_fails():
     async def fail():
         raise StorageError("the disk is full")
 

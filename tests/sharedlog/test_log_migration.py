@@ -1,4 +1,4 @@
-"""From a store, a cluster or a shared log to another, with real data directories."""
+"""Migrating data between a store, the built-in log and shared logs, with real data directories."""
 
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
@@ -55,7 +55,7 @@ def store_file(tmp_path):
 @pytest.mark.parametrize(
     ("anyio_backend", "way"), [("asyncio", "log own log log"), ("trio", "own log own")]
 )
-async def test_nothing_is_lost_on_any_way(way, store_file, tmp_path):
+async def test_migration_between_log_kinds_loses_nothing(way, store_file, tmp_path):
     file, name = store_file, "shop"
     for step, kind in enumerate(way.split()):
         data_dir, log = tmp_path / f"d{step}", MemoryLogService().open if kind == "log" else None
@@ -72,7 +72,7 @@ async def test_nothing_is_lost_on_any_way(way, store_file, tmp_path):
         file, name = back_up(data_dir, tmp_path / f"backup{step}").path, None
 
 
-async def test_what_the_service_forgot_is_recovered_from_a_journal(tmp_path):
+async def test_records_lost_by_the_service_are_recovered_from_a_journal(tmp_path):
     old, new, data_dir = MemoryLogService(), MemoryLogService(), tmp_path / "d"
     store = data_dir / "store.sqlite3"
     async with serving(data_dir, old.open) as client:
@@ -85,7 +85,7 @@ async def test_what_the_service_forgot_is_recovered_from_a_journal(tmp_path):
     assert "has lost record" in await compare_with_log(store, old.open)
     with pytest.raises(LogLost):
         await serving(data_dir, old.open).__aenter__()
-    store.write_bytes(earlier_store)  # as after a power cut
+    store.write_bytes(earlier_store)  # Simulate a power failure.
     with pytest.raises(ConfigError, match="already exists"):
         await recover_to_log(data_dir, old.open)
     await recover_to_log(data_dir, new.open)
@@ -94,11 +94,11 @@ async def test_what_the_service_forgot_is_recovered_from_a_journal(tmp_path):
         assert await client.available("MUG") == 7
 
 
-async def test_verify_and_discovery_ask_only_to_read(tmp_path):
-    service, asked = MemoryLogService(), []
+async def test_verify_and_discovery_open_the_log_read_only(tmp_path):
+    service, modes = MemoryLogService(), []
 
     async def open_log(context):
-        asked.append((context.read_only, context.allow_stale))
+        modes.append((context.read_only, context.allow_stale))
         return await service.open(context)
 
     async with serving(tmp_path, open_log) as client:
@@ -107,10 +107,10 @@ async def test_verify_and_discovery_ask_only_to_read(tmp_path):
     discovery = LogDiscovery(Plugins().log(open_log, "shop"), SimpleNamespace(loopback_only=False))
     await discovery.refresh()
     assert discovery.targets()
-    assert asked == [(False, False), (True, False), (True, True)]
+    assert modes == [(False, False), (True, False), (True, True)]
 
 
-async def test_a_data_directory_stays_with_its_kind_of_log(store_file, tmp_path):
+async def test_data_directory_cannot_switch_log_kind(store_file, tmp_path):
     log = MemoryLogService().open
     with pytest.raises(ConfigError, match="--cluster"):
         restore(store_file, tmp_path / "own")
@@ -123,7 +123,7 @@ async def test_a_data_directory_stays_with_its_kind_of_log(store_file, tmp_path)
         await serving(tmp_path / "shared").__aenter__()
 
 
-async def test_a_plugin_brings_a_log_by_its_scheme(store_file, tmp_path):
+async def test_plugin_log_is_selected_by_url_scheme(store_file, tmp_path):
     service = MemoryLogService()
 
     class Plugin:
@@ -141,7 +141,7 @@ async def test_a_plugin_brings_a_log_by_its_scheme(store_file, tmp_path):
 @pytest.mark.parametrize(
     "url", ["", "password=secret", "postgresql://a:b#secret@db/shop", "kafka://a:secret@b"]
 )
-def test_a_bad_url_is_refused_without_its_password(url, tmp_path):
+def test_invalid_url_is_rejected_without_leaking_the_password(url, tmp_path):
     with pytest.raises((ConfigError, PluginError)) as raised:
         Cluster("shop", data_dir=tmp_path, log=url)
     assert "secret" not in str(raised.value)
