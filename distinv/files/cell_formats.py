@@ -139,15 +139,14 @@ class ParsedNumber(msgspec.Struct, frozen=True):
 
 
 def exact(number: float) -> str:
-    """Format a numeric cell as text, with a `=` prefix that marks its decimal point as
-    unambiguous.
-    """
+    """Format a numeric cell as text, prefixed with `=` to mark its decimal point as certain."""
     return f"={Decimal(repr(number)):f}"
 
 
 def total_of(parts: Sequence[ParsedNumber]) -> str:
-    """Return the sum of `parts` in the format of `exact`. Raises InvalidQuantity if their units
-    differ.
+    """Return the sum of `parts` in the format of `exact`.
+
+    Raises InvalidQuantity if their units differ.
     """
     numbers = [Decimal(part.digits).scaleb(-part.places) for part in parts]
     units = {part.unit for part in parts}
@@ -160,9 +159,7 @@ def total_of(parts: Sequence[ParsedNumber]) -> str:
 
 
 def decimal_separator_of(body: str) -> str | None:
-    """Return a number's decimal separator: `.` or `,`, empty if it has none, or None if
-    ambiguous.
-    """
+    """Return the decimal separator: `.` or `,`, empty if there is none, or None if ambiguous."""
     points, commas = body.count("."), body.count(",")
     if points and commas:
         return "." if body.rindex(".") > body.rindex(",") else ","
@@ -249,9 +246,7 @@ class NumberFormat:
 
 
 def _without_groups(whole: str, text: str) -> str:
-    """Remove the thousands separators from numbers such as `1 250`, `1'250`, `1.250` and
-    `1,25,000`.
-    """
+    """Remove the thousands separators, as in `1 250`, `1'250`, `1.250` and `1,25,000`."""
     groups = re.split(r"[.,'’\s]", whole)
     if len(groups) > 1 and (
         len(groups[-1]) != 3 or not all(1 <= len(each) <= 3 for each in groups)

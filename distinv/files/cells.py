@@ -29,8 +29,9 @@ SEPARATORS = ",;\t|"
 
 
 class CellRow(msgspec.Struct, frozen=True, gc=False):
-    """One row of a file. `line` is its first line number, or its position in a JSON array, from
-    1.
+    """One row of a file.
+
+    `line` is its first line number, or its position in a JSON array, from 1.
     """
 
     line: int
@@ -39,9 +40,7 @@ class CellRow(msgspec.Struct, frozen=True, gc=False):
     problem: str = ""
     """Description of the parse error, or empty if the row is well formed."""
     quoted: bool = False
-    """Whether the row looks machine-generated: its first cell is quoted, or its workbook is a
-    distinv export.
-    """
+    """Whether the row looks machine-generated (a quoted first cell, or an exported workbook)."""
 
 
 Rows: TypeAlias = Callable[[int, int], Iterator[CellRow]]
@@ -278,9 +277,7 @@ def _array(file: TextIO) -> Iterator[CellRow]:
 
 
 def _is_truncated(error: Exception, length: int) -> bool:
-    """Return whether the parse error may only mean that the buffer ends in the middle of a
-    value.
-    """
+    """Return whether the parse error may only mean that the buffer ends within a value."""
     if not isinstance(error, json.JSONDecodeError):
         return False
     return error.pos > length - 10 or error.msg.startswith("Unterminated")

@@ -267,8 +267,9 @@ def _rest(
 def _resolve_mapping(
     headings: Sequence[object], wanted: Wanted, given: Mapping[str, str]
 ) -> dict[int, str]:
-    """Resolve the user's column mapping to cell positions. Raises InvalidRequest if it is
-    invalid.
+    """Resolve the user's column mapping to cell positions.
+
+    Raises InvalidRequest if it is invalid.
     """
     explicit: dict[int, str] = {}
     for heading, meaning in given.items():

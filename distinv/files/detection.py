@@ -65,9 +65,7 @@ _MARKUP = re.compile(r"\s*<(!doctype|html|table|\?xml|meta|head)", re.IGNORECASE
 
 
 def _format_of(path: Path, content: Content, given: str | None) -> str:
-    """Return `csv`, `json` or `xlsx`, based on the `given` format, the content and the file
-    name.
-    """
+    """Return `csv`, `json` or `xlsx`, based on the `given` format, content and file name."""
     if not content.encoding:
         if given not in (None, "xlsx"):
             raise InvalidRequest(

@@ -42,8 +42,9 @@ SINGLE_LOOKUPS_MAX = 200
 IN_FLIGHT_MAX = 4
 """Maximum number of batches in flight, so that sending overlaps with applying."""
 ATTEMPTS_MAX = 6
-"""Maximum attempts per batch. Each gets the full call timeout, so they easily outlast an
-election.
+"""Maximum attempts per batch.
+
+Each gets the full call timeout, so they easily outlast an election.
 """
 IMPORT_ID_CHARS = 100
 """Maximum length of an import id. The id and a batch number together form an idempotency key."""

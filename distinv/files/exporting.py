@@ -40,8 +40,9 @@ COLUMNS: dict[ExportKind, tuple[str, ...]] = {
     "levels": ("sku", "location", "on_hand"),
     "items": ("sku", "name", "unit", "scale", "attributes", "discontinued"),
 }
-"""Exported columns. They exclude anything that could differ between clusters with the same
-stock.
+"""Exported columns.
+
+They exclude anything that could differ between clusters with the same stock.
 """
 SPREADSHEET_COLUMNS = ("sku", "name", "location", "on_hand", "unit")
 """Columns of a levels export for spreadsheets, where quantities are given in the item's unit."""
@@ -124,8 +125,9 @@ class ConsistentExport:
         self._rows.execute("DELETE FROM rows WHERE sku = ?", (sku,))
 
     def _put(self, rows: Iterable[tuple[str, str, int | str | None]]) -> None:
-        """Store rows. A value is an on-hand quantity, an item as JSON, or None for a deleted
-        item.
+        """Store rows.
+
+        A value is an on-hand quantity, an item as JSON, or None for a deleted item.
         """
         self._rows.executemany("REPLACE INTO rows VALUES (?, ?, ?)", rows)
 
@@ -187,9 +189,7 @@ class ConsistentExport:
             yield sku, name, location, self._in_units(on_hand, scale), unit
 
     def _in_units(self, on_hand: int, scale: int) -> int | float | str:
-        """Format a quantity in the item's unit, such as `1.25`, or `1,25` if the separator is
-        `;`.
-        """
+        """Format a quantity in the item's unit, as `1.25`, or `1,25` if the separator is `;`."""
         if not scale:
             return on_hand
         if self._format == "xlsx" and on_hand < EXACT_IN_A_CELL:
@@ -207,8 +207,9 @@ class ConsistentExport:
 
 
 def _text_of(item: Item | ItemRow) -> str:
-    """Encode an item's columns other than the SKU as JSON. Unset attributes and flags become
-    null.
+    """Encode an item's columns other than the SKU as JSON.
+
+    Unset attributes and flags become null.
     """
     return json.dumps(
         [item.name, item.unit, item.scale, dict(item.attributes) or None, item.discontinued or None]

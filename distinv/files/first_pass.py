@@ -43,8 +43,9 @@ class FirstPass:
         """Whether to ignore lines without a SKU, such as shipping charges or product images."""
 
     def run(self) -> Iterator[None]:
-        """Read the file, yielding periodically. Raises InvalidRequest if the file is not a
-        table.
+        """Read the file, yielding periodically.
+
+        Raises InvalidRequest if the file is not a table.
         """
         table = self.table
         has_orders = self.kind.name == "orders"
@@ -135,9 +136,7 @@ class FirstPass:
             self._has_signs = True
 
     def _add_up(self, rows: Sequence[ImportRow]) -> None:
-        """Merge several lines for one level, such as repeated scans or separate lots, into one
-        row.
-        """
+        """Merge several lines for one level, such as repeated scans or lots, into one row."""
         first = rows[0]
         if len(rows) > 1:
             self.tally.scans[first.line] = len(rows)

@@ -117,9 +117,7 @@ def _text(row: Row, column: str) -> str | None:
 
 
 def _is_unicode(text: str) -> bool:
-    """Return whether `text` is free of lone surrogates, which JSON allows but UTF-8 cannot
-    encode.
-    """
+    """Return whether `text` has no lone surrogates, which JSON allows but UTF-8 does not."""
     return text.isascii() or _SURROGATE.search(text) is None
 
 

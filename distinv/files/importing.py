@@ -97,8 +97,9 @@ class Import:
         self.kind = kind
         # Setting a level again is harmless, but a delivery must not be recorded twice.
         self.has_keys = import_id is not None or kind.name != "set"
-        """Whether batches carry idempotency keys. Without keys, a rerun sets the same levels
-        again.
+        """Whether batches carry idempotency keys.
+
+        Without keys, a rerun sets the same levels again.
         """
         self.import_id = import_id or (table.digest if self.has_keys else token_hex(8))
         self.tally = Tally(keeps_problems=keeps_problems)
@@ -124,9 +125,7 @@ class Import:
     # --- validation -----------------------------------------------------------------------------
 
     def names(self, existing: Sequence[Location]) -> Names:
-        """Return the items and locations that the file mentions, to be checked against the
-        inventory.
-        """
+        """Return the items and locations that the file mentions, for validation."""
         skus = dict.fromkeys(sku for lines in self.first_pass.named.values() for sku in lines)
         locations = [name for name in self.first_pass.named if name]
         self.first_pass.named.clear()  # This can be large.
@@ -199,9 +198,7 @@ class Import:
             yield part
 
     def unknown_levels(self, part: Iterable[Batch]) -> list[Key]:
-        """Return the levels that the preview needs for these batches, omitting new items and
-        locations.
-        """
+        """Return the existing levels that must be loaded to preview these batches."""
         locations = self._names.new_locations
         keys = self.preview.unknown([row for batch in part for row in batch.rows])
         if not locations and not self._names.has_new:
@@ -213,9 +210,7 @@ class Import:
         ]
 
     def simulate(self, part: Iterable[Batch]) -> None:
-        """Reject the rows that would fail against the current stock, assuming no concurrent
-        changes.
-        """
+        """Reject the rows that would fail against the current stock."""
         unsellable = self._names.unsellable if self.kind.name == "orders" else ()
         for batch in part:
             unsold = [row for row in batch.rows if row.location in unsellable] if unsellable else []
@@ -240,8 +235,9 @@ class Import:
     # --- batches --------------------------------------------------------------------------------
 
     def batches(self) -> Iterator[Batch]:
-        """Yield the batches in file order. Each order is one batch, applied entirely or not at
-        all.
+        """Yield the batches in file order.
+
+        Each order is one batch, applied entirely or not at all.
         """
         orders = self.kind.name == "orders"
         parts = _orders(self._rows()) if orders else _chunks(self._rows(), self.kind)
@@ -300,9 +296,7 @@ class Import:
         return f"{self.import_id}:{number}"
 
     def _size_error(self, order: Batch) -> str:
-        """Return an error message if the order is too large for one command, or else an empty
-        string.
-        """
+        """Return an error message if the order is too large for one command, or "" if it fits."""
         if len(order.rows) > LIMITS.lines_per_command:
             return (
                 f"an order can have at most {LIMITS.lines_per_command} lines; split it into "
@@ -374,9 +368,7 @@ class Import:
                 )
 
     def without_rejected(self, batch: Batch, error: DistinvError) -> Batch | None:
-        """Reject the rows that caused `error`, and return the rest of the batch, if any can be
-        sent.
-        """
+        """Reject the rows that caused `error`, and return the rest of the batch, if any."""
         _, rows = self.kind.ops(batch.rows, NOTHING)[error.operation]
         if isinstance(error, InsufficientStock):
             self._reject_shortages(batch.rows, error.shortages)
@@ -450,8 +442,9 @@ class Import:
         yield from self.tally.notes()
 
     def write_rejected(self, path: Path) -> None:
-        """Write the rejected lines to a file that can be corrected and imported. Raises
-        StorageError.
+        """Write the rejected lines to a file that can be corrected and imported.
+
+        Raises StorageError.
         """
         write_rejected(
             path, self._table, self.tally.rejected, in_units=self._units.in_units is True

@@ -53,9 +53,7 @@ class Names:
         self._has_others = False
         """Whether the inventory has items that the file does not mention."""
         self.aliases: dict[str, str] = {}
-        """Maps a SKU in the file to an existing SKU that differs only in padding or Unicode
-        normalization.
-        """
+        """Maps SKUs to existing SKUs that differ only in padding or Unicode normalization."""
         self._similar: dict[str, str | None] = {}
         """Maps the folded form of each new SKU to a similar existing SKU, if there is one."""
         by_name = {location.name: location for location in existing}

@@ -23,8 +23,9 @@ def key_of(row: ImportRow) -> Key:
 
 
 class Preview:
-    """Simulates an import against the current levels. Shortages are checked if `checks_stock` is
-    true.
+    """Simulates an import against the current levels.
+
+    Shortages are checked if `checks_stock` is true.
     """
 
     def __init__(self, kind: ImportKind, *, checks_stock: bool) -> None:

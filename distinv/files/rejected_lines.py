@@ -31,9 +31,7 @@ def write_rejected(
 
 
 def _rows(table: Table, rejected: Mapping[int, str], *, in_units: bool) -> Iterator[list[Any]]:
-    """Yield the rejected rows, spelling out the order reference and units implied by other
-    lines.
-    """
+    """Yield the rejected rows, filling in the order reference and units implied by other lines."""
     (reference, *_) = table.columns.cells.get("reference", (None,))
     (amount, *_) = table.columns.cells.get(table.wanted.amount, (None,))
     order = ""

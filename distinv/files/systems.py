@@ -31,9 +31,7 @@ class System:
     by_location: Sequence[str] = ()
     """Heading prefixes that are followed by a location name. The first non-empty cell is used."""
     code_in: Literal["cell", "brackets", "bar"] = "cell"
-    """Format of the SKU cell: just the SKU (`cell`), `[SKU] Name` (`brackets`) or `SKU | Name`
-    (`bar`).
-    """
+    """Format of the SKU cell: `SKU` (cell), `[SKU] Name` (brackets) or `SKU | Name` (bar)."""
     has_lots: bool = False
     """Whether several lines for the same level are added up."""
     stockless_types: frozenset[str] = frozenset()

@@ -21,8 +21,9 @@ _SAMPLED_ROWS = 1_000
 """Number of rows whose unused columns are checked for decimal separators and location names."""
 _READERS_MAX = 256
 INHERITED_CHARS = max(LIMITS.note_chars, LIMITS.name_chars) + 1
-"""Length to which an inherited value is truncated. It stays too long, but is cheap to reject
-again.
+"""Length to which an inherited value is truncated.
+
+It stays too long, but is cheap to reject again.
 """
 
 
@@ -32,9 +33,7 @@ class ReadingOptions:
 
     format: str | None = None
     columns: Mapping[str, str] | Sequence[str] | None = None
-    """A mapping from headings to column names, or the column names in order if there are no
-    headings.
-    """
+    """A mapping from headings to column names, or a list of names if there are no headings."""
     encoding: str | None = None
     separator: str | None = None
     sheet: str | None = None
@@ -102,9 +101,7 @@ class RowReader:
         return next((text for text in texts if text and not text.isdigit()), "")
 
     def is_sum(self, values: Mapping[str, Any], cells: Sequence[Any], amount: str) -> bool:
-        """Return whether this is a totals row: a quantity with no SKU and no text except a "Total"
-        label.
-        """
+        """Return whether this is a totals row, with a quantity and at most a "Total" label."""
         if values.get("sku") or not amount or amount not in values:
             return False
         others = [cell for at, cell in enumerate(cells) if at not in self.columns.cells[amount]]
@@ -129,9 +126,7 @@ def _by_location(row: Row, columns: Columns, cells: Sequence[Any], written: int)
 
 
 def _has_split_decimal(cells: Sequence[Any]) -> bool:
-    """Return whether an unquoted decimal such as `4,50` appears to have been split into two
-    cells.
-    """
+    """Return whether an unquoted decimal such as `4,50` seems to be split into two cells."""
     texts = [str(cell).strip() for cell in cells]
     return any(
         one.isdigit() and len(other) == 2 and other.isdigit()
@@ -145,9 +140,7 @@ _IN_BRACKETS = re.compile(r"\[([^\]]+)\]\s*(.*)", re.DOTALL)
 
 
 def _correct_values(values: dict[str, Any], columns: Columns, name: str) -> str:
-    """Normalize the values from a shop system, and return the product name for variants to
-    inherit.
-    """
+    """Normalize a shop system's values, and return the product name for variants to inherit."""
     system = columns.system
     assert system is not None
     code = str(values.get("sku", ""))
@@ -282,9 +275,7 @@ class Table:
                 yield Row(row.line, values, problem)
 
     def _clean(self, values: dict[str, Any]) -> None:
-        """Strip padding and wrappers from text values, and drop a placeholder location such as
-        `N/A`.
-        """
+        """Strip padding from text values, and drop a placeholder location such as `N/A`."""
         for column, value in values.items():
             if type(value) is str and not (column == "location" and value in self.locations):
                 values[column] = clean(value, is_code=column not in ("name", "note", "reason"))

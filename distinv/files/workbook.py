@@ -63,8 +63,9 @@ def _rows(chunks: Sequence[bytes], is_export: bool, heading: int, width: int) ->
 
 
 def _interpreter() -> str | None:
-    """Find a Python interpreter. Under uWSGI and in frozen programs, `sys.executable` is not
-    one.
+    """Find a Python interpreter.
+
+    Under uWSGI and in frozen programs, `sys.executable` is not one.
     """
     if getattr(sys, "frozen", False):
         return None
@@ -75,8 +76,9 @@ def _interpreter() -> str | None:
 
 
 def _load_in_child(python: str, file: IO[bytes], wanted: str | None) -> Iterator[loader.Record]:
-    """Run the loader in a child process and yield its records. Raises OSError if it cannot
-    start.
+    """Run the loader in a child process and yield its records.
+
+    Raises OSError if it cannot start.
     """
     # -S starts faster, and keeps `sitecustomize` from writing to the output.
     paths = [*map(str, sys.path), str(Path(__file__).parents[2])]

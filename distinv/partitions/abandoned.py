@@ -20,9 +20,7 @@ from distinv.partitions.ordering import TTL_US
 from distinv.partitions.requests import Requests, try_each
 
 SCAN_INTERVAL_S = (TTL_US / SECOND, 1.5 * TTL_US / SECOND)
-"""Range of the random scan interval, which keeps clients that start together from scanning
-together.
-"""
+"""Range of the scan interval, which is randomized so that clients do not all scan at once."""
 
 
 class AbandonedOrders:
@@ -55,9 +53,7 @@ class AbandonedOrders:
         self._reported &= attempts
 
     async def _open_attempts(self, number: int) -> list[Attempt]:
-        """Return a partition's open attempts, skipping application reservations seen in earlier
-        scans.
-        """
+        """Return a partition's open attempts, skipping known application reservations."""
         requests = self._new_requests()
         await self._layout.check(requests, [number])
         rows = await open_reservations(requests, number, self._skip.get(number))

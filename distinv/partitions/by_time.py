@@ -46,9 +46,7 @@ async def page_by_time(
         return ask.read(await query_partition(requests, number, replace(limited, limit=limit)))
 
     async def read_first(number: int) -> Page[T]:
-        """Return the rows taken from a page, querying again because only the server can supply a
-        mid-page cursor.
-        """
+        """Return the rows taken from a page. A partial page is queried again to get its cursor."""
         if taken[number] == len(pages[number]):
             return pages[number]
         rows: list[T] = []

@@ -162,9 +162,7 @@ class PartitionedClient(AsyncInventory):
 
     @property
     def partitions(self) -> tuple[InventoryClient, ...]:
-        """The client of each partition, for per-cluster tasks such as status checks and
-        stocktakes.
-        """
+        """The client of each partition, for tasks such as status checks and stocktakes."""
         return self._clients
 
     def partition(self, sku: str) -> InventoryClient:
@@ -221,8 +219,9 @@ class PartitionedBackend(Backend):
         self.claims = clients[0].claims
         names = "\0".join(["", *(each.cluster_name for each in clients)])
         self.attempts = Attempts(names, clients[0].cluster_id)
-        """Tracks attempts of whole commands, under a name that no cluster can have. Each
-        partition's client tracks the individual steps.
+        """Tracks attempts of whole commands, under a name that no cluster can have.
+
+        Each partition's client tracks the individual steps.
         """
         self.group: TaskGroup | None = None
         """Task group for watch queries and for the scan for abandoned orders."""
@@ -418,8 +417,9 @@ class PartitionedBackend(Backend):
         return await self._clients[0].run_blocking(work)
 
     async def _check_all(self) -> TaskGroup:
-        """Return the task group. Raises ConfigError if the client is closed or the layout is
-        wrong.
+        """Return the task group.
+
+        Raises ConfigError if the client is closed or the layout is wrong.
         """
         self._clients[0].require_driver()
         assert self.group is not None

@@ -67,9 +67,7 @@ class FinishReport:
 @frozen
 class Attempt:
     order: str
-    """The primary's reference, `distinv:order:ID:PARTITIONS`, where PARTITIONS is a hex bit
-    mask.
-    """
+    """The primary's reference, `distinv:order:ID:MASK`, with a hex bit mask of the partitions."""
     numbers: tuple[int, ...]
     """The partition numbers in ascending order."""
     primary: int
@@ -77,8 +75,9 @@ class Attempt:
 
     @property
     def reference(self) -> str:
-        """The secondaries' reference. It also serves as the key of an order that was sent without
-        one.
+        """The secondaries' reference.
+
+        It also serves as the key of an order that was sent without one.
         """
         return f"{self.order}:{self.primary}"
 
@@ -88,8 +87,9 @@ def order_reference(order_id: str, numbers: tuple[int, ...]) -> str:
 
 
 def attempt_of(reference: str | None, reservation: int, count: int) -> Attempt | None:
-    """Return the attempt that a reservation belongs to, or None. `count` is the number of
-    partitions.
+    """Return the attempt that a reservation belongs to, or None.
+
+    `count` is the number of partitions.
     """
     found = _REFERENCE.fullmatch(reference or "")
     if found is None or not 0 < (bits := int(found[2], 16)) < 1 << count:
@@ -110,8 +110,9 @@ async def finish(requests: Requests, attempt: Attempt) -> Accepted | None:
 
 
 async def decide(requests: Requests, attempt: Attempt) -> int | None:
-    """Release the primary if it is still open. Return the seq at which it was fulfilled, or
-    None.
+    """Release the primary if it is still open.
+
+    Return the seq at which it was fulfilled, or None.
     """
     number, ask = attempt.numbers[0], asks.get_reservation(attempt.primary)
     try:

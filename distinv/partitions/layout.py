@@ -34,9 +34,7 @@ _PENDING = "pending:"
 _NO_ID = "each"
 """The `unit` of a layout record written by an older client, which stored no inventory id."""
 _WITNESS_S = 1.0
-"""Maximum wait for a second partition, kept short so that one partition works when the rest are
-down.
-"""
+"""Maximum wait for a second partition. One partition must be usable while the rest are down."""
 
 
 class Layout:
@@ -55,8 +53,9 @@ class Layout:
         self._names = names
         self._attributes = {"clusters": sha256(json.dumps(names).encode()).hexdigest()[:16]}
         self._checked: dict[int, int] = {}
-        """Id of the verified cluster, by partition. A client may later switch to another
-        cluster.
+        """Id of the verified cluster, by partition.
+
+        A client may later switch to another cluster.
         """
         self._accepted: dict[int, Item] = {}
         """The verified layout records, which all later records must match."""
@@ -108,8 +107,9 @@ class Layout:
         return item
 
     async def _read_all(self, requests: Requests) -> dict[int, Item | None]:
-        """Return all layout records. Raises ConfigError if an existing inventory has an empty
-        partition.
+        """Return all layout records.
+
+        Raises ConfigError if an existing inventory has an empty partition.
         """
         found = await gather(requests.numbers, partial(self._read, requests))
         if all(found.values()):

@@ -42,8 +42,9 @@ from distinv.partitions.results import combine_errors, key_reused
 from distinv.partitions.routing import split
 
 TTL_US = 30_000_000
-"""Time limit for deciding an attempt, three times the default timeout. Retries must use the same
-value.
+"""Time limit for deciding an attempt, three times the default timeout.
+
+Retries must use the same value.
 """
 CLEAN_UP_S = 2.0
 """Time allowed for ending an attempt after an error or cancellation. It outlasts an election."""
@@ -75,8 +76,9 @@ class Order:
         )
 
     async def sell(self) -> tuple[Accepted, str]:
-        """Sell the order, and return its outcome and the key for `resolve`. Raises the same as
-        `ship`.
+        """Sell the order, and return its outcome and the key for `resolve`.
+
+        Raises the same as `ship`.
         """
         try:
             for _ in range(ATTEMPTS):
@@ -167,9 +169,7 @@ class Order:
         return replace(sold, replayed=replayed)
 
     async def _clean_up(self) -> None:
-        """Try to end the latest attempt, looking it up because its id may never have been
-        received.
-        """
+        """Look up the latest attempt, whose id may never have arrived, and try to end it."""
         requests = self._requests.within(CLEAN_UP_S)
         with suppress(DistinvError):
             for last in (await self._primaries(requests))[-1:]:
@@ -227,9 +227,7 @@ class Order:
 
     @contextmanager
     def _after_sale(self, attempt: Attempt) -> Iterator[None]:
-        """Convert errors to OutcomeUnknown, since other errors would imply that nothing was
-        sold.
-        """
+        """Convert errors to OutcomeUnknown, since others would imply that nothing was sold."""
         try:
             yield
         except DistinvError as error:

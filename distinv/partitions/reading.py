@@ -138,8 +138,9 @@ def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[An
 
 
 async def _locations(requests: Requests, query: q.AskLocations, parts: Parts) -> q.Locations:
-    """Merge the locations. A location must exist, or be sellable, in every partition to count as
-    such.
+    """Merge the locations.
+
+    A location must exist, or be sellable, in every partition to count as such.
     """
     found = await _query_each(requests, parts)
     sellable: dict[str, list[bool]] = {}

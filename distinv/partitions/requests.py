@@ -61,9 +61,7 @@ class Requests:
         return await self.ask(number, Ask(query, lambda answer: answer))
 
     async def uses_of(self, key: str, numbers: Iterable[int]) -> dict[int, Accepted]:
-        """Return the outcome stored under an explicit key in each of the partitions that has
-        one.
-        """
+        """Return the outcome stored under an explicit key, for each partition that has one."""
         uses, errors = await self.try_uses_of(key, numbers)
         raise_first(errors)
         return uses

@@ -27,8 +27,9 @@ def session_key_in(number: int, key: str | None) -> str:
 
 
 async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | Refusal | None:
-    """Implement `AsyncInventory.resolve`. If the key belongs to an order, also finish that
-    order.
+    """Implement `AsyncInventory.resolve`.
+
+    If the key belongs to an order, also finish that order.
     """
     try:
         if (found := _SESSION_KEY.fullmatch(key)) and int(found[1]) in requests.numbers:

@@ -52,9 +52,7 @@ def test_export_import_round_trip_is_byte_identical(tmp_path: Path, format: Any)
 
 
 class Trading(InventoryStore):
-    """A store that runs `trades` after each query, to simulate writes between the pages of an
-    export.
-    """
+    """A store that runs `trades` after each query, to simulate writes during an export."""
 
     trades: Callable[[int], None] | None = None
     pages = 0

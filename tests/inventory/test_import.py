@@ -179,9 +179,7 @@ def test_import_retries_while_cluster_is_unavailable(write: Write) -> None:
 
 @pytest.mark.usefixtures("small_batches")
 def test_skipped_line_stays_skipped_on_rerun(shop: CheckedStore, write: Write) -> None:
-    """The batch is complete, and resending it with the skipped row would apply the other rows
-    twice.
-    """
+    """Resending the completed batch with the skipped row would apply the other rows twice."""
     path = write("sku,quantity\nA,1\nnew,1\nB,1\nC,1\n")
     report = shop.import_file(path, kind="receive", on_error="skip")
     assert (report.applied, error_codes(report)) == (3, {3: "unknown_item"})
@@ -309,9 +307,7 @@ def test_order_exceeding_the_command_size_is_skipped(shop: CheckedStore, write: 
 
 
 def test_import_changes_units_with_many_locations(write: Write) -> None:
-    """A unit change checks every location for stock, so a full batch is too large and must be
-    split.
-    """
+    """A unit change checks every location for stock, so a full batch must be split."""
     with InventoryStore() as store:
         store.execute([put_location(f"bin {number}") for number in range(1_000)])
         store.execute([put_item(f"{number}") for number in range(300)])

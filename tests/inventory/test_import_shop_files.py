@@ -32,9 +32,7 @@ def imported(store: CheckedStore, folder: Path, text: str, kind: Any, **options:
 
 
 def stock(store: CheckedStore) -> dict[str, int]:
-    """Return the on-hand quantities, keyed by `SKU` for the main location and `SKU@location`
-    otherwise.
-    """
+    """Return the on-hand quantities, keyed by `SKU` for main and `SKU@location` otherwise."""
     return {
         level.sku if level.location == "main" else f"{level.sku}@{level.location}": level.on_hand
         for level in store.iter_levels()

@@ -1,6 +1,4 @@
-"""Converting a retailer's invoices to stock movements, using a sample and the real data if
-present.
-"""
+"""Converting a retailer's invoices to stock movements, with sample data and real data."""
 
 from __future__ import annotations
 
@@ -31,9 +29,7 @@ def line(
 
 
 def replay(todo: list[Movement], opening: dict[str, int]) -> tuple[InventoryStore, Counter[str]]:
-    """Apply all movements in order, and return the store and the number of outcomes of each
-    kind.
-    """
+    """Apply all movements in order, and return the store and the outcome counts by kind."""
     store = InventoryStore()
     skus = sorted({sku for item in todo for sku in item.lines})
     store.execute([calls.put_item(sku) for sku in skus])

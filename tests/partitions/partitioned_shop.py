@@ -20,9 +20,7 @@ UNSOLD = [(10, 10), (10, 10), (10, 10)]
 SOLD = [(9, 9), (8, 8), (7, 7)]
 
 in_real_time = pytest.mark.parametrize("anyio_backend", ["asyncio", "trio"])
-"""Marker for tests with file I/O, during which a virtual clock would run through hours of
-heartbeats.
-"""
+"""Marker for tests with file I/O, during which a virtual clock would advance by hours."""
 
 
 @asynccontextmanager

@@ -103,9 +103,7 @@ async def assert_second_is_rejected(
 
 
 async def write_old_layout(clusters: list[MemoryCluster]) -> None:
-    """Rewrite the layout records as an older client without inventory ids would have written
-    them.
-    """
+    """Rewrite the layout records in the format of an older client, without inventory ids."""
     for cluster in clusters:
         async with cluster.client() as plain:
             await plain.put_item(LAYOUT_SKU, unit="each")

@@ -20,8 +20,9 @@ from distinv.testing import ServerProcesses
 
 NAME = "shop,north"
 DECISION = 6
-"""The step that decides the order. It follows three reservations and two commits, out of 8
-steps.
+"""The step that decides the order.
+
+It follows three reservations and two commits, out of 8 steps.
 """
 
 

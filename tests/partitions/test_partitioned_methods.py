@@ -1,6 +1,4 @@
-"""PartitionedClient's methods other than orders: updates, reservations, lists, watches and
-files.
-"""
+"""PartitionedClient apart from orders: updates, reservations, lists, watches and files."""
 
 from __future__ import annotations
 

@@ -13,9 +13,7 @@ CALLERS, ORDERS = 32, 10
 
 
 async def calls_per_order(count):
-    """Return the function calls per order in the client and all servers, at equal load per
-    partition.
-    """
+    """Return the function calls per order across client and servers, at equal partition load."""
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context
         clusters = [await enter(MemoryCluster(1, name=f"shop-{n}")) for n in range(count)]
