@@ -1,4 +1,4 @@
-"""Settings for all tests: both event loops, seeded properties, `--regenerate`, and speed."""
+"""Shared test setup: event loops, deterministic Hypothesis runs, `--regenerate` and speedups."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ settings.register_profile(
 )
 settings.load_profile("same-every-time")
 
-# Without cached byte code, each of several hundred child processes compiles the package again.
+# Without cached bytecode, each of several hundred child processes would recompile the package.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
 
@@ -28,7 +28,8 @@ def _has_room(directory: str) -> bool:
     return found.f_bavail * found.f_frsize > 4 << 30 and not found.f_flag & os.ST_NOEXEC
 
 
-# Tests cut no power, so waiting for a disk proves nothing. To use one anyway, set TMPDIR.
+# Tests never cut the power, so syncing to a real disk only costs time. Set TMPDIR to use one
+# anyway.
 if "TMPDIR" not in os.environ and _has_room("/dev/shm"):
     os.environ["TMPDIR"] = tempfile.tempdir = "/dev/shm"
 
@@ -52,9 +53,9 @@ def anyio_backend(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture(scope="session")
 def quick_program() -> tuple[str, str]:
-    """The `program` of server processes that find each other and get their votes sooner.
+    """A `program` for `ServerProcesses` with faster discovery and promotion.
 
-    Failure detection keeps its usual times, so a busy machine causes no more elections.
+    Failure detection keeps its default timeouts, so a busy machine causes no extra elections.
     """
     return "-c", _QUICK_PROGRAM
 
@@ -63,7 +64,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--regenerate",
         action="store_true",
-        help="write what the scenes of tests/transcripts say now into their files",
+        help="overwrite the expected transcripts in tests/transcripts with the current output",
     )
 
 
@@ -78,8 +79,8 @@ def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
 def pytest_collection() -> Generator[None, object, object]:
     """Hide the collected tests from the garbage collector.
 
-    They live until the end. Scanning them pauses the process for longer than a server in it may
-    stay silent, and slows down every test that allocates many objects.
+    The test items live for the whole session. Scanning them can pause the process for long enough
+    to trigger failure detection, and slows down every test that allocates many objects.
     """
     gc.disable()
     try:

@@ -1,11 +1,11 @@
-"""For those who write plugins, and applications: what proves them (docs/testing.md).
+"""Test tools for plugin authors and application developers (see docs/testing.md).
 
-The conformance suites are for the authors of plugins, `MemoryCluster` and `jumping_clock` for
-those of applications, `simulate` for both; `ServerProcesses` starts real servers. The fixtures of
-`distinv.testing.pytest_plugin` are there as soon as distinv is installed beside pytest.
+The conformance suites test plugins, `MemoryCluster` and `jumping_clock` test applications, and
+`simulate` serves both purposes. `ServerProcesses` starts real servers. pytest loads the fixtures in
+`distinv.testing.pytest_plugin` automatically once distinv is installed.
 
-A name is imported when it is first used: only the suites and the fixtures need pytest, and only
-the jumping clock needs trio.
+Names are imported on first use, because only the suites and the fixtures need pytest, and only the
+jumping clock needs trio.
 """
 
 from typing import TYPE_CHECKING

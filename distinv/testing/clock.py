@@ -1,8 +1,8 @@
-"""Time in tests: the event loop's, which may jump.
+"""Virtual time for tests that run in an event loop.
 
-Servers and clients live by the machine's clocks, and their sleeps by the event loop's. In a test
-whose loop has a clock of its own all have to be that one; `loop_time` replaces the former for as
-long as it lasts. The product has no such switch.
+Servers and clients read the system clocks, but sleep on the event loop's clock. If a test gives the
+loop a virtual clock, the two must agree, so `loop_time` temporarily patches the system clocks.
+Production code has no such switch.
 """
 
 from __future__ import annotations
@@ -25,15 +25,25 @@ _READERS: tuple[ModuleType, ...] = (
     *(machine, driver, opening, roll_call),
     *(client_driver, client, backend),
 )
-"""The modules that know the time, all by the name `monotonic_us`. One of them, `driver`, knows the
-date as well: it is what the log is stamped with, and by which reservations expire."""
+"""Modules that read the time, all through the name `monotonic_us`.
+
+`driver` also reads the wall clock, which timestamps log entries and so determines when reservations
+expire.
+"""
 
 
 def jumping_clock(backend: Literal["trio", "asyncio"] = "trio") -> tuple[str, dict[str, Any]]:
-    """An event loop whose time jumps to the next deadline as soon as every task waits.
+    """Return an anyio backend whose clock jumps to the next deadline when all tasks are blocked.
 
-    It is what a fixture `anyio_backend` returns. Ten minutes of waiting for a server that is down
-    then pass at once; work still takes its time, by which no clock moves. Made anew for each test.
+    Return the result from an `anyio_backend` fixture, and call this function again for each test. A
+    ten-minute wait for a server that is down then takes no real time. Computation still takes real
+    time, but does not advance the clock.
+
+    Args:
+        backend: The event loop to use. "trio" requires the trio package.
+
+    Returns:
+        The backend's name and options, in the form that anyio's pytest plugin expects.
     """
     if backend == "asyncio":
         return "asyncio", {"loop_factory": jumping_loop}
@@ -42,37 +52,37 @@ def jumping_clock(backend: Literal["trio", "asyncio"] = "trio") -> tuple[str, di
     return "trio", {"clock": MockClock(autojump_threshold=0)}
 
 
-class _Lived:
-    """How many want the loop's time, and what was there before."""
+class _Patch:
+    """Nesting depth of `loop_time`, and the original clocks to restore."""
 
     count: ClassVar[int] = 0
-    before: ClassVar[list[tuple[ModuleType, str, Callable[[], int]]]] = []
+    originals: ClassVar[list[tuple[ModuleType, str, Callable[[], int]]]] = []
 
 
 @contextmanager
 def loop_time() -> Iterator[None]:
-    """Servers and clients that are entered in here live by the clock of the event loop.
+    """Make servers and clients use the event loop's clock within this context.
 
-    The date is the machine's at the beginning, and goes on with the loop.
+    The wall clock starts at the real time and then advances with the loop's clock.
     """
-    if _Lived.count == 0:
+    if _Patch.count == 0:
         begun_us = driver.calendar_us() - _loop_us()
         clocks = {"monotonic_us": _loop_us, "calendar_us": lambda: begun_us + _loop_us()}
-        _Lived.before = [
+        _Patch.originals = [
             (module, name, vars(module)[name])
             for module in _READERS
             for name in clocks
             if name in vars(module)
         ]
-        for module, name, _ in _Lived.before:
+        for module, name, _ in _Patch.originals:
             vars(module)[name] = clocks[name]
-    _Lived.count += 1
+    _Patch.count += 1
     try:
         yield
     finally:
-        _Lived.count -= 1
-        if _Lived.count == 0:
-            for module, name, clock in _Lived.before:
+        _Patch.count -= 1
+        if _Patch.count == 0:
+            for module, name, clock in _Patch.originals:
                 vars(module)[name] = clock
 
 

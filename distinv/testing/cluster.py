@@ -1,12 +1,12 @@
-"""`MemoryCluster`: whole servers in the event loop of a test, without sockets, threads or files.
+"""An in-process cluster for tests, which needs no sockets, threads or files.
 
     async with MemoryCluster() as cluster, cluster.client() as inventory:
         await inventory.receive({"MUG": 10})
         await cluster.crash(await cluster.leader())
-        await inventory.ship({"MUG": 1})            # what now?
+        await inventory.ship({"MUG": 1})  # Served by the new leader.
 
-Everything is the real thing but for the network, the disks and, if one likes, the clock. What a
-server has committed survives its crash, in a storage in memory that is kept for it.
+The servers run production code. Only the network, the disks and optionally the clock are simulated.
+Each server keeps its in-memory storage across crashes, so committed data survives.
 """
 
 from __future__ import annotations
@@ -41,16 +41,15 @@ from distinv.wire.messages import StatusReply
 
 PORT = 4747
 PATIENCE_S = 60
-"""Longer than anything takes after the last fault; under a clock that jumps it costs nothing."""
-_GLANCE_S = 0.005
-"""How often a condition is looked at."""
+"""Timeout for the cluster to recover from a fault. A jumping clock makes a long timeout free."""
+_POLL_S = 0.005
 
 
 def quick() -> Config:
-    """Less patience than a real network asks for.
+    """Return a configuration with shorter timeouts than a real network would allow.
 
-    All servers share an event loop: when it stands still, it does so for all of them, and nobody
-    suspects anybody.
+    The short timeouts are safe because all servers share one event loop. A stall of the loop pauses
+    all of them, so none suspects another.
     """
     found = presets.test()
     timing = evolve(
@@ -66,7 +65,7 @@ def quick() -> Config:
 
 
 class CutNetwork(MemoryNetwork):
-    """A `MemoryNetwork` whose cables can be pulled."""
+    """A `MemoryNetwork` that can be partitioned."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -74,17 +73,17 @@ class CutNetwork(MemoryNetwork):
         self._cuts = 0
 
     def cut(self, *addresses: Address) -> None:
-        """These still hear each other, and nobody else hears or reaches them."""
+        """Partition these addresses, as a group, from the rest of the network."""
         self._cuts += 1
         self._sides.update(dict.fromkeys(addresses, self._cuts))
 
     def heal(self, *addresses: Address) -> None:
-        """Mend what was cut at these, or everywhere."""
+        """Reconnect these addresses, or all addresses if none are given."""
         for address in addresses or tuple(self._sides):
             self._sides.pop(address, None)
 
     def connects(self, one: Address, other: Address) -> bool:
-        """Whether there is no cut between the two."""
+        """Return whether the two addresses are on the same side of every partition."""
         return self._sides.get(one, 0) == self._sides.get(other, 0)
 
     def _carry(self, source: Address, target: Address, data: bytes) -> None:
@@ -95,23 +94,31 @@ class CutNetwork(MemoryNetwork):
 
 
 class KeptStorage(MemoryStorage, KeepsStore):
-    """A storage that outlives its server, and waits for nothing."""
+    """In-memory storage that survives a restart of its server and never blocks."""
 
     in_memory = True
 
-    gone = False
-    """Its cluster has dissolved."""
+    archived = False
+    """Whether the storage was archived because its cluster dissolved."""
 
     def set_aside(self) -> None:
-        self.gone = True
+        self.archived = True
 
     def keep_store(self, machine: StateMachine) -> None:
-        if self.base_index:  # else the whole journal is there to be applied again
+        if self.base_index:  # Otherwise the journal is complete and can be replayed.
             super().keep_store(machine)
 
 
 class MemoryServer:
-    """One server of a `MemoryCluster`, which may be running or not."""
+    """A server of a `MemoryCluster`, running or stopped.
+
+    Get instances from `MemoryCluster.servers` instead of creating them.
+
+    Args:
+        name: The server's name.
+        address: The server's address on the in-memory network.
+        make: Factory that creates the server's `Cluster` on each start.
+    """
 
     def __init__(
         self, name: str, address: Address, make: Callable[[MemoryServer], Cluster]
@@ -119,7 +126,7 @@ class MemoryServer:
         self.name = name
         self.address = address
         self.failure: Exception | None = None
-        """Why it stopped by itself, if it did."""
+        """The exception that stopped the server, or None."""
         self._storage = KeptStorage()
         self._make = make
         self._cluster: Cluster | None = None
@@ -131,28 +138,42 @@ class MemoryServer:
 
     @property
     def cluster(self) -> Cluster:
-        """The `Cluster` that runs now. An error while none does."""
+        """The server's running `Cluster`.
+
+        Raises:
+            AssertionError: The server is not running.
+        """
         assert self._cluster is not None, f"{self.name} is not running"
         return self._cluster
 
     @property
     def is_leader(self) -> bool:
-        """It runs, and believes that it leads."""
+        """Whether the server is running and considers itself the leader."""
         return self._cluster is not None and self._cluster.is_leader
 
     @property
     def follows(self) -> NodeId | None:
-        """Whom it believes to lead."""
+        """Id of the leader as this server knows it, or None if it knows no leader or is stopped."""
         return None if self._cluster is None else self._cluster.leader
 
     def storage(self, context: StorageContext) -> KeptStorage:
-        """A `StorageFactory`: the same storage in every life in one cluster."""
-        if self._storage.gone:
+        """Return the server's storage. This method is the server's `StorageFactory`.
+
+        The storage survives restarts, and is replaced only after the cluster has dissolved.
+        """
+        if self._storage.archived:
             self._storage = KeptStorage()
         return self._storage
 
     async def live(self, *, task_status: TaskStatus[None]) -> None:
-        """Run until stopped or crashed; a server that fails does not fail the test around it."""
+        """Run the server until it stops or crashes.
+
+        An exception during startup propagates. A later exception is stored in `failure`, so that it
+        does not fail the surrounding test.
+
+        Args:
+            task_status: Notified once the server has started, as `TaskGroup.start` requires.
+        """
         started = False
         try:
             async with self._make(self) as cluster:
@@ -169,7 +190,11 @@ class MemoryServer:
             self._ended.set()
 
     async def end(self, *, orderly: bool) -> None:
-        """Stop with all courtesies, or at once."""
+        """Stop the server if it is running, and wait until it has exited.
+
+        Args:
+            orderly: Whether to shut down gracefully. If false, the server stops immediately.
+        """
         if self._cluster is None:
             return
         if orderly:
@@ -184,10 +209,10 @@ class MemoryServer:
 
 
 class MemoryCluster:
-    """Servers and their clients in one event loop: an async context manager.
+    """A cluster whose servers and clients all run in the current event loop.
 
-    Entering it starts all servers and waits until they serve. Whatever happens to them
-    afterwards is a call of this object.
+    Use it as an async context manager. Entering it starts all servers and waits until they are
+    ready. The methods then crash, restart and partition the servers.
     """
 
     def __init__(
@@ -200,10 +225,16 @@ class MemoryCluster:
         config: Config | None = None,
         **settings: Any,
     ) -> None:
-        """`count` servers, on a network of their own unless one is given.
+        """Configure the cluster without starting it.
 
-        `faults`: what the network does to each datagram. `settings` go to every `Cluster`: an
-        election, a multicast, plugins, a key. Times are short unless a `config` says otherwise.
+        Args:
+            count: Number of servers.
+            name: The cluster's name.
+            network: The in-memory network to join. By default the cluster gets a private one.
+            faults: Packet loss, duplication and delay to apply to all datagrams.
+            config: Configuration for servers and clients. The default has short timeouts.
+            **settings: Additional arguments for each server's `Cluster`, such as an election, a
+                multicast, plugins or a key.
         """
         self.name = name
         self.network = network or CutNetwork()
@@ -239,7 +270,7 @@ class MemoryCluster:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        """What the body raised goes on as it is, and in no group."""
+        """Stop all servers. An exception from the body propagates without an exception group."""
         await self._close()
 
     async def _close(self) -> None:
@@ -250,10 +281,18 @@ class MemoryCluster:
         finally:
             await self._stack.aclose()
 
-    # --- what applications do -----------------------------------------------------------------
+    # --- clients ------------------------------------------------------------------------------
 
     def client(self, name: str = "till", **settings: Any) -> InventoryClient:
-        """A client of this cluster, to be entered. `settings` are those of `InventoryClient`."""
+        """Create a client of this cluster.
+
+        Args:
+            name: The client's name.
+            **settings: Additional arguments for `InventoryClient`.
+
+        Returns:
+            An unconnected client. Enter it with `async with`.
+        """
         given = {"config": self._config, "key": self._settings.get("key"), **settings}
         return InventoryClient(
             self.name,
@@ -268,8 +307,14 @@ class MemoryCluster:
     def blocking_client(
         self, name: str = "till", **settings: Any
     ) -> Iterator[sync.InventoryClient]:
-        """For tests without an event loop: run this cluster in a thread, and give a blocking
-        client of it. Use it instead of `async with`."""
+        """Run the cluster in a background thread and yield a blocking client.
+
+        Use this context manager instead of `async with` in tests that have no event loop.
+
+        Args:
+            name: The client's name.
+            **settings: Additional arguments for `InventoryClient`.
+        """
         with (
             start_blocking_portal() as portal,
             portal.wrap_async_context_manager(self),
@@ -277,10 +322,19 @@ class MemoryCluster:
         ):
             yield borrow(client, portal)
 
-    # --- what happens to servers --------------------------------------------------------------
+    # --- faults and restarts ------------------------------------------------------------------
 
     async def start(self, *servers: MemoryServer) -> None:
-        """Start those that do not run, and wait until each of them has a leader or leads."""
+        """Start the given servers, and wait until each of them knows a leader.
+
+        Args:
+            *servers: The servers to start. Running servers are only waited for.
+
+        Raises:
+            AssertionError: The cluster has not been entered, or the servers are not ready within 60
+                seconds.
+            Exception: Any error with which one of the servers fails in the meantime.
+        """
         assert self._group is not None, "enter the MemoryCluster first: async with MemoryCluster()"
         for server in servers:
             if not server.running:
@@ -288,51 +342,77 @@ class MemoryCluster:
         await self._until("the servers are ready", lambda: all(map(_is_ready, servers)))
 
     async def crash(self, server: MemoryServer) -> None:
-        """As a power cut does: it says no last word, and keeps what it had committed."""
+        """Crash a server as a power failure would.
+
+        The server sends no further messages, and keeps the data that it has committed.
+        """
         self.network.cut(server.address)
         await server.end(orderly=False)
         self.network.heal(server.address)
 
     async def stop(self, server: MemoryServer) -> None:
-        """As somebody does who wants to maintain it: it hands leadership over first."""
+        """Shut a server down gracefully. A leader first transfers its leadership."""
         await server.end(orderly=True)
 
     async def restart(self, server: MemoryServer) -> None:
-        """Start it again with all that it had committed; a running one is crashed before."""
+        """Crash a server if it is running, then start it again with its committed data.
+
+        Raises:
+            AssertionError: The server is not ready within 60 seconds.
+        """
         await self.crash(server)
         await self.start(server)
 
     def cut(self, *servers: MemoryServer) -> None:
-        """Separate these, together, from everybody else. They notice nothing at first."""
+        """Partition the given servers from all other servers and from the clients.
+
+        The given servers can still reach each other. They notice the partition only through
+        timeouts.
+        """
         self.network.cut(*(server.address for server in servers))
 
     def heal(self) -> None:
-        """Mend every cut."""
+        """Remove all network partitions."""
         self.network.heal()
 
-    # --- what is waited for -------------------------------------------------------------------
+    # --- waiting ------------------------------------------------------------------------------
 
     async def leader(self) -> MemoryServer:
-        """The server that leads, that a majority follows and can hear; waits until there is one.
+        """Wait until a majority follows a leader that it can reach, and return that leader.
 
-        One that was cut off believes for a while that it still leads, and so do others. On a
-        shared log: the first server that serves.
+        A partitioned leader does not qualify, even though it and its followers still consider it
+        the leader for a while.
+
+        Returns:
+            The leader or, on a shared log, the first server that accepts commands.
+
+        Raises:
+            AssertionError: There is no such leader within 60 seconds.
         """
         await self._until("a majority follows a leader", lambda: self._leader() is not None)
         leader = self._leader()
-        assert leader is not None, "looked at since"
+        assert leader is not None, "no other task has run since the check"
         return leader
 
     async def followers(self) -> list[MemoryServer]:
-        """The running servers but for the leader."""
+        """Wait for a leader, and return all other running servers.
+
+        Raises:
+            AssertionError: There is no leader within 60 seconds.
+        """
         leader = await self.leader()
         return [server for server in self.servers if server.running and server is not leader]
 
     async def converged(self) -> None:
-        """Wait until all running servers have applied the same log, and check that they agree."""
-        await self._until("all servers have applied the same log", self._is_level)
+        """Wait until all running servers have applied the same log, then compare their states.
+
+        Raises:
+            AssertionError: The servers do not catch up within 60 seconds, or their state digests
+                differ.
+        """
+        await self._until("all servers have applied the same log", self._is_caught_up)
         digests = {status.state_digest for status in self._statuses()}
-        assert len(digests) == 1, f"equal logs gave unequal stores: {self._statuses()}"
+        assert len(digests) == 1, f"the same log produced different states: {self._statuses()}"
 
     def _leader(self) -> MemoryServer | None:
         if self._settings.get("log") is not None:
@@ -352,7 +432,7 @@ class MemoryCluster:
     def _statuses(self) -> list[StatusReply]:
         return [server.cluster.status() for server in self.servers if server.running]
 
-    def _is_level(self) -> bool:
+    def _is_caught_up(self) -> bool:
         statuses = self._statuses()
         ends = {(status.applied, status.last_index) for status in statuses}
         return len(ends) == 1 and all(applied == last for applied, last in ends)
@@ -360,9 +440,11 @@ class MemoryCluster:
     async def _until(self, what: str, condition: Callable[[], bool]) -> None:
         with anyio.move_on_after(PATIENCE_S):
             while not condition():
-                await anyio.sleep(_GLANCE_S)
+                await anyio.sleep(_POLL_S)
             return
-        raise AssertionError(f"not within {PATIENCE_S} s: {what}; {list(self.servers)}")
+        raise AssertionError(
+            f"timed out after {PATIENCE_S} s waiting until {what}; {list(self.servers)}"
+        )
 
     def _make(self, server: MemoryServer) -> Cluster:
         return Cluster(

@@ -1,9 +1,9 @@
-"""UDP ports of this machine for servers that are started later, and perhaps more than once.
+"""Reservation of local UDP ports for servers that start later and may restart.
 
-A port that was merely seen to be free may be given to two servers, by one program or by several,
-before either of them has bound it. So every port is reserved: as long as somebody holds the TCP
-port of the same number, nobody else who asks here gets it. The kernel forgets that with the
-process, however it ends.
+Checking that a port is free is not enough, because the same port could be handed to two servers
+before either binds it. Each UDP port is therefore reserved by binding the TCP port with the same
+number, which excludes all other users of this module, even in other processes. The kernel releases
+the reservation when the process exits for any reason.
 """
 
 from __future__ import annotations
@@ -15,21 +15,22 @@ from collections.abc import Sequence
 from distinv.testing.server_process import ServerFailed
 
 PORTS = range(12_000, 32_000)
-"""Below what systems give to clients (from 32,768 or 49,152 on): a server that is restarted must
-find its port free."""
+"""Ports below the ephemeral range (which starts at 32,768 or 49,152), so that no client takes the
+port of a server that is restarting.
+"""
 
 _HOST = "127.0.0.1"
 
 
 class ReservedPorts:
-    """The ports of one program's servers, reserved until `release`."""
+    """A set of ports that stay reserved until `release` is called."""
 
     def __init__(self, ports: Sequence[int] = PORTS) -> None:
         self._ports = ports
         self._held: list[socket.socket] = []
 
     def take(self) -> int:
-        """A UDP port that nobody has bound, and nobody else takes. Raises ServerFailed."""
+        """Reserve and return an unbound UDP port. Raise ServerFailed if there is none."""
         first = secrets.randbelow(len(self._ports))
         for step in range(len(self._ports)):
             port = self._ports[(first + step) % len(self._ports)]
@@ -37,20 +38,20 @@ class ReservedPorts:
             if held is not None:
                 self._held.append(held)
                 return port
-        raise ServerFailed("no UDP port is free on this machine: stop what has them")
+        raise ServerFailed("no UDP port is free on this machine; stop the processes that use them")
 
     def release(self) -> None:
-        """The servers have ended."""
+        """Release all ports. Call this after the servers have exited."""
         while self._held:
             self._held.pop().close()
 
     def __del__(self) -> None:
-        """Servers that were described, and never started, have nobody who ends them."""
+        """Release the ports of servers that were configured but never started."""
         self.release()
 
 
 def free_port() -> int:
-    """A UDP port that nobody has bound or reserved at this moment."""
+    """Return a UDP port that is currently neither bound nor reserved."""
     ports = ReservedPorts()
     try:
         return ports.take()
@@ -59,7 +60,7 @@ def free_port() -> int:
 
 
 def _reserve(port: int) -> socket.socket | None:
-    """What holds the port, if it can be had."""
+    """Return a socket that reserves the port, or None if the port is in use."""
     held = socket.socket(socket.AF_INET, socket.SOCK_STREAM)
     try:
         held.bind((_HOST, port))

@@ -1,21 +1,21 @@
-"""Real servers in processes of their own, for demonstrations, benchmarks and tests.
+"""Clusters of real server processes, for demos, benchmarks and tests.
 
     async with ServerProcesses(3, loss=0.1) as servers:
         async with servers.client("till-1") as inventory:
             await inventory.put_item("85123A")
             leader = await servers.leader()
             await leader.kill()                          # SIGKILL
-            await inventory.receive({"85123A": 100})     # the others go on
+            await inventory.receive({"85123A": 100})     # Served by the new leader.
             await leader.start()
         for status in await servers.wait_converged():
             print(status.name, status.seq, status.digest)
 
-Every cluster is by itself: a name of its own, a beacon port of its own, this machine only, and
-a directory that is removed at the end. No process outlives its starter, however that one ends:
-leaving the context stops them, and a server that loses its starter stops by itself.
+Each cluster is isolated. It runs on this machine only, with a unique name, its own beacon port and
+a temporary directory. Servers never outlive their parent process: leaving the context stops them,
+and they exit if the parent dies.
 
-With `steered=True` the network of each server can be spoilt while it runs, see
-`distinv.testing.steering`: `server.faults.cut(…)`, `servers.heal()`.
+With `steered=True`, network faults can be injected while the servers run, for example with
+`server.faults.cut(…)` and `servers.heal()`. See `distinv.testing.steering`.
 """
 
 from __future__ import annotations
@@ -65,27 +65,27 @@ __all__ = [
     "ServerStatus",
 ]
 
-_ASK_S = 1.0
-"""How long one round of questions to all servers may take; then they are asked again."""
+_STATUS_TIMEOUT_S = 1.0
+"""Timeout for one round of status requests to all servers."""
 
 
 @frozen
 class ServerStatus:
-    """What one server said of itself."""
+    """The status that a server has reported."""
 
     name: str
     node: NodeId
     role: str
-    """leader, follower, candidate or blank."""
+    """One of "leader", "follower", "candidate" or "blank"."""
     seq: int
     digest: str
     """The inventory digest at `seq`."""
     state_digest: str
     applied: int
-    """The log index of `state_digest`; `seq` and `digest` may be from a moment before."""
+    """The log index of `state_digest`. `seq` and `digest` may be slightly older."""
     term: int
     voters: tuple[NodeId, ...]
-    """Who votes, as far as it knows."""
+    """Ids of the voters, as far as this server knows."""
 
 
 class ServerProcesses:
@@ -112,21 +112,39 @@ class ServerProcesses:
         starts_s: Sequence[float] = (),
         log: str | None = None,
     ) -> None:
-        """`count` servers, all of them expected at the birth, or `expect`; None: whoever is there.
+        """Configure the cluster without starting it.
 
-        `cluster` is the beginning of the cluster's name. `directory` is kept if it is given.
-        `loss` holds for every server and every client made here; `seed` makes it reproducible.
-        `key` seals everything; none is needed, but one is made where the environment has a key.
-        `arguments` are further ones for `distinv serve`. `steered` servers take what their
-        `faults` say while they run. `places` says where each server runs, when they are not
-        to be on this machine's loopback; they need a `key` then. `program` is what Python runs
-        instead of distinv; it is given the arguments of `distinv serve`. `starts_s` says when
-        each server is started, in seconds from entering on; all at once if it is not given.
-        `log` is the URL of a shared log.
+        Args:
+            count: Number of servers.
+            expect: Number of servers that must be present to bootstrap the cluster. 0 means
+                `count`, and None means however many are discovered.
+            cluster: Prefix of the cluster's name. A random suffix is added.
+            directory: Directory for the servers' data and logs, which is kept afterwards. By
+                default a temporary directory is used and removed.
+            election: Name of the election plugin.
+            multicast: Name of the multicast plugin.
+            backend: The servers' event loop, "asyncio" or "trio".
+            key: Cluster key that encrypts all traffic. If it is None and the environment contains a
+                key, a new key is generated.
+            loss: Probability of packet loss, for all servers and for clients from `client`.
+            seed: Seed that makes the packet loss reproducible.
+            log_level: The servers' log level.
+            arguments: Additional arguments for `distinv serve`.
+            steered: Whether network faults can be injected through each server's `faults`.
+            places: The host of each server, if the servers should not run on loopback. This
+                requires a `key`.
+            program: Python arguments that replace `-m distinv`. The program receives the arguments
+                of `distinv serve`.
+            starts_s: Start delay of each server, in seconds after the context is entered. By
+                default all servers start at once.
+            log: URL of a shared log.
+
+        Raises:
+            ServerFailed: No UDP port is free.
         """
         require_posix()
         self.cluster = f"{cluster}-{secrets.token_hex(3)}"
-        # A client that is given none takes the environment's.
+        # A client without an explicit key would use the key from the environment.
         self.key = new_key() if key is None and KEY_VARIABLE in os.environ else key
         self._directory = Path(directory) if directory is not None else None
         self._keep = directory is not None
@@ -152,10 +170,14 @@ class ServerProcesses:
         self._stack = AsyncExitStack()
         self._watcher: InventoryClient | None = None
 
-    # --- the context ----------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     async def __aenter__(self) -> ServerProcesses:
-        """Start all servers and wait until they have formed a cluster. Raises ServerFailed."""
+        """Start all servers and wait until they have formed a cluster.
+
+        Raises:
+            ServerFailed: A server exits or is not ready in time.
+        """
         directory = self.directory
         directory.mkdir(parents=True, exist_ok=True)
         if self.key is not None:
@@ -191,7 +213,7 @@ class ServerProcesses:
             self.servers[number].launch()
 
     async def stop(self) -> None:
-        """SIGTERM to all of them at once."""
+        """Stop all servers concurrently with SIGTERM, and wait until they have exited."""
         async with anyio.create_task_group() as group:
             for server in self.servers:
                 group.start_soon(server.stop)
@@ -205,18 +227,18 @@ class ServerProcesses:
 
     @property
     def beacon_address(self) -> Address:
-        """Where servers on this machine announce themselves."""
+        """The address to which the servers send their beacons."""
         return (LOOPBACK_BROADCAST, self.beacon_port)
 
     @property
     def directory(self) -> Path:
-        """Where everything is that the servers write; made when it is first asked for."""
+        """The directory for the servers' data and logs, created on first access."""
         if self._directory is None:
             self._directory = Path(tempfile.mkdtemp(prefix="distinv-"))
         self._directory.mkdir(parents=True, exist_ok=True)
         return self._directory
 
-    # --- what to do with them -------------------------------------------------------------------
+    # --- operations -----------------------------------------------------------------------------
 
     def __getitem__(self, name: str) -> ServerProcess:
         for server in self.servers:
@@ -230,7 +252,7 @@ class ServerProcesses:
 
     @property
     def client_arguments(self) -> tuple[str, ...]:
-        """What a client command of `distinv` needs to find this cluster."""
+        """Command-line arguments that connect a `distinv` client command to this cluster."""
         key = () if self.key is None else ("--key", str(self._key_file))
         loss = ("--loss", str(self._loss)) if self._loss else ()
         port = ("--beacon-port", str(self.beacon_port))
@@ -238,7 +260,7 @@ class ServerProcesses:
 
     @property
     def config(self) -> Config:
-        """What a client of these servers has to use."""
+        """The configuration that clients need in order to find this cluster."""
         config = lan()
         faults = FaultSettings(loss=self._loss, seed=self._seed)
         network = evolve(config.network, beacon_port=self.beacon_port, faults=faults)
@@ -247,9 +269,15 @@ class ServerProcesses:
     def client(
         self, name: str = "client", *, cuts: Cuts | None = None, **settings: Any
     ) -> InventoryClient:
-        """A client of this cluster, not entered yet; it loses datagrams as the servers do.
+        """Create a client of this cluster, with the same packet loss as the servers.
 
-        `cuts` are its own. `settings` are further arguments of `InventoryClient`.
+        Args:
+            name: The client's name.
+            cuts: Network partitions to apply to this client.
+            **settings: Additional arguments for `InventoryClient`.
+
+        Returns:
+            An unconnected client. Enter it with `async with`.
         """
         from distinv.client.client import InventoryClient
 
@@ -266,7 +294,11 @@ class ServerProcesses:
         )
 
     async def add(self) -> ServerProcess:
-        """Start one more server; it joins the others. Raises ServerFailed."""
+        """Start an additional server, wait until it has joined the cluster, and return it.
+
+        Raises:
+            ServerFailed: The server exits or is not ready in time.
+        """
         server = self._server(len(self.servers) + 1, self._loopback())
         self.servers += (server,)
         server.launch()
@@ -274,23 +306,35 @@ class ServerProcesses:
         return server
 
     async def start_on_log(self, url: str) -> None:
-        """Start the stopped servers on another shared log. Call it where the context was entered,
-        outside of any task group."""
-        await self._stack.aclose()  # the watcher belongs to the old cluster
+        """Restart the stopped servers on a different shared log.
+
+        Call this method from the task that entered the context, outside any task group.
+
+        Args:
+            url: URL of the new shared log.
+
+        Raises:
+            ServerFailed: A server exits or is not ready in time.
+        """
+        await self._stack.aclose()  # The `watcher` client belongs to the old cluster.
         self.log = url
         self._places = [server.place for server in self.servers]
         await self.__aenter__()
 
     def heal(self) -> None:
-        """Mend all cuts of all steered servers."""
+        """Remove all network partitions that were injected into the servers."""
         for server in self.servers:
             server.faults.heal()
 
     async def wait_ready(self, timeout: float = PATIENCE_S) -> None:
-        """Wait until every server launched knows a leader.
+        """Wait until every launched server knows a leader.
 
-        Raises ServerFailed: at once when one of them ends, and with all that are not ready when
-        the time is over.
+        Args:
+            timeout: Seconds to wait.
+
+        Raises:
+            ServerFailed: A server exits, which is reported immediately, or the timeout expires. The
+                message lists the servers that are not ready.
         """
         launched = [server for server in self.servers if server.launched]
 
@@ -306,60 +350,81 @@ class ServerProcesses:
         )
 
     async def leader(self, timeout: float = PATIENCE_S) -> ServerProcess:
-        """The running server that leads now; on a shared log any that serves.
+        """Wait for a leader and return it.
 
-        Raises ServerFailed when there is none in time.
+        Args:
+            timeout: Seconds to wait.
+
+        Returns:
+            The running leader or, on a shared log, any server that accepts commands.
+
+        Raises:
+            ServerFailed: There is no leader within the timeout.
         """
         found: list[ServerProcess] = []
 
-        async def look() -> bool:
+        async def poll() -> bool:
             leaders = [status for status in await self.ask() if status.role in SERVING]
             if leaders:
                 newest = max(leaders, key=lambda status: status.term)
                 found.append(self[newest.name])
             return bool(found) and found[-1].running
 
-        await wait_until(look, timeout, "there is no leader")
+        await wait_until(poll, timeout, "there is no leader")
         return found[-1]
 
     async def statuses(self, timeout: float = PATIENCE_S) -> tuple[ServerStatus, ...]:
-        """What every server launched says of itself, by name. Raises ServerFailed."""
+        """Return the status of every launched server, sorted by name.
+
+        Args:
+            timeout: Seconds to wait.
+
+        Raises:
+            ServerFailed: A server exits or does not respond within the timeout.
+        """
         found: dict[str, ServerStatus] = {}
 
-        async def look() -> bool:
+        async def poll() -> bool:
             found.update((status.name, status) for status in await self.ask())
             for server in self.servers:
                 server.check()
             return all(server.name in found for server in self.servers if server.launched)
 
-        await wait_until(look, timeout, "some servers do not answer")
+        await wait_until(poll, timeout, "some servers have not responded")
         return tuple(found[name] for name in sorted(found))
 
     async def wait_converged(self, timeout: float = PATIENCE_S) -> tuple[ServerStatus, ...]:
-        """Wait until all running servers are at one log index, and return what they say then.
+        """Wait until all running servers have applied the same log index.
 
-        Their digests are not compared: that is the caller's verdict. Raises ServerFailed.
+        Args:
+            timeout: Seconds to wait.
+
+        Returns:
+            The servers' statuses, sorted by name. Comparing the digests is left to the caller.
+
+        Raises:
+            ServerFailed: A server exits, or the servers do not converge within the timeout.
         """
         found: list[tuple[ServerStatus, ...]] = []
 
-        async def look() -> bool:
+        async def poll() -> bool:
             found.append(await self.statuses(timeout))
-            # A digest is computed aside: meanwhile the server goes on, and `seq` stays behind.
+            # The digest is computed in the background, so `seq` can lag behind `applied`.
             return len({(status.applied, status.seq) for status in found[-1]}) == 1
 
-        await wait_until(look, timeout, "the servers do not come to the same log index")
+        await wait_until(poll, timeout, "the servers have not reached the same log index")
         return found[-1]
 
     @property
     def watcher(self) -> InventoryClient:
-        """The client that looks at them: for orders to their leader."""
+        """The client that polls the servers' status. It can also send admin requests."""
         assert self._watcher is not None, "enter the context first"
         return self._watcher
 
     async def ask(self) -> list[ServerStatus]:
-        """What those say of themselves that answer within a second."""
+        """Return the statuses of the servers that respond within one second."""
         try:
-            replies = await self.watcher.status(timeout=_ASK_S)
+            replies = await self.watcher.status(timeout=_STATUS_TIMEOUT_S)
         except Unavailable:
             return []
         return [
@@ -377,7 +442,7 @@ class ServerProcesses:
             for reply in replies
         ]
 
-    # --- inside ---------------------------------------------------------------------------------
+    # --- internals ------------------------------------------------------------------------------
 
     @property
     def _key_file(self) -> Path:
@@ -401,7 +466,7 @@ class ServerProcesses:
         )
 
     def _loopback(self) -> Place:
-        """A port of this machine, reserved when it is needed."""
+        """Reserve a loopback port for one server."""
         return Place(bind=f"127.0.0.1:{self._ports.take()}")
 
     def _faults(self, number: int) -> list[str]:
@@ -410,7 +475,7 @@ class ServerProcesses:
 
 
 def _environment() -> dict[str, str]:
-    """The children import the same distinv, and take no key or name but ours."""
+    """Return an environment that imports this copy of distinv and has no cluster key or name."""
     env = {
         name: value
         for name, value in os.environ.items()

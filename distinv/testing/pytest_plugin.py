@@ -1,8 +1,8 @@
-"""Fixtures for the tests of applications: a cluster in memory, and time that jumps.
+"""Fixtures for application tests: an in-memory cluster and a virtual clock.
 
-pytest finds them by the entry point `distinv` as soon as distinv is installed. Async tests are run
-by anyio's plugin (mark them `anyio`, and choose event loops by a fixture `anyio_backend`, as usual)
-or by pytest-asyncio, in either of its modes. Nothing is imported before a fixture is used.
+pytest loads this plugin through the `distinv` entry point. Async tests can run under anyio's plugin
+(mark them `anyio` and select event loops with an `anyio_backend` fixture) or under pytest-asyncio
+in either mode. The rest of distinv is imported only when a fixture is used.
 """
 
 from __future__ import annotations
@@ -23,7 +23,13 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.fixture(params=["asyncio", "trio", "jumping-clock", "jumping-clock-asyncio"])
 def distinv_backend(request: pytest.FixtureRequest) -> Any:
-    """For a fixture `anyio_backend` to return: both event loops, each also with time that jumps."""
+    """Run the test on asyncio and on trio, each with a real and with a jumping clock.
+
+    The trio variants are skipped if trio is not installed.
+
+    Returns:
+        A value to return from your `anyio_backend` fixture.
+    """
     if "asyncio" not in request.param:
         pytest.importorskip("trio")
     if "jumping" not in request.param:
@@ -35,7 +41,10 @@ def distinv_backend(request: pytest.FixtureRequest) -> Any:
 
 @pytest.fixture
 def distinv_network() -> CutNetwork:
-    """The network of `distinv_cluster`, for whoever wants to be on it as well."""
+    """The in-memory network of `distinv_cluster`.
+
+    Use it to attach additional servers or clients, or to partition the network.
+    """
     from distinv.testing.cluster import CutNetwork
 
     return CutNetwork()
@@ -43,7 +52,10 @@ def distinv_network() -> CutNetwork:
 
 @pytest.fixture
 async def distinv_cluster(distinv_network: CutNetwork) -> AsyncIterator[MemoryCluster]:
-    """Three servers that serve, in the event loop of the test."""
+    """A running three-server `MemoryCluster` in the test's event loop.
+
+    The servers are ready when the test starts, and are stopped when it ends.
+    """
     from distinv.testing.cluster import MemoryCluster
 
     async with MemoryCluster(network=distinv_network) as cluster:

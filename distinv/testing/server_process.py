@@ -1,4 +1,4 @@
-"""One real server in a process of its own. See `distinv.testing.processes`."""
+"""A single server in a child process. See `distinv.testing.processes`."""
 
 from __future__ import annotations
 
@@ -20,29 +20,38 @@ from distinv.transport.faulty import STEERING_VARIABLE
 
 _POLL_S = 0.02
 PATIENCE_S = 30.0
-"""A start on a busy machine, an election and a catch-up take seconds; more is a fault."""
+"""Default timeout. Even on a busy machine, startup, election and catch-up take only seconds."""
 _STOP_S = 5.0
-"""How long a server may take to hand leadership over and stop, before it is killed."""
+"""Time that a server gets to transfer leadership and exit before it is killed."""
 
 
 class ServerFailed(DistinvError):
-    """A server process ended by itself, or did not do in time what it should."""
+    """A server process exited unexpectedly, or a wait for it timed out."""
 
     code = "server_failed"
 
 
 @frozen
 class Place:
-    """Where a server runs."""
+    """The host and address of a server process."""
 
     prefix: tuple[str, ...] = ()
-    """What is put before its command, such as `ip netns exec NAME`."""
+    """Prefix of the server's command line, such as `ip netns exec NAME`."""
     bind: str | None = None
-    """Where it listens; None for what `distinv serve` does by itself."""
+    """Address to listen on, or None for the default of `distinv serve`."""
 
 
 class ServerProcess:
-    """One server: its name, its directory, and its process while it runs."""
+    """A server that runs in a child process and keeps its data across restarts.
+
+    Args:
+        name: The server's name.
+        directory: Parent directory for the server's data directory and log files.
+        command: The `distinv serve` command line, without name, data directory and address.
+        env: Environment of the process.
+        place: The host and address of the server.
+        steered: Whether network faults can be injected through `faults`.
+    """
 
     def __init__(
         self,
@@ -58,7 +67,7 @@ class ServerProcess:
         self.place = place
         self.data_dir = directory / name
         self.faults = FaultControl(directory / f"{name}.faults")
-        """What goes wrong on its network, if it is steered."""
+        """Network fault injection for this server. It takes effect only with `steered=True`."""
         self._output = directory / f"{name}.out"
         self._log = directory / f"{name}.log"
         bind = () if place.bind is None else ("--bind", place.bind)
@@ -66,12 +75,12 @@ class ServerProcess:
         self._command = (*place.prefix, *command, *bind, *data)
         self._env = env | ({STEERING_VARIABLE: str(self.faults.path)} if steered else {})
         self._process: subprocess.Popen[bytes] | None = None
-        """What was launched, and not ended by us since."""
+        """The launched process, or None once this object has stopped or killed it."""
         self.kills = 0
 
     @property
     def launched(self) -> bool:
-        """It was launched, and nobody here has killed or stopped it since."""
+        """Whether the server was launched and this object has not stopped or killed it since."""
         return self._process is not None
 
     @property
@@ -84,13 +93,13 @@ class ServerProcess:
 
     @property
     def log(self) -> str:
-        """Everything it has logged so far, over all its lives."""
+        """The server's complete log output, across all restarts."""
         return self._log.read_text("utf-8", "replace") if self._log.exists() else ""
 
     @property
     def address(self) -> Address | None:
-        """Where it listens; None before it has said so."""
-        for line in self._said():
+        """The address that the server listens on, or None until the server has reported it."""
+        for line in self._output_records():
             if "address" in line:
                 host, port = line["address"]
                 return (host, port)
@@ -98,31 +107,49 @@ class ServerProcess:
 
     @property
     def is_ready(self) -> bool:
-        """It has known a leader since it was started."""
-        return any(line.get("event") == "ready" for line in self._said())
+        """Whether the server has known a leader at any time since its last start."""
+        return any(line.get("event") == "ready" for line in self._output_records())
 
     def launch(self) -> None:
-        """Start the process without waiting. It keeps its data directory."""
+        """Start the process without waiting for it. Existing data is kept.
+
+        Raises:
+            ServerFailed: The server is already running.
+        """
         if self.running:
-            raise ServerFailed(f"{self.name} is running already")
+            raise ServerFailed(f"{self.name} is already running")
         self.end()
         with self._output.open("wb") as output, self._log.open("ab") as log:
             self._process = subprocess.Popen(
                 self._command,
-                stdin=subprocess.PIPE,  # closed by our end, whatever ends us
+                stdin=subprocess.PIPE,  # The pipe closes when this process dies.
                 stdout=output,
                 stderr=log,
                 env=self._env,
-                start_new_session=True,  # the terminal's Ctrl-C is ours to handle
+                start_new_session=True,  # Keep the terminal's Ctrl-C away from the server.
             )
 
     async def start(self, timeout: float = PATIENCE_S) -> None:
-        """Start it and wait until it knows a leader. Raises ServerFailed."""
+        """Start the server and wait until it knows a leader.
+
+        Args:
+            timeout: Seconds to wait.
+
+        Raises:
+            ServerFailed: The server is already running, exits, or is not ready in time.
+        """
         self.launch()
         await self.wait_ready(timeout)
 
     async def wait_ready(self, timeout: float = PATIENCE_S) -> None:
-        """Wait until it knows a leader. Raises ServerFailed."""
+        """Wait until the server knows a leader.
+
+        Args:
+            timeout: Seconds to wait.
+
+        Raises:
+            ServerFailed: The server has not been launched, exits, or is not ready in time.
+        """
 
         def ready() -> bool:
             if self._process is None:
@@ -133,47 +160,61 @@ class ServerProcess:
         await wait_until(ready, timeout, lambda: f"not ready: {self.describe()}")
 
     def describe(self) -> str:
-        """Its name, and the last that it said."""
+        """Return the server's name and its last log line."""
         return f"{self.name} ({self._last_line()})"
 
     @property
     def exit_status(self) -> int | None:
-        """How it ended by itself, negative for a signal; None while it runs."""
+        """Exit status if the server exited on its own (negative for a signal), or None."""
         return None if self._process is None else self._process.poll()
 
     def check(self) -> None:
-        """Raise ServerFailed when it was launched and has ended by itself."""
+        """Raise ServerFailed if the server was launched and has exited on its own."""
         status = self.exit_status
         if status is not None:
             raise ServerFailed(f"{self.name} ended with status {status}: {self._last_line()}")
 
     def pause(self) -> None:
-        """SIGSTOP: it stands still, and nobody is told. A process that has ended stays so."""
+        """Freeze the process with SIGSTOP. Do nothing if it has already exited."""
         self._signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """SIGCONT."""
+        """Resume a paused process with SIGCONT."""
         self._signal(signal.SIGCONT)
 
     def _signal(self, number: signal.Signals) -> None:
         if self._process is not None:
-            self._process.send_signal(number)  # does nothing when it has ended
+            self._process.send_signal(number)  # This is a no-op if the process has exited.
 
     async def wait_ended(self, timeout: float = PATIENCE_S) -> int | None:
-        """Wait until it ends by itself; returns its exit status. Raises ServerFailed."""
-        await wait_until(lambda: not self.running, timeout, f"{self.name} goes on")
+        """Wait until the server exits on its own.
+
+        Args:
+            timeout: Seconds to wait.
+
+        Returns:
+            The exit status (negative for a signal), or None if there was no process.
+
+        Raises:
+            ServerFailed: The server is still running after the timeout.
+        """
+        await wait_until(lambda: not self.running, timeout, f"{self.name} is still running")
         return await self.stop()
 
     async def kill(self) -> None:
-        """SIGKILL: it loses whatever it had not synced."""
+        """Kill the server with SIGKILL. Unsynced writes may be lost."""
         if self.running:
             self.kills += 1
         await self.stop(0)
 
     async def stop(self, timeout: float = _STOP_S) -> int | None:
-        """SIGTERM, and SIGKILL when that takes longer than `timeout` seconds.
+        """Stop the server with SIGTERM, and kill it if it does not exit in time.
 
-        Returns the exit status, negative for a signal; None when there was no process.
+        Args:
+            timeout: Seconds to wait before sending SIGKILL.
+
+        Returns:
+            The exit status (negative for a signal), or None if there was no process.
         """
         process = self._process
         if process is None:
@@ -188,7 +229,7 @@ class ServerProcess:
         return process.returncode
 
     def end(self) -> None:
-        """Kill it now, without an event loop; the kernel takes no longer than a moment."""
+        """Kill the process and wait for it to exit. This blocks briefly and needs no event loop."""
         process, self._process = self._process, None
         if process is not None:
             process.kill()
@@ -196,8 +237,8 @@ class ServerProcess:
             if process.stdin is not None:
                 process.stdin.close()
 
-    def _said(self) -> list[dict[str, Any]]:
-        """The JSON lines of the present process, but for one that is not whole yet."""
+    def _output_records(self) -> list[dict[str, Any]]:
+        """Return the complete JSON lines that the current process has printed."""
         if self._process is None:
             return []
         text = self._output.read_text("utf-8", "replace")
@@ -205,15 +246,24 @@ class ServerProcess:
 
     def _last_line(self) -> str:
         lines = self.log.strip().splitlines()
-        return lines[-1] if lines else "it said nothing"
+        return lines[-1] if lines else "no log output"
 
 
 async def wait_until(
     condition: Callable[[], Any], timeout: float, complaint: str | Callable[[], str]
 ) -> Any:
-    """Return the first true result of `condition`, which may be asynchronous.
+    """Poll a condition until it is true.
 
-    Raises ServerFailed after `timeout` seconds.
+    Args:
+        condition: A sync or async function without arguments.
+        timeout: Seconds to wait.
+        complaint: The error message for a timeout, or a function that returns it.
+
+    Returns:
+        The first truthy result of `condition`.
+
+    Raises:
+        ServerFailed: The timeout expired.
     """
     with anyio.move_on_after(timeout):
         while True:
@@ -223,5 +273,5 @@ async def wait_until(
             if found:
                 return found
             await anyio.sleep(_POLL_S)
-    told = complaint if isinstance(complaint, str) else complaint()
-    raise ServerFailed(f"{told} after {timeout:g} s")
+    message = complaint if isinstance(complaint, str) else complaint()
+    raise ServerFailed(f"{message} after {timeout:g} s")

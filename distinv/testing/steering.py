@@ -1,19 +1,20 @@
-"""Steering the faults of a network while the servers run, from outside their processes.
+"""Network fault injection into running servers, from outside their processes.
 
     async with ServerProcesses(3, steered=True) as servers:
         leader = await servers.leader()
-        leader.faults.cut(servers["server-2"].address)  # neither hears the other
+        leader.faults.cut(servers["server-2"].address)  # Block both directions.
         leader.faults.set(loss=0.2, delay=0.1)
         …
         servers.heal()
 
-A `FaultControl` writes the file that a transport `faulty` watches (distinv/transport/faulty.py);
-anything that runs with that transport can be steered by it, also a program of your own::
+A `FaultControl` writes a file that the `faulty` transport watches (see
+distinv/transport/faulty.py). This works for any program that uses that transport, including your
+own::
 
     control = FaultControl("/run/till-faults.json")
     InventoryClient("shop", transport=faulty(open_udp, steering=control.path))
 
-What is written holds for every datagram that is sent or received later than 10 ms after.
+A change takes effect within 10 ms, for both sent and received datagrams.
 """
 
 from __future__ import annotations
@@ -31,12 +32,16 @@ __all__ = ["EVERYBODY", "FaultControl"]
 
 
 class FaultControl:
-    """The faults of one process's network: those that hold now are what was said so far."""
+    """Controls the network faults of one process. The effects of successive calls accumulate."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
-        """`path` is the file to write; its directory exists. Nothing is written yet."""
+        """Remember the path of the control file, without writing it yet.
+
+        Args:
+            path: The file to write. Its directory must exist.
+        """
         self.path = Path(path)
-        self._said: dict[str, Any] = {}
+        self._settings: dict[str, Any] = {}
 
     def set(
         self,
@@ -46,9 +51,16 @@ class FaultControl:
         delay: float | None = None,
         delay_max_us: int | None = None,
     ) -> None:
-        """Change what is given: three probabilities, and microseconds. See `FaultSettings`.
+        """Change the given fault settings and keep the others. See `FaultSettings`.
 
-        Raises ConfigError for what is no probability, and changes nothing then.
+        Args:
+            loss: Probability that a datagram is dropped.
+            duplicate: Probability that a datagram is duplicated.
+            delay: Probability that a datagram is delayed.
+            delay_max_us: Maximum delay in microseconds.
+
+        Raises:
+            ConfigError: A value is out of range. No setting is changed.
         """
         given = {
             "loss": loss,
@@ -56,47 +68,49 @@ class FaultControl:
             "delay": delay,
             "delay_max_us": delay_max_us,
         }
-        self._write(self._said | {name: what for name, what in given.items() if what is not None})
+        self._write(
+            self._settings | {name: value for name, value in given.items() if value is not None}
+        )
 
     def cut(self, *addresses: Address) -> None:
-        """Nothing is sent to these addresses any more, and nothing heard of them."""
+        """Drop all datagrams to and from these addresses."""
         self._add("cut", addresses)
 
     def cut_to(self, *addresses: Address) -> None:
-        """Nothing is sent to these addresses any more."""
+        """Drop all datagrams to these addresses."""
         self._add("cut_to", addresses)
 
     def cut_from(self, *addresses: Address) -> None:
-        """Nothing is heard of these addresses any more."""
+        """Drop all datagrams from these addresses."""
         self._add("cut_from", addresses)
 
     def isolate(self) -> None:
-        """Cut everybody."""
+        """Drop all incoming and outgoing datagrams."""
         self.cut(EVERYBODY)
 
     def heal(self) -> None:
-        """Mend all cuts. Loss, duplicates and delay stay as they are."""
+        """Remove all partitions, but keep the settings for loss, duplication and delay."""
         names = ("cut", "cut_to", "cut_from")
-        self._write({name: what for name, what in self._said.items() if name not in names})
+        self._write({name: value for name, value in self._settings.items() if name not in names})
 
     def reset(self) -> None:
-        """No cuts, and the faults that the process was started with."""
+        """Remove all partitions and restore the fault settings that the process started with."""
         self._write({})
 
     def _add(self, name: str, addresses: tuple[Address, ...]) -> None:
-        cut = self._said.get(name, []) + [_text(address) for address in addresses]
+        cut = self._settings.get(name, []) + [_text(address) for address in addresses]
         for text in cut:
             parse_cut(name, text)
-        self._write(self._said | {name: list(dict.fromkeys(cut))})
+        self._write(self._settings | {name: list(dict.fromkeys(cut))})
 
-    def _write(self, said: dict[str, Any]) -> None:
-        text = json.dumps(said)
+    def _write(self, settings: dict[str, Any]) -> None:
+        text = json.dumps(settings)
         parse_steering(text, FaultSettings())
-        # Replaced as a whole: the transport never reads half of it.
+        # Replace the file atomically, so that the transport never reads a partial write.
         fresh = self.path.with_name(f"{self.path.name}.new")
         fresh.write_text(text, "utf-8")
         fresh.replace(self.path)
-        self._said = said
+        self._settings = settings
 
 
 def _text(address: Address) -> str:

@@ -1,4 +1,4 @@
-"""Whole servers and clients on a `VirtualNetwork`: the real engine and the real client session."""
+"""Servers and clients on a `VirtualNetwork`, which run the real engine and client session."""
 
 from __future__ import annotations
 
@@ -38,10 +38,10 @@ ELECTIONS: dict[str, ElectionFactory] = {"bully": Bully, "ring": Ring, "silent":
 
 
 class Server(Host):
-    """The server "s<number>" at 10.0.0.<number>, with its journal and its store in memory.
+    """A server named "s<number>" at 10.0.0.<number>, with an in-memory journal and store.
 
-    The journal begins with `log`, or blank. The id is `node`, or random. The server is down until
-    `start` is called.
+    The journal initially contains `log`, and the server is uninitialized if that is empty. The id
+    is `node`, or random by default. The server is down until `start` is called.
     """
 
     engine: Engine
@@ -175,7 +175,10 @@ class Server(Host):
         self.engine.node.read_clock(EPOCH_US + self.skew_us + now, now)
 
     def _later(self, call: Callable[..., None], *arguments: Any) -> Callable[[], None]:
-        """Return a callback that runs `call(*arguments, now)` and a turn, unless after a crash."""
+        """Return a callback that runs `call(*arguments, now)` and a turn.
+
+        The callback does nothing if the server has crashed in the meantime.
+        """
         engine = self.engine
 
         def callback() -> None:
@@ -211,7 +214,7 @@ class Server(Host):
 
 
 class Client(Host):
-    """A client session. After a call on `session`, `wake` makes the client send it."""
+    """A host that runs a client session. Call `wake` to send a request made on `session`."""
 
     def __init__(
         self,
@@ -235,11 +238,11 @@ class Client(Host):
             targets=targets,
         )
         self.completions: dict[int, Completion] = {}
-        """The calls that have ended, by their number."""
+        """Completed calls, by call number."""
         self.wake()
 
     def wait(self, call: int, timeout_us: int = 60_000_000) -> Completion | None:
-        """Run the network until `call` has ended. Return None if it has not ended in time."""
+        """Run the network until `call` completes. Return its completion, or None on timeout."""
         self.wake()
         self.network.run(timeout_us, lambda: call in self.completions)
         return self.completions.get(call)
@@ -255,7 +258,7 @@ class Client(Host):
         for address in session.probes():
             self.network.probe(address, partial(self.on_refused, address))
         for completion in session.take_completions():
-            assert completion.call not in self.completions, "a call ended twice"
+            assert completion.call not in self.completions, "a call completed twice"
             self.completions[completion.call] = completion
 
     def on_refused(self, address: Address) -> None:

@@ -1,4 +1,4 @@
-"""An asyncio loop whose time jumps to the next deadline as soon as every task waits."""
+"""An asyncio event loop whose clock jumps to the next deadline when all tasks are blocked."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import selectors
 
 
 class _JumpingSelector(selectors.DefaultSelector):
-    """Waits for nothing: the time that it was to wait has passed at once."""
+    """A selector that advances virtual time instead of waiting for a timeout."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -15,7 +15,7 @@ class _JumpingSelector(selectors.DefaultSelector):
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if timeout is None or timeout <= 0:
-            return super().select(timeout)  # without a deadline only the world can go on
+            return super().select(timeout)  # Without a deadline, only real I/O can wake the loop.
         ready = super().select(0)
         if not ready:
             self.now_s += timeout
@@ -34,9 +34,10 @@ class _JumpingLoop(asyncio.SelectorEventLoop):
 
 
 def jumping_loop() -> asyncio.AbstractEventLoop:
-    """A new asyncio loop whose time jumps, for whoever takes a `loop_factory`.
+    """Create an asyncio event loop whose clock jumps ahead when all tasks are blocked.
 
-    `asyncio.Runner` does, and the hook `pytest_asyncio_loop_factories` of pytest-asyncio. What is
-    told of `jumping_clock` holds for it, too.
+    Pass this function as a `loop_factory`, for example to `asyncio.Runner` or through
+    pytest-asyncio's `pytest_asyncio_loop_factories` hook. The clock behaves as described for
+    `jumping_clock`.
     """
     return _JumpingLoop()

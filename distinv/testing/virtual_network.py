@@ -1,7 +1,8 @@
-"""A datagram network in virtual time, for tests that script what happens.
+"""A datagram network in virtual time, for scripted tests.
 
-Nothing fails unless the test asks for it, and every random choice follows from the seed. The
-simulator has a network of its own, because it draws its faults and records a digest of each run.
+Nothing fails unless the test requests it, and the seed determines every random choice. The
+simulator has a separate network, because it generates random faults and records a digest of each
+run.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ EPOCH_US = 1_700_000_000_000_000
 """The wall clock's reading when virtual time is 0."""
 _PROBE_US = 400
 _OVERDUE_US = 20
-"""Delay of a turn whose deadline has already passed, so that time advances in any case."""
+"""Delay of a turn whose deadline has already passed, which ensures that time advances."""
 
 
 class EventQueue:
@@ -34,7 +35,7 @@ class EventQueue:
     def __init__(self, now: int = 0) -> None:
         self.now = now
         self.scheduled = 0
-        """Number of calls scheduled so far. It also orders the calls of one instant."""
+        """Number of calls scheduled so far, which also breaks ties between simultaneous calls."""
         self._heap: list[tuple[int, int, Callable[..., object], tuple[Any, ...]]] = []
 
     def at(self, time: int, call: Callable[..., object], *arguments: Any) -> None:
@@ -45,7 +46,7 @@ class EventQueue:
         self.at(self.now + delay_us, call, *arguments)
 
     def advance(self, end: int, until: Callable[[], object] | None = None) -> bool:
-        """Make the calls that are due by `end`. Stop early and return True once `until` holds."""
+        """Run the calls that are due by `end`. Stop early and return True once `until` holds."""
         heap = self._heap
         while heap and heap[0][0] <= end:
             at, _, call, arguments = heappop(heap)
@@ -65,7 +66,7 @@ class Faults:
     loss_percent: int = 0
     duplicate_percent: int = 0
     delay_us: tuple[int, int] = (100, 300)
-    """The shortest and the longest delay. Unequal delays reorder datagrams."""
+    """Minimum and maximum delay. Varying delays reorder datagrams."""
 
 
 NO_FAULTS = Faults(delay_us=(100, 100))
@@ -94,12 +95,14 @@ class VirtualNetwork(EventQueue):
         self.blocked: set[tuple[Address, Address]] = set()
         """Pairs of source and destination between which datagrams are dropped on arrival."""
         self.intercept: Callable[[Address, Address, bytes], bool] = lambda *_: True
-        """Called with source, destination and datagram on sending. False drops the datagram."""
+        """Hook that receives the source, destination and data of each datagram sent, and returns
+        False to drop it.
+        """
         self.recorded: list[tuple[Address, Address, bytes]] | None = None
-        """Set this to a list to collect source, destination and datagram of all that is sent."""
+        """If set to a list, collects the source, destination and data of each datagram sent."""
 
     def run(self, duration_us: int, until: Callable[[], object] | None = None) -> bool:
-        """Let time pass. Stop early and return True once `until` holds."""
+        """Advance virtual time by `duration_us`. Stop early and return True once `until` holds."""
         if until is not None and until():
             return True
         return self.advance(self.now + duration_us, until)
@@ -157,7 +160,7 @@ class VirtualNetwork(EventQueue):
 
 
 class Host(ABC):
-    """A process at an address. It takes a turn after each datagram and when it is woken."""
+    """A simulated process with an address. It runs a turn after each datagram and when woken."""
 
     hears_broadcasts = True
 
@@ -170,11 +173,11 @@ class Host(ABC):
 
     @abstractmethod
     def receive(self, data: bytes, source: Address) -> None:
-        """Take in one datagram."""
+        """Handle one incoming datagram."""
 
     @abstractmethod
     def turn(self) -> None:
-        """Do what is due, and end with `finish_turn`."""
+        """Do any pending work, then call `finish_turn`."""
 
     @property
     def alive(self) -> bool:
@@ -197,7 +200,7 @@ class Host(ABC):
             self.wake(network.now + _OVERDUE_US if overdue else deadline)
 
     def wake(self, at: int | None = None) -> None:
-        """Schedule a turn for `at`, by default for now, unless an earlier one is scheduled."""
+        """Schedule a turn at `at` (default: now), unless an earlier turn is already scheduled."""
         at = self.network.now if at is None else at
         if self._wake_at is None or at < self._wake_at:
             self._wake_at = at
@@ -211,7 +214,7 @@ class Host(ABC):
 
 
 class EndpointHost(Host):
-    """A bare endpoint. Subclasses decide what to do with its messages and events."""
+    """A host that runs only an `Endpoint`. Subclasses handle its messages and events."""
 
     def __init__(self, network: VirtualNetwork, address: Address, endpoint: Endpoint) -> None:
         super().__init__(network, address)

@@ -1,4 +1,4 @@
-"""For the tests of the test kit."""
+"""Configuration for the tests of `distinv.testing`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 
 
 def pytest_itemcollected(item: pytest.Function) -> None:
-    """Leave all but the first seed of the conformance suites' simulated clusters to the sweeps."""
+    """Mark the conformance suites' simulations as sweeps, except for the first seed."""
     simulates = item.originalname == "test_clusters_under_faults_are_safe_and_live"
     if simulates and item.callspec.params["seed"] != 0:
         item.add_marker(pytest.mark.sweep)

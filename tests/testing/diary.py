@@ -1,7 +1,8 @@
-"""A small storage in one file, correct and slow, to be spoilt in the tests of the storage suite.
+"""A simple, correct single-file storage, into which the storage suite's tests inject bugs.
 
-Each commit is a frame: the body's length, a checksum of that, a checksum of the body, the body. A
-frame that ends early is a torn commit; one that is whole and does not match is damage.
+Each commit is a frame that consists of the body's length, a checksum of the length, a checksum of
+the body, and the body. A truncated frame is a torn commit, and a complete frame with a wrong
+checksum is corruption.
 """
 
 from __future__ import annotations
@@ -31,14 +32,14 @@ def frame(body: bytes) -> bytes:
 
 
 class Diary:
-    """Implements `distinv.storage.api.Storage`; what was committed is also in memory."""
+    """An implementation of `distinv.storage.api.Storage` that also keeps all commits in memory."""
 
     def __init__(self, context: StorageContext) -> None:
         self.directory = context.data_dir
         self.descriptor = -1
         self.kept = MemoryStorage()
         self.kept.recover()
-        self.refusal = "it was not recovered yet"
+        self.refusal = "recover() has not been called"
 
     @property
     def path(self) -> Path:
@@ -46,7 +47,7 @@ class Diary:
 
     def recover(self) -> Recovered:
         if self.descriptor >= 0:
-            raise StorageError("a diary is recovered once")
+            raise StorageError("recover() was already called")
         self.directory.mkdir(parents=True, exist_ok=True)
         self.descriptor = os.open(self.path, os.O_RDWR | os.O_CREAT)
         self.lock()
@@ -64,7 +65,7 @@ class Diary:
             raise StorageError(f"{self.path} is in use") from None
 
     def replay(self, data: bytes) -> int:
-        """Apply the whole frames. Where they end."""
+        """Apply all complete frames, and return the offset at which they end."""
         at = 0
         while at + HEAD.size <= len(data):
             length, length_sum, body_sum = HEAD.unpack_from(data, at)
@@ -102,14 +103,15 @@ class Diary:
         self.write(frame(msgspec.msgpack.encode(list(records))))
 
     def write(self, data: bytes) -> None:
-        os.write(self.descriptor, data)  # a real one syncs here; these tests kill processes only
+        # No sync is needed, because these tests only kill processes.
+        os.write(self.descriptor, data)
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
         self.check()
         return self.kept.read(first, last, max_bytes)
 
     def close(self) -> None:
-        self.refusal = self.refusal or "it is closed"
+        self.refusal = self.refusal or "the storage is closed"
         if self.descriptor >= 0:
             os.close(self.descriptor)
             self.descriptor = -1

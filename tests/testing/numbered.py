@@ -1,8 +1,9 @@
-"""A small multicast over group datagrams, correct and slow, to be spoilt in the tests of the suite.
+"""A simple, correct multicast over group datagrams, into which the suite's tests inject bugs.
 
-A sender numbers its messages and sends each once, to the group. Who misses one asks for it over
-the link, and is answered over the link; so does who has not heard the last one, which the sender
-announces until all have had time. A peer begins where the sender says.
+A sender numbers its messages and sends each to the group once. A receiver that misses a message
+requests it over the link and gets it the same way. The sender announces its last number for a
+while, so that receivers also notice a missing final message. The sender tells each new peer which
+number to start from.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from distinv.multicast.api import (
 )
 
 KEPT = 200
-"""Messages kept for those who miss one, and kept waiting for one that is missing."""
+"""Maximum number of messages kept for retransmission, and buffered for reordering."""
 ROUND_US = 20_000
 ROUNDS = 20
 GROUP_BYTES_MAX = 900
@@ -60,7 +61,7 @@ decoder: msgspec.msgpack.Decoder[Begin | Data | Last | Ask] = msgspec.msgpack.De
 
 @define
 class Source:
-    """What is known of one sender."""
+    """The receive state for one sender."""
 
     life: int
     next: int

@@ -1,4 +1,4 @@
-"""A server of a `MemoryCluster` keeps its stock however long the test has run."""
+"""A `MemoryCluster` keeps its data across restarts, even after log compaction."""
 
 import pytest
 from attrs import evolve

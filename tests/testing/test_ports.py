@@ -1,4 +1,4 @@
-"""Ports for servers that are started later."""
+"""Port reservation for servers that start later."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ def few_ports(count: int) -> range:
     return range(first, first + count)
 
 
-def test_they_are_not_those_of_clients() -> None:
+def test_free_port_is_below_the_ephemeral_range() -> None:
     assert all(12_000 <= free_port() < 32_000 for _ in range(10))
 
 
-def test_no_port_is_given_twice_before_it_is_bound() -> None:
-    """One birth in thousands failed: two of its servers, or of another beside it, had one port."""
+def test_reserved_port_is_not_handed_out_twice() -> None:
+    """Without reservations, about one bootstrap in thousands fails because servers share a port."""
     few = few_ports(40)
     one, other = ReservedPorts(few), ReservedPorts(few)
     taken = [ports.take() for _ in range(10) for ports in (one, other)]
@@ -35,7 +35,7 @@ def test_no_port_is_given_twice_before_it_is_bound() -> None:
     one.release()
 
 
-def test_nor_by_another_process() -> None:
+def test_reserved_port_is_not_handed_to_another_process() -> None:
     few = few_ports(40)
     code = (
         "from distinv.testing.ports import ReservedPorts\n"
@@ -55,7 +55,7 @@ def test_nor_by_another_process() -> None:
     assert (len(theirs), len(ours), theirs & ours) == (10, 10, set())
 
 
-def test_a_port_that_is_bound_is_not_free() -> None:
+def test_bound_port_cannot_be_reserved() -> None:
     port = free_port()
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as held:
         held.bind(("127.0.0.1", port))
@@ -64,7 +64,7 @@ def test_a_port_that_is_bound_is_not_free() -> None:
     ReservedPorts([port]).take()
 
 
-def test_servers_that_are_never_started_keep_none() -> None:
+def test_unstarted_servers_release_their_ports_when_deleted() -> None:
     servers = ServerProcesses(3)
     port = servers.beacon_port
     with pytest.raises(ServerFailed, match="no UDP port is free"):

@@ -1,4 +1,4 @@
-"""The fixture `distinv_cluster` in a project whose async tests are run by pytest-asyncio."""
+"""The `distinv_cluster` fixture under pytest-asyncio."""
 
 from __future__ import annotations
 
@@ -35,8 +35,12 @@ async def test_an_abandoned_cart(distinv_cluster):
 @pytest.mark.parametrize(
     ("mode", "mark"), [("strict", "@pytest.mark.asyncio"), ("auto", "")], ids=["strict", "auto"]
 )
-def test_it_works_in_either_mode(tmp_path: Path, mode: str, mark: str) -> None:
-    """It was an async generator in one, and left in another task than entered in the other."""
+def test_cluster_fixture_works_in_both_pytest_asyncio_modes(
+    tmp_path: Path, mode: str, mark: str
+) -> None:
+    """A plain async fixture is not awaited in one mode, and exits in the wrong task in the
+    other.
+    """
     (tmp_path / "conftest.py").write_text(_CONFTEST)
     (tmp_path / "test_shop.py").write_text(_TEST.format(mark=mark))
     (tmp_path / "pytest.ini").write_text(

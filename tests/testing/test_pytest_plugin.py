@@ -1,4 +1,4 @@
-"""Clusters in memory, the clock that jumps, and the fixtures, as an application uses them."""
+"""`MemoryCluster`, the jumping clock and the pytest fixtures, as an application would use them."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class TestEveryClock:
     def anyio_backend(self, distinv_backend: Any) -> Any:
         return distinv_backend
 
-    async def test_what_does_my_checkout_do_when_the_leader_dies_now(
+    async def test_checkout_survives_a_leader_crash(
         self,
         distinv_cluster: MemoryCluster,
     ) -> None:
@@ -68,7 +68,7 @@ class TestEveryClock:
             await distinv_cluster.converged()
             assert (await inventory.digest()).seq == 7
 
-    async def test_the_clock_is_the_machines_again_afterwards(
+    async def test_memory_cluster_restores_the_system_clock_on_exit(
         self,
     ) -> None:
         before = driver.monotonic_us
@@ -86,7 +86,9 @@ async def check_out(inventory: InventoryClient, order: str) -> Receipt:
     return await inventory.ship({"MUG": 1}, reference=order, idempotency_key=order)
 
 
-async def test_all_servers_crash_and_nothing_is_forgotten(distinv_cluster: MemoryCluster) -> None:
+async def test_memory_cluster_keeps_its_data_when_all_servers_crash(
+    distinv_cluster: MemoryCluster,
+) -> None:
     async with distinv_cluster.client() as inventory:
         await inventory.put_item("MUG")
         await inventory.receive({"MUG": 10})
@@ -96,7 +98,7 @@ async def test_all_servers_crash_and_nothing_is_forgotten(distinv_cluster: Memor
         for server in distinv_cluster.servers:
             await distinv_cluster.crash(server)
         assert not any(server.is_leader for server in distinv_cluster.servers)
-        with pytest.raises(NoServer):  # ten times the silence by which it is judged
+        with pytest.raises(NoServer):  # The timeout is ten times the silence needed for NoServer.
             await inventory.get_item("MUG", timeout=3)
         await distinv_cluster.start(*distinv_cluster.servers)
         await distinv_cluster.converged()
@@ -106,7 +108,9 @@ async def test_all_servers_crash_and_nothing_is_forgotten(distinv_cluster: Memor
             await inventory.ship({"MUG": 11})
 
 
-async def test_a_leader_that_is_cut_off_is_not_the_leader(distinv_cluster: MemoryCluster) -> None:
+async def test_memory_cluster_leader_ignores_a_partitioned_leader(
+    distinv_cluster: MemoryCluster,
+) -> None:
     async with distinv_cluster.client() as inventory:
         await inventory.put_item("MUG")
         old = await distinv_cluster.leader()
@@ -120,7 +124,7 @@ async def test_a_leader_that_is_cut_off_is_not_the_leader(distinv_cluster: Memor
         assert old.follows == new.cluster.node_id
 
 
-async def test_those_who_are_cut_off_together_hear_each_other(
+async def test_servers_partitioned_together_still_reach_each_other(
     distinv_cluster: MemoryCluster,
 ) -> None:
     one, two, three = distinv_cluster.servers
@@ -128,7 +132,7 @@ async def test_those_who_are_cut_off_together_hear_each_other(
     distinv_cluster.cut(one, two)
     leader = await distinv_cluster.leader()
     assert leader in (one, two)
-    async with distinv_cluster.client() as inventory:  # on the third one's side
+    async with distinv_cluster.client() as inventory:  # The client is on the third server's side.
         with pytest.raises(Unavailable):
             await inventory.put_item("MUG", timeout=0.5)
         distinv_cluster.heal()
@@ -136,7 +140,9 @@ async def test_those_who_are_cut_off_together_hear_each_other(
     assert three.running
 
 
-async def test_stopping_hands_over_and_restarting_goes_on(distinv_cluster: MemoryCluster) -> None:
+async def test_memory_cluster_survives_leader_stop_and_rolling_restart(
+    distinv_cluster: MemoryCluster,
+) -> None:
     leader = await distinv_cluster.leader()
     await distinv_cluster.stop(leader)
     assert not leader.running
@@ -149,7 +155,7 @@ async def test_stopping_hands_over_and_restarting_goes_on(distinv_cluster: Memor
     assert len(await distinv_cluster.followers()) == 2
 
 
-async def test_a_lossy_network_and_another_election() -> None:
+async def test_memory_cluster_accepts_faults_election_and_key() -> None:
     faults = FaultSettings(loss=0.1, duplicate=0.1, delay=0.2, seed=5)
     async with MemoryCluster(5, election="ring", faults=faults, key=bytes(range(32))) as cluster:
         async with cluster.client() as inventory:
@@ -161,7 +167,7 @@ async def test_a_lossy_network_and_another_election() -> None:
         await cluster.converged()
 
 
-async def test_a_server_that_fails_does_not_fail_the_test(distinv_cluster: MemoryCluster) -> None:
+async def test_memory_server_failure_does_not_fail_the_test(distinv_cluster: MemoryCluster) -> None:
     victim = (await distinv_cluster.followers())[0]
     victim._storage.fail("the disk is full")
     async with distinv_cluster.client() as inventory:
@@ -172,16 +178,18 @@ async def test_a_server_that_fails_does_not_fail_the_test(distinv_cluster: Memor
         await inventory.receive({"MUG": 1})
 
 
-async def test_a_cluster_that_never_is_says_what_was_waited_for(
+async def test_memory_cluster_timeout_names_the_awaited_condition(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr("distinv.testing.cluster.PATIENCE_S", 1)
     cluster = MemoryCluster(2, expect=3)
-    with pytest.raises(AssertionError, match=r"not within 1 s: the servers are ready; .*server-0"):
+    with pytest.raises(
+        AssertionError, match=r"after 1 s waiting until the servers are ready; .*server-0"
+    ):
         await cluster.__aenter__()
 
 
-async def test_what_the_body_raises_comes_out_as_it_is() -> None:
+async def test_memory_cluster_propagates_exceptions_unwrapped() -> None:
     cluster = MemoryCluster(2)
     with pytest.raises(ZeroDivisionError):
         async with cluster:
@@ -189,12 +197,12 @@ async def test_what_the_body_raises_comes_out_as_it_is() -> None:
     assert not any(server.running for server in cluster.servers)
 
 
-async def test_nothing_runs_in_a_thread(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(*arguments: object, **settings: object) -> None:
-        raise AssertionError("a thread")
+async def test_memory_cluster_uses_no_threads(monkeypatch: pytest.MonkeyPatch) -> None:
+    def fail(*arguments: object, **settings: object) -> None:
+        raise AssertionError("a thread was started")
 
-    monkeypatch.setattr("anyio.to_thread.run_sync", refuse)
-    monkeypatch.setattr("distinv.runtime.driver.StorageThread", refuse)
+    monkeypatch.setattr("anyio.to_thread.run_sync", fail)
+    monkeypatch.setattr("distinv.runtime.driver.StorageThread", fail)
     async with MemoryCluster(3) as cluster, cluster.client() as inventory:
         await inventory.put_item("MUG")
         assert (await inventory.digest()).seq == 1
@@ -202,21 +210,22 @@ async def test_nothing_runs_in_a_thread(monkeypatch: pytest.MonkeyPatch) -> None
         await inventory.receive({"MUG": 1})
 
 
-async def test_everybody_lives_by_that_clock() -> None:
-    """A module that was left out waited for ever, where the loop's clock is not the machine's."""
+async def test_loop_time_patches_every_module_that_reads_the_clock() -> None:
+    """An unpatched module would wait forever on a loop with a virtual clock."""
     async with MemoryCluster(1), MemoryCluster(1, name="other").client():
         readers = {
             name: vars(module)["monotonic_us"]
             for name, module in sys.modules.items()
             if name.startswith("distinv.")
-            and not name.startswith("distinv.cli.")  # it has a process, and a loop, of its own
+            # The CLI runs in its own process and event loop.
+            and not name.startswith("distinv.cli.")
             and "monotonic_us" in vars(module)
         }
         assert len(readers) > 3
         assert set(readers.values()) == {driver.monotonic_us}
 
 
-async def test_ten_minutes_without_servers_pass_at_once() -> None:
+async def test_jumping_clock_skips_a_ten_minute_timeout() -> None:
     async with MemoryCluster(3) as cluster, cluster.client() as inventory:
         await inventory.put_item("MUG")
         for server in cluster.servers:
@@ -229,8 +238,8 @@ async def test_ten_minutes_without_servers_pass_at_once() -> None:
         assert (await inventory.get_item("MUG")).sku == "MUG"
 
 
-async def test_what_is_held_expires_in_a_time_that_jumps() -> None:
-    """The log was stamped with the machine's date: hours went by, and a cart stayed reserved."""
+async def test_reservations_expire_under_the_jumping_clock() -> None:
+    """Log timestamps must follow the loop's clock, or reservations would not expire in a test."""
     async with MemoryCluster(1) as cluster, cluster.client() as inventory:
         await inventory.put_item("MUG")
         await inventory.receive({"MUG": 1})
@@ -239,7 +248,7 @@ async def test_what_is_held_expires_in_a_time_that_jumps() -> None:
         assert (await inventory.get_reservation(cart)).state == "expired"
 
 
-async def test_the_network_loses_what_crosses_a_cut() -> None:
+async def test_cut_network_drops_datagrams_across_a_partition() -> None:
     network = CutNetwork()
     one, two, three = [
         await network.open_transport(TransportContext(quick().network, server=True))
@@ -261,11 +270,11 @@ async def test_the_network_loses_what_crosses_a_cut() -> None:
         await transport.aclose()
 
 
-# --- as it is installed -----------------------------------------------------------------------
+# --- the installed plugin ---------------------------------------------------------------------
 
 
 def run_pytest(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
-    """In a project of its own, that knows distinv as an installed package."""
+    """Run pytest in a separate project that imports distinv like an installed package."""
     unused = ("-pno:cacheprovider", "-pno:hypothesispytest", "-pno:xdist")
     return subprocess.run(
         [sys.executable, "-W", "error", "-m", "pytest", *unused, *arguments],
@@ -277,8 +286,8 @@ def run_pytest(folder: Path, *arguments: str) -> subprocess.CompletedProcess[str
     )
 
 
-def test_the_documented_tests_pass_for_those_who_copy_them(tmp_path: Path) -> None:
-    """Those of applications with all three clocks; the suites of plugins are tested elsewhere."""
+def test_fixture_examples_in_the_manual_pass(tmp_path: Path) -> None:
+    """Run the application examples. The examples of the plugin suites are tested elsewhere."""
     blocks = re.findall(r"^```python\n(.*?)^```$", DOCUMENT.read_text("utf-8"), re.M | re.S)
     (example,) = (block for block in blocks if "distinv_cluster" in block)
     (tmp_path / "test_shop.py").write_text(example, "utf-8")
@@ -289,15 +298,15 @@ def test_the_documented_tests_pass_for_those_who_copy_them(tmp_path: Path) -> No
     assert "[jumping-clock]" in ran.stdout
 
 
-def test_the_fixtures_are_listed_with_what_they_are(tmp_path: Path) -> None:
+def test_pytest_lists_the_fixtures_with_descriptions(tmp_path: Path) -> None:
     ran = run_pytest(tmp_path, "--fixtures", "-q", "-p", "no:asyncio", *loading_the_plugin())
     for name in ("distinv_backend", "distinv_cluster", "distinv_network"):
         assert name in ran.stdout
-    assert "Three servers that serve" in ran.stdout
+    assert "A running three-server" in ran.stdout
 
 
 def loading_the_plugin() -> list[str]:
-    """By its entry point where distinv is installed, else by hand."""
+    """Return the pytest arguments that load the plugin if its entry point is not installed."""
     from importlib.metadata import entry_points
 
     if any(entry.name == "distinv" for entry in entry_points(group="pytest11")):
@@ -305,7 +314,7 @@ def loading_the_plugin() -> list[str]:
     return ["-p", "distinv.testing.pytest_plugin"]
 
 
-def test_the_entry_point_leads_to_the_plugin() -> None:
+def test_pytest_entry_point_names_the_plugin() -> None:
     project = (ROOT / "pyproject.toml").read_text("utf-8")
     (section,) = re.findall(
         r"^\[project\.entry-points\.pytest11\]\n(.*?)\n\n", project, re.M | re.S
@@ -314,7 +323,7 @@ def test_the_entry_point_leads_to_the_plugin() -> None:
 
 
 @pytest.mark.parametrize("module", ["distinv.testing", "distinv.testing.pytest_plugin"])
-def test_importing_it_loads_nothing_heavy(module: str) -> None:
+def test_importing_testing_loads_no_heavy_modules(module: str) -> None:
     program = f"import json, sys, {module}; print(json.dumps(sorted(sys.modules)))"
     ran = subprocess.run(
         [sys.executable, "-c", program],
@@ -329,7 +338,7 @@ def test_importing_it_loads_nothing_heavy(module: str) -> None:
     assert not loaded & {"anyio", "trio", "attrs", "msgspec", "sqlite3"}
 
 
-def test_every_public_name_is_there_and_documented() -> None:
+def test_every_testing_export_exists_and_is_documented() -> None:
     text = DOCUMENT.read_text("utf-8")
     for name in testing.__all__:
         assert getattr(testing, name) is not None

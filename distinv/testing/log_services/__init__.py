@@ -1,9 +1,9 @@
-"""Real log services on loopback, with faults: for tests, demos and benchmarks. Linux only.
+"""Real log services on loopback with fault injection, for tests, demos and benchmarks.
 
-::
+This package works only on Linux. Example::
 
     async with log_service("postgresql") as service:
-        ...  # servers use service.url
+        ...  # Start servers on service.url.
         await service.kill_leader()
         await service.heal()
 """
@@ -21,15 +21,27 @@ _KINDS: dict[str, type[LogService]] = {"postgresql": PostgresqlService, "nats": 
 
 
 def log_service(kind: str, nodes: int = 3) -> LogService:
-    """A "postgresql" or "nats" service, which runs inside `async with`.
+    """Create a log service, which runs while it is entered with `async with`.
 
-    Raises ConfigError if its programs are not installed.
+    Args:
+        kind: "postgresql" or "nats".
+        nodes: Number of nodes, 1 or 3.
+
+    Raises:
+        ConfigError: An argument is invalid, or the service's executables are not installed.
     """
     return _class_of(kind)(nodes)
 
 
 def is_installed(kind: str) -> bool:
-    """Whether the service's programs are there. The Python driver is not looked for."""
+    """Return whether the service's executables are installed. The Python driver is not checked.
+
+    Args:
+        kind: "postgresql" or "nats".
+
+    Raises:
+        ConfigError: `kind` is unknown.
+    """
     return _class_of(kind).find_program() is not None
 
 

@@ -1,4 +1,4 @@
-"""PostgreSQL on loopback: a primary and two quorum standbys, or one plain server."""
+"""PostgreSQL on loopback, as a single server or as a primary with two quorum standbys."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ wal_keep_size = 256MB
 max_wal_size = 256MB
 wal_retrieve_retry_interval = 100ms
 """
-# A superuser can run programs, so it gets in only through the socket in the private directory.
+# A superuser can run programs, so it may connect only through the socket in the private directory.
 _ACCESS = f"""
 local all all trust
 local replication all trust
@@ -27,7 +27,7 @@ host all distinv {HOST}/32 trust
 host all all {HOST}/32 scram-sha-256
 """
 _NOBODY = 65_534
-# No row until the standby has replayed its own files, and has lost its primary.
+# This query returns no row until the standby has replayed its local WAL and lost its primary.
 _FINAL_POSITION = """
 SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0'
 WHERE pg_last_wal_receive_lsn() IS NOT NULL
@@ -36,11 +36,11 @@ AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')
 
 
 class PostgresqlService(LogService):
-    """The URL names the role `distinv`, which owns the database `distinv` and is no superuser."""
+    """A PostgreSQL service. Its URL uses `distinv`, an unprivileged role that owns the database."""
 
     _how_to_install = (
-        "PostgreSQL's server is not installed: install it (apt install postgresql), or add the "
-        "directory of initdb and postgres to PATH"
+        "the PostgreSQL server is not installed; install it (apt install postgresql), or add "
+        "the directory that contains initdb and postgres to PATH"
     )
     _primary = 0
     _saved_primary = 0
@@ -53,13 +53,14 @@ class PostgresqlService(LogService):
         return Path(found).resolve() if found else None
 
     async def sql(self, *statements: str, database: str = "distinv") -> str:
-        """Run statements on the primary as the superuser. Returns the rows, one on each line."""
+        """Run statements on the primary as the superuser, and return the rows, one per line."""
         return await self._sql(self._primary, *statements, database=database)
 
     async def kill_leader(self) -> None:
-        """SIGKILL the primary, and promote the standby that has received most.
+        """Kill the primary with SIGKILL, and promote the standby that has received the most WAL.
 
-        That is safe only if both standbys can be asked, so missing nodes are healed first.
+        Promotion is safe only if both standbys can be compared, so stopped nodes are restarted
+        first.
         """
         if len(self._running) < len(self._nodes):
             await self.heal()
@@ -87,7 +88,7 @@ class PostgresqlService(LogService):
         return self._primary
 
     async def _set_up(self) -> None:
-        if os.geteuid() == 0:  # PostgreSQL refuses to run as root
+        if os.geteuid() == 0:  # PostgreSQL cannot run as root.
             self._identity = {"user": _NOBODY, "group": _NOBODY, "extra_groups": []}
             os.chown(self._directory, _NOBODY, _NOBODY)
         self._ports = [self._take_port() for _ in self._nodes]
@@ -102,7 +103,7 @@ class PostgresqlService(LogService):
         await self.sql(
             "SET synchronous_commit = local",
             "CREATE ROLE distinv LOGIN",
-            "ALTER DATABASE postgres RENAME TO distinv",  # a new one would be more to copy
+            "ALTER DATABASE postgres RENAME TO distinv",  # A new one would slow cloning.
             "ALTER DATABASE distinv OWNER TO distinv",
             database="template1",
         )
@@ -119,7 +120,7 @@ class PostgresqlService(LogService):
         await self._wait_for_standbys()
 
     async def _clone_primary(self, node: int) -> None:
-        """For a new node, and for a former primary, which may have what nobody else has."""
+        """Copy the primary's data to a new node, or to a former primary that may have diverged."""
         await self._remove(self._data(node))
         await self._run(
             self._program.with_name("pg_basebackup"),
@@ -128,8 +129,9 @@ class PostgresqlService(LogService):
         )
 
     async def _start(self, node: int) -> None:
-        # A start syncs each of a thousand files, which takes seconds and protects against none of
-        # the faults here. Only standbys skip that: clients of the primary would warn of it.
+        # On startup PostgreSQL syncs about a thousand files, which takes seconds and protects
+        # against none of the injected faults. Only standbys skip the sync, because clients would
+        # warn about a primary that runs without fsync.
         self._configure(node, fsync=node == self._primary)
         (self._directory / f".s.PGSQL.{self._ports[node]}.lock").unlink(missing_ok=True)
         self._spawn(node, self._program, "-D", self._data(node), "-p", str(self._ports[node]))
@@ -141,7 +143,7 @@ class PostgresqlService(LogService):
         await self._sql(node, "SELECT pg_reload_conf()")
 
     def _configure(self, node: int, *, fsync: bool) -> None:
-        # A standby has the quorum set already, so it never commits alone after its promotion.
+        # Standbys get the quorum setting up front, so that they never commit alone after promotion.
         if others := ", ".join(f"node{other}" for other in self._nodes if other != node):
             (self._data(node) / "postgresql.auto.conf").write_text(
                 f"fsync = {fsync}\n"
@@ -158,7 +160,7 @@ class PostgresqlService(LogService):
         )
 
     async def _wait(self, node: int, query: str) -> str:
-        return await self._until(f"a row of {query}", lambda: self._sql(node, query))
+        return await self._until(f"a row from {query}", lambda: self._sql(node, query))
 
     async def _sql(self, node: int, *statements: str, database: str = "template1") -> str:
         return await self._run(

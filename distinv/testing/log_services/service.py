@@ -1,4 +1,4 @@
-"""`LogService`: the processes, ports and files of a service, and the faults that it offers."""
+"""Base class that manages a log service's processes, ports and files, and injects faults."""
 
 from __future__ import annotations
 
@@ -26,17 +26,26 @@ from distinv.testing.server_process import ServerFailed
 
 HOST = "127.0.0.1"
 _DEADLINE_S = 90
-"""For a start or an election on a very busy machine."""
+"""Timeout that allows for startup or an election on a very busy machine."""
 _POLL_S = 0.05
 
 T = TypeVar("T")
 
 
 class LogService(ABC):
-    """An async context manager. Call one method at a time; each may raise ServerFailed."""
+    """A local log service with fault injection, as an async context manager.
+
+    Call only one method at a time. Any async method may raise ServerFailed.
+
+    Args:
+        nodes: Number of nodes, 1 or 3.
+
+    Raises:
+        ConfigError: The service is not installed, or `nodes` is invalid.
+    """
 
     url: str
-    """For `--log`, once it has started. It holds no password, and never changes."""
+    """The URL for `--log`, set on startup. It contains no password and never changes."""
     _how_to_install: ClassVar[str]
 
     def __init__(self, nodes: int) -> None:
@@ -44,13 +53,13 @@ class LogService(ABC):
         if program is None:
             raise ConfigError(self._how_to_install)
         if nodes not in (1, 3):
-            raise ConfigError(f"a log service has 1 or 3 nodes, not {nodes}")
+            raise ConfigError(f"a log service must have 1 or 3 nodes, not {nodes}")
         self._program = program
         self._nodes = range(nodes)
         self._running: dict[int, subprocess.Popen[bytes]] = {}
         self._paused: set[int] = set()
         self._identity: dict[str, Any] = {}
-        """The user who runs the programs, as arguments of `Popen`."""
+        """`Popen` arguments that select the user who runs the service."""
         self._resources = ExitStack()
 
     async def __aenter__(self) -> Self:
@@ -77,30 +86,34 @@ class LogService(ABC):
     @staticmethod
     @abstractmethod
     def find_program() -> Path | None:
-        """The server's program, if it is installed."""
+        """Return the path of the server executable, or None if it is not installed."""
 
     def pids(self) -> list[int]:
-        """Of all its processes at this moment."""
+        """Return the ids of all current processes of the service."""
         return [pid for each in self._running.values() for pid in watchdog.family(each.pid)]
 
     async def kill_leader(self) -> None:
-        """SIGKILL the leader. Another node takes over, if there is one."""
+        """Kill the leader with SIGKILL. Another node takes over, if there is one."""
         await self._kill(await self._leader())
 
     async def pause_leader(self) -> None:
-        """SIGSTOP the leader. NATS elects another one; PostgreSQL waits for the next call."""
+        """Pause the leader with SIGSTOP.
+
+        NATS elects a new leader. PostgreSQL stays unavailable until `heal` or `kill_leader` is
+        called.
+        """
         leader = await self._leader()
         if leader in self._running:
             watchdog.signal_family(self._running[leader].pid, signal.SIGSTOP)
             self._paused.add(leader)
 
     async def lose_quorum(self) -> None:
-        """SIGKILL all nodes but the leader, or the only node."""
+        """Kill all followers with SIGKILL, or the only node of a single-node service."""
         leader = await self._leader()
         await self._kill(*([node for node in self._nodes if node != leader] or [leader]))
 
     async def heal(self) -> None:
-        """Undo all faults. Returns when every node replicates again."""
+        """Undo all faults, and wait until every node is replicating again."""
         while self._paused:
             watchdog.signal_family(self._running[self._paused.pop()].pid, signal.SIGCONT)
         await self._kill(*(n for n, each in self._running.items() if each.poll() is not None))
@@ -112,18 +125,22 @@ class LogService(ABC):
         await self._restart_after_copy("node", "saved")
 
     async def roll_back(self) -> None:
-        """Restart all nodes with the data that they had at the last `save`."""
+        """Restart all nodes with their data from the last `save`.
+
+        Raises:
+            ConfigError: `save` has not been called.
+        """
         if not (self._directory / "saved0").exists():
             raise ConfigError("call save() before roll_back()")
         await self._restart_after_copy("saved", "node")
 
     @abstractmethod
     async def _set_up(self) -> None:
-        """Set `url`, and start for the first time."""
+        """Set `url` and start the service for the first time."""
 
     @abstractmethod
     async def _start_missing(self) -> None:
-        """Start the nodes that do not run, and wait until all replicate."""
+        """Start all stopped nodes, and wait until every node is replicating."""
 
     @abstractmethod
     async def _leader(self) -> int: ...
@@ -142,7 +159,11 @@ class LogService(ABC):
         await anyio.to_thread.run_sync(shutil.rmtree, directory, True)
 
     def _take_port(self) -> int:
-        """A TCP port. Holding it for UDP too keeps other services and `ReservedPorts` from it."""
+        """Return a free TCP port.
+
+        The UDP port with the same number stays bound, so that other services and `ReservedPorts`
+        skip it.
+        """
         for _ in PORTS:
             port = secrets.choice(PORTS)
             with suppress(OSError), ExitStack() as stack, socket.socket() as probe:
@@ -170,7 +191,7 @@ class LogService(ABC):
         self._update_watchdog()
 
     async def _run(self, *command: str | Path) -> str:
-        """Run a program to its end. Returns its output."""
+        """Run a command to completion and return its output."""
         with tempfile.TemporaryFile() as output, self._popen(command, output) as process:
             self._update_watchdog(process.pid)
             try:
@@ -184,7 +205,7 @@ class LogService(ABC):
             output.seek(0)
             text = output.read().decode(errors="replace").strip()
         if process.returncode:
-            raise ServerFailed(f"{command[0]} has failed: {text}")
+            raise ServerFailed(f"{command[0]} failed: {text}")
         return text
 
     async def _kill(self, *nodes: int) -> None:
@@ -205,7 +226,7 @@ class LogService(ABC):
         self._watchdog.stdin.write(f"{' '.join(map(str, pids))}\n".encode())
 
     async def _until(self, what: str, check: Callable[[], Awaitable[T | None]]) -> T:
-        """Repeat `check` until it returns something true."""
+        """Poll `check` until it returns a truthy value, and return that value."""
         failure = ""
         with anyio.move_on_after(_DEADLINE_S):
             while all(process.poll() is None for process in self._running.values()):
@@ -217,4 +238,4 @@ class LogService(ABC):
                 await anyio.sleep(_POLL_S)
         outputs = sorted(self._directory.glob("output*"))
         ends = "\n".join(path.read_text(errors="replace")[-1_000:] for path in outputs)
-        raise ServerFailed(f"gave up waiting for {what}{failure}. The nodes wrote:\n{ends}")
+        raise ServerFailed(f"gave up waiting for {what}{failure}; node output:\n{ends}")

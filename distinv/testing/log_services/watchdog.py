@@ -1,8 +1,8 @@
-"""A script that kills a service's processes and removes its directory when its starter ends.
+"""A script that kills a service's processes and removes its directory when its parent exits.
 
-It reads lines, each with all process ids of that moment, and acts at the end of its input. A
-parent-death signal would not do: the paused children of a paused PostgreSQL would stay for ever.
-It imports only the standard library, to start fast.
+Each line on stdin lists the service's current process ids, and the script cleans up at end of file.
+A parent-death signal is not enough, because the paused children of a paused PostgreSQL server would
+never exit. The script imports only the standard library, so that it starts quickly.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _IPC_RMID = 0
 
 
 def _status(pid: int) -> tuple[bytes, int]:
-    """The state and the parent."""
+    """Return a process's state and parent pid."""
     try:
         state, parent = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()[:2]
     except (OSError, ValueError):
@@ -32,15 +32,19 @@ def is_alive(pid: int) -> bool:
 
 
 def family(pid: int) -> list[int]:
-    """A process's children, and itself. Those of PostgreSQL are not in its process group."""
-    everybody = (int(name) for name in os.listdir("/proc") if name.isdigit())
-    return [*(each for each in everybody if _status(each)[1] == pid), pid]
+    """Return the pids of a process's children and of the process itself.
+
+    A process group cannot be used for this, because PostgreSQL's children leave their parent's
+    group.
+    """
+    all_pids = (int(name) for name in os.listdir("/proc") if name.isdigit())
+    return [*(each for each in all_pids if _status(each)[1] == pid), pid]
 
 
 def signal_family(pid: int, number: int) -> list[int]:
-    """Returns who was signalled."""
+    """Send a signal to a process and its children, and return their pids."""
     with suppress(ProcessLookupError):
-        os.kill(pid, signal.SIGSTOP)  # no new children meanwhile
+        os.kill(pid, signal.SIGSTOP)  # Prevent the process from forking in the meantime.
     members = family(pid)
     for member in members:
         with suppress(ProcessLookupError):
@@ -49,7 +53,10 @@ def signal_family(pid: int, number: int) -> list[int]:
 
 
 def free_shared_memory(data: Path) -> None:
-    """A killed PostgreSQL leaves a System V segment, of which a machine has only a few thousand."""
+    """Remove the System V shared memory segment that a killed PostgreSQL server leaves behind.
+
+    A machine has only a few thousand segments.
+    """
     lock = data / "postmaster.pid"
     with suppress(OSError, IndexError, ValueError):
         segment = int(lock.read_text().splitlines()[6].split()[1])
