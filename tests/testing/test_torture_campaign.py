@@ -1,4 +1,4 @@
-"""`distinv torture` with real processes: one short campaign, and how it says no."""
+"""`distinv torture` with real processes: short campaigns, option validation and cleanup."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ from distinv.testing.torture.report import campaign_report, describe_campaign
 
 
 def torture(capsys: pytest.CaptureFixture[str], *arguments: str) -> tuple[int, Any]:
-    """The exit status, and the JSON object printed last."""
+    """Run `distinv torture --json`, and return its exit status and final JSON object."""
     capsys.readouterr()
     status = main(["torture", "--json", *arguments])
     return status, json.loads(capsys.readouterr().out.splitlines()[-1])
 
 
-def test_a_short_campaign_passes(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_short_torture_campaign_passes(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     history = tmp_path / "history.jsonl"
     status, report = torture(
         *(capsys, "--duration", "6", "--servers", "3", "--seed", "4", "--clients", "2"),
@@ -47,23 +47,25 @@ def test_a_short_campaign_passes(capsys: pytest.CaptureFixture[str], tmp_path: P
     assert report["refused"] > 0
     assert report["write_gap_ms_max"] > 0
     assert "directory" not in report
-    # The same verdict by itself, from the file alone; and another one when it is spoilt.
+    # Checking the file alone gives the same verdict, and fails once the file is tampered with.
     status, judged = torture(capsys, "--check", str(history))
     assert (status, judged["verdict"]) == (0, "ok")
     assert judged["operations"] == report["operations"]
-    spoilt = [
+    tampered = [
         line
         for line in history.read_text("utf-8").splitlines(keepends=True)
         if '"reference":"opening main"' not in line
     ]
-    history.write_text("".join(spoilt), "utf-8")
+    history.write_text("".join(tampered), "utf-8")
     status, judged = torture(capsys, "--check", str(history))
     assert (status, judged["verdict"]) == (1, "failed")
 
 
 @pytest.mark.parametrize(("kind", "count"), [("leave", "leaves"), ("disk_lost", "disks_lost")])
-def test_servers_come_and_go(capsys: pytest.CaptureFixture[str], kind: str, count: str) -> None:
-    """However far they have come when the time is over: at the end all are there, and agree."""
+def test_torture_passes_with_membership_faults(
+    capsys: pytest.CaptureFixture[str], kind: str, count: str
+) -> None:
+    """All servers must be running and agree at the end, even if time runs out during a fault."""
     status, report = torture(
         *(capsys, "--duration", "4", "--servers", "3", "--seed", "1", "--clients", "1"),
         *("--faults", f"{kind},leader_kill"),
@@ -73,8 +75,10 @@ def test_servers_come_and_go(capsys: pytest.CaptureFixture[str], kind: str, coun
     assert report[count] >= 1
 
 
-def test_two_servers_are_too_few_to_lose_one(capsys: pytest.CaptureFixture[str]) -> None:
-    """One of them votes: its disk is the only one that certainly has everything."""
+def test_torture_skips_membership_faults_with_two_servers(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """Only one of two servers votes, so only its disk is guaranteed to have all the data."""
     status, report = torture(
         *(capsys, "--duration", "1", "--servers", "2", "--clients", "1"),
         *("--faults", "leave,disk_lost"),
@@ -84,36 +88,38 @@ def test_two_servers_are_too_few_to_lose_one(capsys: pytest.CaptureFixture[str])
     assert report["left_out"].keys() == {"leave", "disk_lost"}
 
 
-def test_a_history_that_is_none_is_wrong_usage(
+def test_missing_history_file_is_a_usage_error(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
     status, printed = torture(capsys, "--check", str(tmp_path / "none"))
     assert (status, printed["error"]["code"]) == (2, "config")
 
 
-def test_unknown_faults_are_wrong_usage(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_torture_fault_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     status, printed = torture(capsys, "--faults", "pause,gremlins")
     assert status == 2
     assert "there is no fault 'gremlins'; choose from leader_kill," in printed["error"]["message"]
 
 
-def test_faults_must_be_some(capsys: pytest.CaptureFixture[str]) -> None:
+def test_empty_fault_list_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     for text in ("", " , "):
         status, printed = torture(capsys, "--faults", text)
         assert status == 2
         assert "names no fault; choose from leader_kill, kill" in printed["error"]["message"]
 
 
-def test_leaders_cannot_be_killed_without_that_fault(capsys: pytest.CaptureFixture[str]) -> None:
-    """It would go on for ever."""
+def test_leader_kills_option_requires_the_leader_kill_fault(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    """Without that fault, the campaign would never end."""
     status, printed = torture(capsys, "--leader-kills", "10", "--faults", "pause")
     assert (status, printed["error"]["code"]) == (2, "config")
-    assert "leader kills need the fault leader_kill" in printed["error"]["message"]
+    assert "--leader-kills requires leader_kill in --faults" in printed["error"]["message"]
 
 
 @pytest.mark.parametrize("servers", [0, 65])
-def test_a_campaign_has_no_more_servers_than_a_cluster(servers: int) -> None:
-    with pytest.raises(ConfigError, match=f"there cannot be {servers} servers: 1 to 64"):
+def test_campaign_rejects_a_server_count_out_of_range(servers: int) -> None:
+    with pytest.raises(ConfigError, match=f"servers must be from 1 to 64, not {servers}"):
         run_campaign(Settings(servers=servers))
 
 
@@ -131,7 +137,7 @@ def test_a_campaign_has_no_more_servers_than_a_cluster(servers: int) -> None:
         ("--seed", "x", "'x' is not a whole number"),
     ],
 )
-def test_a_wrong_value_is_refused_in_words(
+def test_invalid_torture_option_error_states_the_allowed_values(
     capsys: pytest.CaptureFixture[str], option: str, value: str, complaint: str
 ) -> None:
     with pytest.raises(SystemExit, match="2"):
@@ -142,7 +148,7 @@ def test_a_wrong_value_is_refused_in_words(
 @pytest.mark.parametrize(
     "given", [("--duration", "5"), ("--faults", ""), ("--namespaces",), ("--leader-kills", "1")]
 )
-def test_a_check_takes_no_options_of_a_campaign(
+def test_check_option_rejects_campaign_options(
     capsys: pytest.CaptureFixture[str], tmp_path: Path, given: tuple[str, ...]
 ) -> None:
     path = tmp_path / "history.jsonl"
@@ -152,51 +158,51 @@ def test_a_check_takes_no_options_of_a_campaign(
     assert printed["error"]["message"].startswith(f"{given[0]} does not go with --check")
 
 
-def test_a_check_says_when_servers_were_not_compared(
+def test_check_option_reports_whether_servers_were_compared(
     capsys: pytest.CaptureFixture[str], tmp_path: Path
 ) -> None:
-    from test_torture_checker import honest
+    from test_torture_checker import valid_history
 
     path = tmp_path / "history.jsonl"
-    for calls, compared in ((honest(), True), (honest()[:-1], False)):
+    for calls, compared in ((valid_history(), True), (valid_history()[:-1], False)):
         write_history(path, calls)
         status, report = torture(capsys, "--check", str(path))
         assert (status, report["verdict"], report["servers_compared"]) == (0, "ok", compared)
         assert main(["torture", "--check", str(path)]) == 0
-        said = capsys.readouterr().out.splitlines()
-        assert ("servers were not compared" in said) is not compared
-        assert said[-1].startswith("verdict ok")
+        output = capsys.readouterr().out.splitlines()
+        assert ("servers were not compared" in output) is not compared
+        assert output[-1].startswith("verdict ok")
 
 
-def test_an_interrupted_campaign_claims_nothing() -> None:
+def test_interrupted_campaign_reports_no_verdict_or_write_gap() -> None:
     outcome = Outcome(Settings(seed=1), interrupted=signal.SIGINT)
-    said = list(describe_campaign(outcome))
-    assert said[-1] == "interrupted, not judged"
-    assert not [line for line in said if not line or "at most" in line or "verdict" in line]
+    output = list(describe_campaign(outcome))
+    assert output[-1] == "interrupted; the history was not checked"
+    assert not [line for line in output if not line or "longest time" in line or "verdict" in line]
     report = campaign_report(outcome)
     assert (report["verdict"], report["write_gap_ms_max"]) == ("interrupted", None)
 
 
-def test_an_unknown_bug_is_wrong_usage(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_torture_bug_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     status, printed = torture(capsys, "--plant", "gremlins")
     assert (status, printed["error"]["code"]) == (2, "config")
 
 
-def test_an_unknown_election_is_wrong_usage(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_torture_election_is_a_usage_error(capsys: pytest.CaptureFixture[str]) -> None:
     status, printed = torture(capsys, "--election", "coin")
     assert (status, printed["error"]["code"]) == (2, "plugin")
 
 
-def test_who_may_not_make_namespaces_is_told_why(
+def test_namespaces_campaign_is_skipped_without_root(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 1_000)
     status, printed = torture(capsys, "--namespaces")
     assert (status, printed["verdict"]) == (0, "skipped")
-    assert "this needs root" in printed["reason"]
+    assert "root is required" in printed["reason"]
 
 
-def test_a_machine_without_the_ip_command_is_told_so(
+def test_namespaces_campaign_is_skipped_without_the_ip_command(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "geteuid", lambda: 0)
@@ -207,7 +213,7 @@ def test_a_machine_without_the_ip_command_is_told_so(
 
 @pytest.fixture
 def network() -> Any:
-    """Three hosts and a switch between them."""
+    """Three hosts in network namespaces, connected by a bridge."""
     try:
         made = Namespaces(3)
     except NotPermitted as reason:
@@ -216,8 +222,8 @@ def network() -> Any:
         yield made
 
 
-def test_servers_on_hosts_of_their_own(capsys: pytest.CaptureFixture[str]) -> None:
-    """The whole way: real broadcast, a key, and links that break."""
+def test_torture_campaign_passes_in_network_namespaces(capsys: pytest.CaptureFixture[str]) -> None:
+    """Run end to end with real broadcasts, encryption and link faults."""
     status, report = torture(
         *(capsys, "--namespaces", "--duration", "5", "--servers", "3", "--seed", "1"),
     )
@@ -257,10 +263,10 @@ for host, text in zip(sys.argv[1::2], sys.argv[2::2]):
 _TIMES = count(1)
 
 
-def heard(network: Namespaces, listener: int, speaker: int) -> str:
-    """What one host hears when another says "direct" to it and "all" to everybody.
+def received(network: Namespaces, listener: int, speaker: int) -> str:
+    """Send "direct" by unicast and "all" by broadcast, and return what the listener receives.
 
-    A host may still send what it could not send before, as soon as it can: that does not count.
+    Datagrams that were queued during an earlier call and delivered late are ignored.
     """
     mark = f"-{next(_TIMES)}"
     listening = subprocess.Popen(
@@ -280,29 +286,29 @@ def heard(network: Namespaces, listener: int, speaker: int) -> str:
     return " ".join(word.removesuffix(mark) for word in words if word.endswith(mark))
 
 
-def test_what_is_cut_between_hosts(network: Namespaces) -> None:
-    assert heard(network, 1, 0) == "all direct"
+def test_namespace_faults_block_the_expected_traffic(network: Namespaces) -> None:
+    assert received(network, 1, 0) == "all direct"
     network.cut_one_way(0, "mute", 1)
-    assert (heard(network, 1, 0), heard(network, 0, 1)) == ("", "all direct")
+    assert (received(network, 1, 0), received(network, 0, 1)) == ("", "all direct")
     network.heal()
     network.cut_one_way(0, "deaf", 1)
-    assert (heard(network, 1, 0), heard(network, 0, 1)) == ("all direct", "")
+    assert (received(network, 1, 0), received(network, 0, 1)) == ("all direct", "")
     network.heal()
     network.cut_one_way(0, "pair", 1)
-    assert heard(network, 1, 0) == "all"
-    assert (heard(network, 2, 0), heard(network, 0, 1)) == ("all direct", "all direct")
+    assert received(network, 1, 0) == "all"
+    assert (received(network, 2, 0), received(network, 0, 1)) == ("all direct", "all direct")
     network.heal()
     network.partition([0, 2])
-    assert (heard(network, 1, 0), heard(network, 2, 0)) == ("", "all direct")
+    assert (received(network, 1, 0), received(network, 2, 0)) == ("", "all direct")
     network.heal()
-    for server in (0, 1):  # the cable, and the interface
+    for server in (0, 1):  # These cover the bridge port and the host interface.
         network.isolate(server)
-        assert (heard(network, 2, server), heard(network, server, 2)) == ("", "")
+        assert (received(network, 2, server), received(network, server, 2)) == ("", "")
         network.heal()
-    assert heard(network, 1, 0) == "all direct"
+    assert received(network, 1, 0) == "all direct"
 
 
-def test_a_small_disk_fills_up_and_is_freed(tmp_path: Path) -> None:
+def test_small_disk_fills_up_and_is_freed(tmp_path: Path) -> None:
     try:
         disk = SmallDisk.mount(tmp_path / "disk", 1 << 20)
     except NotPermitted as reason:
@@ -320,8 +326,8 @@ def test_a_small_disk_fills_up_and_is_freed(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_leaves_nothing_behind(tmp_path: Path, number: signal.Signals) -> None:
-    """Servers are killed, paused ones too, mounts undone, the directory removed."""
+def test_torture_cleans_up_after_a_signal(tmp_path: Path, number: signal.Signals) -> None:
+    """All servers are killed, even paused ones, and the mounts and the directory are removed."""
     command = [sys.executable, "-m", "distinv", "torture", "--servers", "2", "--json"]
     environment = os.environ | {"TMPDIR": str(tmp_path)}
     ran = subprocess.Popen(
@@ -351,12 +357,12 @@ def _command_lines() -> list[str]:
         try:
             found.append(path.read_bytes().replace(b"\0", b" ").decode("utf-8", "replace"))
         except OSError:
-            continue  # it has just ended
+            continue  # The process has just exited.
     return found
 
 
-def test_the_checker_is_fast_enough_for_a_long_campaign() -> None:
-    """Not a measurement: 20,000 calls would take minutes if it took time with their square."""
+def test_checker_handles_a_long_history() -> None:
+    """A quadratic checker would take minutes for these 20,000 calls."""
     from test_torture_checker import call, done, lines
 
     calls = [call("desk", (0, 1), "put_item", {"sku": "a"}, done(1), 1)]
@@ -373,9 +379,11 @@ def test_the_checker_is_fast_enough_for_a_long_campaign() -> None:
     assert check(calls).problems == ()
 
 
-def test_a_broken_server_is_noticed(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    """Every second copy of a command that a client sends again takes effect."""
-    for seed in range(2, 8):  # on a busy machine few commands are under way when a leader dies
+def test_torture_detects_an_injected_bug(
+    capsys: pytest.CaptureFixture[str], tmp_path: Path
+) -> None:
+    """With the injected bug, a command that a client retries takes effect twice."""
+    for seed in range(2, 8):  # On a busy machine, few commands are in flight when a leader dies.
         status, report = torture(
             *(capsys, "--plant", "retry-applied-twice", "--duration", "1", "--servers", "3"),
             *("--faults", "leader_kill", "--leader-kills", "6", "--seed", str(seed)),

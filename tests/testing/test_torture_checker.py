@@ -1,4 +1,4 @@
-"""The checker of histories: what it must accept, and every lie that it must find."""
+"""The history checker accepts a valid history and detects each kind of anomaly."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from distinv.errors import ConfigError
 from distinv.testing.torture.checker import check
 from distinv.testing.torture.history import Call, read_history, write_history
 
-Story = list[Call]
+History = list[Call]
 
 
 def call(
@@ -40,27 +40,27 @@ def lines(reference: str, key: str = "", **quantities: int) -> dict[str, Any]:
 SHORT = {"outcome": "refused", "code": "insufficient_stock", "shortages": [["a", "main", 9, 5]]}
 
 
-def honest() -> Story:
-    """A day in which everything that is right happens once."""
+def valid_history() -> History:
+    """Return a valid history that contains each kind of legitimate outcome."""
     return [
         call("desk", (0, 1), "put_item", {"sku": "a"}, done(1), 1),
         call("desk", (2, 4), "receive", lines("R1", a=10), done(2, ("a", "main", 10)), 2),
         call("till", (5, 8), "ship", lines("R2", a=3), done(3, ("a", "main", 7)), 3),
-        # Its caller was told nothing; the audit asks.
+        # The caller does not learn this outcome, so the audit resolves it.
         call("till", (9, 20), "ship", lines("R3", a=2), {"outcome": "unknown", "key": "7:3"}),
         call("desk", (21, 25), "ship", lines("R4", a=9), SHORT, 5),
         call("shelf", (22, 24), "levels", {"keys": [["a", "main"]]}, value(("a", "main", 5, 4)), 5),
-        # A local read may be old.
+        # A local read may be stale.
         call(
             *("shelf", (26, 27), "levels"),
             {"keys": [["a", "main"]], "read": "local", "min_seq": 2},
             *(value(("a", "main", 7, 3)), 3),
         ),
-        # A customer crashes and comes again, twice, with the same key.
+        # A customer crashes and retries twice with the same key.
         call("who", (28, None), "ship", lines("R5", "k5", a=1), {"outcome": "abandoned"}),
         call("who.2", (30, 31), "ship", lines("R5", "k5", a=1), replay(6, ("a", "main", 4)), 6),
         call("who.3", (32, 33), "ship", lines("R5", "k5", a=1), replay(6, ("a", "main", 4)), 6),
-        # Nobody ever learns of these but from the ledger, and of the last not even from there.
+        # Only the ledger reveals the outcome of R6, and the outcome of R7 stays unknown.
         call("till", (34, None), "receive", lines("R6", a=1), {"outcome": "abandoned"}),
         call("desk", (35, None), "ship", lines("R7", a=99), {"outcome": "abandoned"}),
         call(
@@ -112,23 +112,23 @@ def server(name: str, digest: str = FIVE_A) -> dict[str, Any]:
     return {"name": name, "seq": 9, "digest": digest, "state_digest": "s"}
 
 
-def test_an_honest_day_is_accepted() -> None:
-    judgement = check(honest())
-    assert [problem.text for problem in judgement.problems] == []
-    assert [each.reference for each in judgement.evidence.unplaced] == ["R7"]
-    assert judgement.evidence.last_seq == 9
+def test_checker_accepts_a_valid_history() -> None:
+    result = check(valid_history())
+    assert [problem.text for problem in result.problems] == []
+    assert [each.reference for each in result.evidence.unplaced] == ["R7"]
+    assert result.evidence.last_seq == 9
 
 
-def change(story: Story, reference: str, **changes: Any) -> Story:
-    """The story with another answer to the call of this reference, operation or client."""
+def change(history: History, reference: str, **changes: Any) -> History:
+    """Return the history with changes to the last call with this reference, operation or client."""
     found = [
         each
-        for each in story
+        for each in history
         if reference in (each.reference, each.operation, each.client) and each.end is not None
     ]
     assert found, reference
     return [
-        msgspec.structs.replace(each, **changes) if each is found[-1] else each for each in story
+        msgspec.structs.replace(each, **changes) if each is found[-1] else each for each in history
     ]
 
 
@@ -136,91 +136,91 @@ def row(seq: int, reference: str, *, delta: int = -3, after: int = 7) -> list[An
     return [seq, "a", "main", delta, after, "ship", reference]
 
 
-def with_rows(story: Story, edit: Callable[[list[Any]], None]) -> Story:
-    """The story with other rows in the ledger's first page."""
-    (page,) = [each for each in story if each.arguments.get("after", 0) is None]
+def with_rows(history: History, edit: Callable[[list[Any]], None]) -> History:
+    """Return the history with `edit` applied to the rows of the ledger's first page."""
+    (page,) = [each for each in history if each.arguments.get("after", 0) is None]
     entries = [list(entry) for entry in page.answer["entries"]]
     edit(entries)
     changed = msgspec.structs.replace(page, answer=page.answer | {"entries": entries})
-    return [changed if each is page else each for each in story]
+    return [changed if each is page else each for each in history]
 
 
-def without(story: Story, client: str) -> Story:
-    return [each for each in story if each.client != client]
+def without(history: History, client: str) -> History:
+    return [each for each in history if each.client != client]
 
 
-LIES: dict[str, tuple[str, Callable[[Story], Story]]] = {
+ANOMALIES: dict[str, tuple[str, Callable[[History], History]]] = {
     "an acknowledged command is not in the ledger": (
         "lost",
-        lambda story: with_rows(story, lambda rows: rows.remove(row(3, "R2"))),
+        lambda history: with_rows(history, lambda rows: rows.remove(row(3, "R2"))),
     ),
-    "it was said to have no effect, and has one": (
+    "a command reported as failed took effect": (
         "lost",
-        lambda story: with_rows(story, lambda rows: rows.append(row(8, "R9"))),
+        lambda history: with_rows(history, lambda rows: rows.append(row(8, "R9"))),
     ),
-    "a sale stands in the ledger twice": (
+    "a sale is in the ledger twice": (
         "twice",
-        lambda story: with_rows(story, lambda rows: rows.append(row(8, "R2", after=2))),
+        lambda history: with_rows(history, lambda rows: rows.append(row(8, "R2", after=2))),
     ),
-    "two commands have one seq": (
+    "two commands have the same seq": (
         "twice",
-        lambda story: change(story, "R4", answer=done(3, ("a", "main", 7)), seq=3),
+        lambda history: change(history, "R4", answer=done(3, ("a", "main", 7)), seq=3),
     ),
     "a key took effect twice": (
         "twice",
-        lambda story: change(story, "who.3", answer=done(8, ("a", "main", 3)), seq=8),
+        lambda history: change(history, "who.3", answer=done(8, ("a", "main", 3)), seq=8),
     ),
-    "an acknowledgement is answered as another one's repetition": (
+    "a command without a key is reported as replayed": (
         "answer",
-        lambda story: change(story, "R2", answer=replay(3, ("a", "main", 7))),
+        lambda history: change(history, "R2", answer=replay(3, ("a", "main", 7))),
     ),
-    "a level is not what a replay gives": (
+    "a level differs from the replay": (
         "answer",
-        lambda story: change(story, "R2", answer=done(3, ("a", "main", 8))),
+        lambda history: change(history, "R2", answer=done(3, ("a", "main", 8))),
     ),
-    "a level has another version": (
+    "a level has the wrong version": (
         "answer",
-        lambda story: change(
-            story, "R2", answer={"outcome": "accepted", "levels": [["a", "main", 7, 2]]}
+        lambda history: change(
+            history, "R2", answer={"outcome": "accepted", "levels": [["a", "main", 7, 2]]}
         ),
     ),
-    "there was enough, and it was refused": (
+    "a sale is rejected despite sufficient stock": (
         "answer",
-        lambda story: change(story, "R4", arguments=lines("R4", a=5)),
+        lambda history: change(history, "R4", arguments=lines("R4", a=5)),
     ),
-    "there was not enough, and it was sold": (
+    "a sale is accepted despite insufficient stock": (
         "answer",
-        lambda story: change(story, "R4", answer=done(5, ("a", "main", 0))),
+        lambda history: change(history, "R4", answer=done(5, ("a", "main", 0))),
     ),
-    "it was refused for another reason": (
+    "a rejection has the wrong code": (
         "answer",
-        lambda story: change(
-            story, "R4", answer={"outcome": "refused", "code": "stale_version", "current": 5}
+        lambda history: change(
+            history, "R4", answer={"outcome": "refused", "code": "stale_version", "current": 5}
         ),
     ),
-    "a shortage is told wrongly": (
+    "a shortage has the wrong quantity": (
         "answer",
-        lambda story: change(story, "R4", answer=SHORT | {"shortages": [["a", "main", 9, 4]]}),
+        lambda history: change(history, "R4", answer=SHORT | {"shortages": [["a", "main", 9, 4]]}),
     ),
-    "an outcome was resolved in two ways": (
+    "a key resolves to two different outcomes": (
         "answer",
-        lambda story: [
-            *story,
+        lambda history: [
+            *history,
             call("audit", (60, 61), "resolve", {"key": "7:3"}, {"outcome": "none"}),
         ],
     ),
-    "it began after a higher seq was answered": (
+    "a command began after a higher seq was returned": (
         "order",
-        lambda story: change(story, "R2", start=26, end=28),
+        lambda history: change(history, "R2", start=26, end=28),
     ),
-    "a resolved command began after a higher seq was answered": (
+    "a resolved command began after a higher seq was returned": (
         "order",
-        lambda story: change(story, "R3", start=26, end=28),
+        lambda history: change(history, "R3", start=26, end=28),
     ),
-    "a read misses what was answered before it began": (
+    "a linearizable read is stale": (
         "read",
-        lambda story: change(
-            story,
+        lambda history: change(
+            history,
             "R9",
             client="shelf",
             operation="levels",
@@ -231,119 +231,121 @@ LIES: dict[str, tuple[str, Callable[[Story], Story]]] = {
             answer=value(("a", "main", 5, 4)),
         ),
     ),
-    "a read shows what never was": (
+    "a read returns a value that never existed": (
         "read",
-        lambda story: change(story, "shelf", answer=value(("a", "main", 6, 3))),
+        lambda history: change(history, "shelf", answer=value(("a", "main", 6, 3))),
     ),
-    "a local read is older than it was asked to be": (
+    "a local read is older than its min_seq": (
         "read",
-        lambda story: change(story, "shelf", answer=value(("a", "main", 10, 2)), seq=1),
+        lambda history: change(history, "shelf", answer=value(("a", "main", 10, 2)), seq=1),
     ),
-    "one client's commands take effect in another order": (
+    "a client's commands are reordered": (
         "client",
-        lambda story: sorted(change(story, "R2", start=10, end=21), key=lambda each: each.start),
+        lambda history: sorted(
+            change(history, "R2", start=10, end=21), key=lambda each: each.start
+        ),
     ),
-    "the ledger has other figures": (
+    "the ledger has the wrong quantities": (
         "ledger",
-        lambda story: with_rows(story, lambda rows: rows.__setitem__(1, row(3, "R2", after=6))),
+        lambda history: with_rows(history, lambda rows: rows.__setitem__(1, row(3, "R2", after=6))),
     ),
-    "the ledger names another reference": (
+    "the ledger has the wrong reference": (
         "ledger",
-        lambda story: with_rows(story, lambda rows: rows.__setitem__(1, row(3, "R99"))),
+        lambda history: with_rows(history, lambda rows: rows.__setitem__(1, row(3, "R99"))),
     ),
-    "the ledger holds what nobody asked for": (
+    "the ledger contains a command that no client sent": (
         "ledger",
-        lambda story: with_rows(story, lambda rows: rows.append(row(8, "R77"))),
+        lambda history: with_rows(history, lambda rows: rows.append(row(8, "R77"))),
     ),
-    "there are places that nobody can have": (
+    "a seq belongs to no command": (
         "gap",
-        lambda story: [each for each in story if each.reference != "R7"],
+        lambda history: [each for each in history if each.reference != "R7"],
     ),
     "servers end in different states": (
         "servers",
-        lambda story: change(
-            story,
+        lambda history: change(
+            history,
             "servers",
             answer={"outcome": "value", "servers": [server("server-1"), server("2", "x")]},
         ),
     ),
-    "all servers end with other stock than the answers tell of": (
+    "the final stock differs from the replay": (
         "servers",
-        lambda story: change(
-            story, "servers", answer={"outcome": "value", "servers": [server("1", "x")]}
+        lambda history: change(
+            history, "servers", answer={"outcome": "value", "servers": [server("1", "x")]}
         ),
     ),
-    "the ledger was not read to its end": (
+    "the ledger was not read to the end": (
         "history",
-        lambda story: [each for each in story if each.arguments.get("after") != [6, 0]],
+        lambda history: [each for each in history if each.arguments.get("after") != [6, 0]],
     ),
-    "the ledger was not read at all": ("history", lambda story: without(story, "audit")),
-    "a client is told what no client may be told": (
+    "the ledger was not read at all": ("history", lambda history: without(history, "audit")),
+    "a client receives an internal error": (
         "client",
-        lambda story: change(story, "R9", answer={"outcome": "error", "code": "bad_datagram"}),
+        lambda history: change(history, "R9", answer={"outcome": "error", "code": "bad_datagram"}),
     ),
-    "a command that is none": (
+    "a command has no lines": (
         "history",
-        lambda story: change(story, "R2", arguments={"reference": "R2"}),
+        lambda history: change(history, "R2", arguments={"reference": "R2"}),
     ),
-    "a command whose lines are none": (
+    "a command has malformed lines": (
         "history",
-        lambda story: change(story, "R2", arguments={"reference": "R2", "lines": [1]}),
+        lambda history: change(history, "R2", arguments={"reference": "R2", "lines": [1]}),
     ),
 }
 
 
-@pytest.mark.parametrize("lie", LIES)
-def test_it_finds(lie: str) -> None:
-    kind, tell = LIES[lie]
-    problems = check(tell(honest())).problems
+@pytest.mark.parametrize("anomaly", ANOMALIES)
+def test_checker_detects_anomaly(anomaly: str) -> None:
+    kind, corrupt = ANOMALIES[anomaly]
+    problems = check(corrupt(valid_history())).problems
     assert kind in [problem.kind for problem in problems], problems
 
 
-def test_a_problem_comes_with_the_calls_that_prove_it() -> None:
-    story = LIES["a read misses what was answered before it began"][1](honest())
-    (problem,) = check(story).problems
-    assert problem.text == "it has seq 5, but began after 9 had been answered"
+def test_problem_includes_the_calls_that_demonstrate_it() -> None:
+    history = ANOMALIES["a linearizable read is stale"][1](valid_history())
+    (problem,) = check(history).problems
+    assert problem.text == "the call has seq 5, but began after seq 9 had been returned"
     assert [(each.client, each.seq) for each in problem.calls] == [("shelf", 5), ("desk", 9)]
 
 
-def test_a_history_comes_back_as_it_was_written(tmp_path: Path) -> None:
+def test_history_file_round_trips(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
-    write_history(path, honest())
-    assert read_history(path) == honest()
-    assert len(path.read_text("utf-8").splitlines()) == len(honest())
+    write_history(path, valid_history())
+    assert read_history(path) == valid_history()
+    assert len(path.read_text("utf-8").splitlines()) == len(valid_history())
 
 
 @pytest.mark.parametrize(
     ("line", "complaint"),
     [
-        ("{", "history.jsonl:2: this is not a call"),
-        ("[]", "history.jsonl:2: this is not a call"),
+        ("{", "history.jsonl:2: invalid call"),
+        ("[]", "history.jsonl:2: invalid call"),
         ('{"client": "a"}', "missing required field"),
         (
             '{"client":"a","start":1,"end":2,"operation":"ship","arguments":{},"answer":{}}',
-            "the answer's outcome is one of accepted, refused",
+            "the outcome must be one of accepted, refused",
         ),
         (
             '{"client":"a","start":3,"end":2,"operation":"ship","arguments":{},'
             '"answer":{"outcome":"accepted"}}',
-            "it ended before it began",
+            "the call ends before it starts",
         ),
         (
             '{"client":"a","start":1,"end":2,"operation":"ledger","arguments":{},'
             '"answer":{"outcome":"value","entries":[[1,"a"]]}}',
-            "the answer is not of the documented form: Expected `array` of length 7",
+            "invalid answer field: Expected `array` of length 7",
         ),
         (
             '{"client":"a","start":1,"end":2,"operation":"levels","arguments":{},'
             '"answer":{"outcome":"value"}}',
-            "the answer is not of the documented form: Expected `array`, got `null`",
+            "invalid answer field: Expected `array`, got `null`",
         ),
     ],
 )
-def test_what_is_no_history_is_named_by_its_line(tmp_path: Path, line: str, complaint: str) -> None:
+def test_read_history_rejects_a_malformed_line(tmp_path: Path, line: str, complaint: str) -> None:
     path = tmp_path / "history.jsonl"
-    write_history(path, honest()[:1])
+    write_history(path, valid_history()[:1])
     with path.open("a") as file:
         file.write(line + "\n")
     with pytest.raises(ConfigError, match=complaint.replace(".", r"\.")):
@@ -353,7 +355,11 @@ def test_what_is_no_history_is_named_by_its_line(tmp_path: Path, line: str, comp
 @pytest.mark.parametrize(
     ("operation", "arguments", "complaint"),
     [
-        ("frobnicate", {}, "there is no operation 'frobnicate', only put_item, put_location"),
+        (
+            "frobnicate",
+            {},
+            "unknown operation 'frobnicate'; expected one of put_item, put_location",
+        ),
         ("put_item", {}, "missing required field `sku`"),
         ("put_location", {"name": 1}, r"Expected `str`, got `int` - at `\$\.name`"),
         ("ship", {"lines": [1]}, r"Expected `object`, got `array` - at `\$\.lines`"),
@@ -368,24 +374,24 @@ def test_what_is_no_history_is_named_by_its_line(tmp_path: Path, line: str, comp
         ("resolve", {}, "missing required field `key`"),
     ],
 )
-def test_a_call_that_is_none_is_named_by_its_line(
+def test_read_history_reports_invalid_arguments_with_line_number(
     tmp_path: Path, operation: str, arguments: dict[str, Any], complaint: str
 ) -> None:
     path = tmp_path / "history.jsonl"
     asked = call("a", (1, None), operation, arguments, {"outcome": "abandoned"})
-    write_history(path, [*honest()[:1], asked])
+    write_history(path, [*valid_history()[:1], asked])
     with pytest.raises(ConfigError, match=rf"history\.jsonl:2: .*{complaint}"):
         read_history(path)
 
 
-def test_what_was_refused_before_it_was_sent_may_be_anything(tmp_path: Path) -> None:
+def test_command_rejected_before_sending_may_have_invalid_arguments(tmp_path: Path) -> None:
     path = tmp_path / "history.jsonl"
     refused = {"outcome": "refused", "code": "invalid_request"}
-    story = [*honest(), call("a", (60, 61), "ship", {"lines": {"a": 0.5}}, refused)]
-    write_history(path, story)
+    history = [*valid_history(), call("a", (60, 61), "ship", {"lines": {"a": 0.5}}, refused)]
+    write_history(path, history)
     assert check(read_history(path)).ok
 
 
-def test_a_missing_history_is_one_clear_line(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match=r"cannot be read: No such file"):
+def test_read_history_reports_a_missing_file(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match=r"cannot read the history .*: No such file"):
         read_history(tmp_path / "none")

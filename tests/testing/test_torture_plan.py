@@ -1,4 +1,4 @@
-"""The schedule of faults that a seed draws."""
+"""The fault schedules that a torture campaign generates from its seed."""
 
 from __future__ import annotations
 
@@ -6,24 +6,24 @@ from collections import Counter
 from itertools import islice
 
 from distinv.testing.torture import plan
-from distinv.testing.torture.plan import Kind, leader_kills, troubles
+from distinv.testing.torture.plan import Kind, leader_kills, other_faults
 
 
-def test_a_seed_draws_the_same_faults() -> None:
-    first = list(islice(troubles(7, 5, plan.ALL), 100))
-    assert first == list(islice(troubles(7, 5, plan.ALL), 100))
-    assert first != list(islice(troubles(8, 5, plan.ALL), 100))
+def test_torture_schedule_is_deterministic_for_a_seed() -> None:
+    first = list(islice(other_faults(7, 5, plan.ALL), 100))
+    assert first == list(islice(other_faults(7, 5, plan.ALL), 100))
+    assert first != list(islice(other_faults(8, 5, plan.ALL), 100))
     kills = list(islice(leader_kills(7, 5), 100))
     assert kills == list(islice(leader_kills(7, 5), 100))
 
 
-def test_two_minutes_hold_the_faults_that_the_documentation_promises() -> None:
-    """Not counting what it takes to carry them out: a good third is left for that."""
+def test_two_minute_schedule_contains_the_documented_faults() -> None:
+    """Only 75 seconds are counted, which leaves over a third of the time for injecting faults."""
     for seed in range(100):
         kills, others = Counter[Kind](), Counter[Kind]()
         for schedule, counts in (
             (leader_kills(seed, 5), kills),
-            (troubles(seed, 5, plan.ALL), others),
+            (other_faults(seed, 5, plan.ALL), others),
         ):
             elapsed_us = 0
             for fault in schedule:
@@ -36,29 +36,29 @@ def test_two_minutes_hold_the_faults_that_the_documentation_promises() -> None:
         assert others.keys() == set(plan.ALL) - {Kind.LEADER_KILL}, seed
 
 
-def test_pauses_are_below_and_above_the_time_of_suspicion() -> None:
+def test_pause_durations_straddle_the_failure_detection_timeout() -> None:
     lasts = [
         fault.lasts_us
-        for fault in islice(troubles(1, 5, plan.ALL), 500)
+        for fault in islice(other_faults(1, 5, plan.ALL), 500)
         if fault.kind is Kind.PAUSE
     ]
     assert min(lasts) < 300_000 < max(lasts)
     assert any(each < 250_000 for each in lasts)
 
 
-def test_only_what_is_asked_for_is_drawn() -> None:
-    drawn = {fault.kind for fault in islice(troubles(3, 3, (Kind.PAUSE, Kind.RESTART)), 50)}
+def test_torture_schedule_contains_only_the_requested_kinds() -> None:
+    drawn = {fault.kind for fault in islice(other_faults(3, 3, (Kind.PAUSE, Kind.RESTART)), 50)}
     assert drawn == {Kind.PAUSE, Kind.RESTART}
-    assert {fault.kind for fault in islice(troubles(3, 3, (Kind.LOSS,)), 5)} == {Kind.LOSS}
-    assert list(troubles(3, 3, (Kind.LEADER_KILL,))) == []
+    assert {fault.kind for fault in islice(other_faults(3, 3, (Kind.LOSS,)), 5)} == {Kind.LOSS}
+    assert list(other_faults(3, 3, (Kind.LEADER_KILL,))) == []
 
 
-def test_a_side_is_never_a_majority() -> None:
+def test_partitioned_side_is_never_a_majority() -> None:
     for servers in (1, 2, 3, 4, 5):
-        for fault in islice(troubles(1, servers, plan.ALL), 100):
+        for fault in islice(other_faults(1, servers, plan.ALL), 100):
             assert sorted(fault.order) == list(range(servers))
             assert 1 <= fault.side <= max(1, servers // 2)
 
 
-def test_a_hurry_does_not_wait() -> None:
+def test_hurried_leader_kills_have_no_delay() -> None:
     assert all(fault.wait_us == 0 for fault in islice(leader_kills(1, 5, hurry=True), 50))

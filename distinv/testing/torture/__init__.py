@@ -1,7 +1,12 @@
-"""Live campaigns on real server processes, and the checker of what their clients were told.
+"""Jepsen-style fault injection on real server processes, and a checker for the client histories.
 
-See docs/torture.md. The pieces, from the bottom: `history` (what the clients were told, as JSON
-lines), `evidence` and `checker` (whether a history may have happened), `plan` (the faults that a
-seed draws), `wires`, `namespaces` and `disk` (how they are done), `nemesis` (who does them), `shop`
-(the clients), `campaign` (all of it together).
+See docs/torture.md. From the bottom up:
+
+- `history`: the record of client calls, stored as JSON Lines
+- `evidence` and `checker`: validation of a history
+- `plan`: the fault schedule, generated from a seed
+- `network`, `namespaces` and `disk`: the fault injection mechanisms
+- `nemesis`: execution of the fault schedule
+- `workload`: the clients
+- `campaign`: a complete test run
 """

@@ -1,10 +1,10 @@
-"""One campaign: real servers, clients that record everything, faults, and a verdict.
+"""A torture campaign: run real servers under faults, record all client calls, and check them.
 
     outcome = run_campaign(Settings(servers=5, duration_s=120, seed=7))
     assert outcome.verdict == "ok", outcome.problems
 
-Whatever happens, no process, no namespace and no mount is left; the directory with the servers'
-data and logs, and the history, stay only when something is wrong.
+A campaign always cleans up its processes, namespaces and mounts. The servers' data, their logs and
+the history are kept only if the campaign fails.
 """
 
 from __future__ import annotations
@@ -32,36 +32,40 @@ from distinv.testing.log_services import LogService, log_service
 from distinv.testing.processes import ServerFailed, ServerProcesses
 from distinv.testing.torture import plan
 from distinv.testing.torture.campaign_server import program_with
-from distinv.testing.torture.checker import Judgement, check
+from distinv.testing.torture.checker import CheckResult, check
 from distinv.testing.torture.disk import SmallDisk
 from distinv.testing.torture.evidence import Problem
 from distinv.testing.torture.history import Call, write_history
 from distinv.testing.torture.log_faults import LogFaults
 from distinv.testing.torture.namespaces import Namespaces
 from distinv.testing.torture.nemesis import Nemesis
+from distinv.testing.torture.network import NetworkFaults, TransportFaults
 from distinv.testing.torture.plan import Kind, LogKind
 from distinv.testing.torture.privileges import NotPermitted, remove_leftovers
 from distinv.testing.torture.recorder import Recorder
-from distinv.testing.torture.shop import Habits, Shop, ShopFailed
-from distinv.testing.torture.wires import SteeredWires, Wires
+from distinv.testing.torture.workload import Workload, WorkloadFailed, WorkloadSettings
 from distinv.transport.faulty import Cuts
 
 _DISK_BYTES = 128 << 20
 _DISK_BYTES_PER_S = 1 << 20
-"""What the servers write is far less: a disk that fills up does so on purpose only."""
+"""Disk space per second of the campaign, far more than a server writes, so that the disk never
+fills up by accident.
+"""
 _QUIET_S = 1.0
-"""Clients go on for so long after everything has healed."""
+"""Time for which clients keep running after all faults have healed."""
 _NEED_OTHERS = (Kind.LEAVE, Kind.DISK_LOST)
-"""With one or two servers one votes: without it, or its disk, nothing is left."""
+"""Faults that need at least three servers. A smaller cluster cannot survive losing its only
+voter.
+"""
 
 
 @frozen(kw_only=True)
 class Settings:
-    """What `distinv torture` is told. Seconds are the user's; see the options' help."""
+    """The options of `distinv torture`. See the command's help for details."""
 
     duration_s: float = 60.0
     leader_kills: int = 0
-    """Go on until so many, however long that takes."""
+    """Minimum number of leader kills. The campaign runs past its duration to reach it."""
     servers: int = 5
     clients: int = 3
     callers: int = 4
@@ -75,34 +79,34 @@ class Settings:
     kinds: tuple[Kind, ...] = plan.ALL
     seed: int = field(factory=lambda: SystemRandom().randrange(1_000_000))
     plant: str = ""
-    """A bug of `simulator.planted` to break the servers with: the campaign must fail."""
+    """Name of a bug from `simulator.planted` to inject, which should make the campaign fail."""
     history: Path | None = None
-    """Where to write what the clients were told; otherwise it stays only when it is wrong."""
+    """Output file for the history. Without it, the history is kept only on failure."""
     log: str = ""
-    """postgresql or nats: the campaign starts three nodes of it, and they keep the log."""
+    """The shared log service to start with three nodes: "postgresql", "nats", or "" for none."""
     log_kinds: tuple[LogKind, ...] = tuple(LogKind)
 
 
 @define
 class Outcome:
-    """What a campaign has come to."""
+    """The result of a campaign."""
 
     settings: Settings
     recorder: Recorder = field(factory=Recorder)
     faults: Counter[str] = field(factory=Counter)
     left_out: dict[str, str] = field(factory=dict)
-    """Kinds of faults that this machine or user does not permit, and why."""
+    """Fault kinds that had to be skipped, each with the reason."""
     skipped: str = ""
-    """Why the whole campaign was not permitted."""
+    """The reason why the whole campaign was skipped, or ""."""
     problems: list[Problem] = field(factory=list)
-    judgement: Judgement | None = None
+    check_result: CheckResult | None = None
     seconds: float = 0.0
     write_gap_us: int | None = None
-    """The longest time without an answer; None when it ended before that was known."""
+    """Longest time without a command response, or None if the campaign ended early."""
     directory: Path | None = None
-    """What was kept for inspection."""
+    """The directory that was kept for inspection, or None."""
     interrupted: int = 0
-    """The signal that ended it."""
+    """Number of the signal that interrupted the campaign, or 0."""
 
     @property
     def calls(self) -> list[Call]:
@@ -110,7 +114,7 @@ class Outcome:
 
     @property
     def verdict(self) -> str:
-        """ok, failed, skipped or interrupted."""
+        """One of "ok", "failed", "skipped" or "interrupted"."""
         if self.skipped:
             return "skipped"
         if self.interrupted:
@@ -118,19 +122,19 @@ class Outcome:
         return "failed" if self.problems else "ok"
 
 
-Say = Callable[[str], None]
-"""Told what happens, line by line."""
+LogLine = Callable[[str], None]
+"""Callback that receives each line of progress output."""
 
 
 def run_campaign(
     settings: Settings,
     run_on: Callable[[Callable[[], Awaitable[None]]], None] = anyio.run,
-    say: Say = lambda line: None,
+    log: LogLine = lambda line: None,
 ) -> Outcome:
-    """Run one campaign and judge it; `run_on` runs the event loop.
+    """Run a campaign and check its history. `run_on` runs the event loop.
 
-    Raises ConfigError and PluginError for settings that cannot be. Call it from the main thread:
-    SIGTERM and SIGINT end it in good order.
+    Call this from the main thread, so that SIGTERM and SIGINT can stop the campaign cleanly. Raises
+    ConfigError or PluginError for invalid settings.
     """
     outcome = Outcome(settings)
     _check_settings(settings)
@@ -143,7 +147,7 @@ def run_campaign(
     with ExitStack() as stack:
         try:
             stack.enter_context(_terminable())
-            campaign = _Campaign(outcome, directory, stack, say)
+            campaign = _Campaign(outcome, directory, stack, log)
             run_on(campaign.run)
         except NotPermitted as reason:
             outcome.skipped = str(reason)
@@ -162,17 +166,17 @@ class _Interrupted(Exception):
 
 
 class _Campaign:
-    """The course of one campaign."""
+    """The state and phases of a running campaign."""
 
-    def __init__(self, outcome: Outcome, directory: Path, stack: ExitStack, say: Say) -> None:
-        """What it makes in the system is removed when `stack` is closed. Raises NotPermitted."""
+    def __init__(self, outcome: Outcome, directory: Path, stack: ExitStack, log: LogLine) -> None:
+        """Set up namespaces and mounts, which `stack` removes on exit. May raise NotPermitted."""
         settings = outcome.settings
         self._outcome = outcome
         self._settings = settings
         self._stack = stack
         self._started = time.monotonic()
-        self._log = stack.enter_context((directory / "faults.log").open("w", buffering=1))
-        self._say_aloud = say
+        self._log_file = stack.enter_context((directory / "faults.log").open("w", buffering=1))
+        self._log_callback = log
         namespaces = None
         if settings.namespaces:
             namespaces = stack.enter_context(Namespaces(settings.servers))
@@ -193,7 +197,9 @@ class _Campaign:
             places=namespaces.places if namespaces else None,
             program=program_with(settings.plant, twice=LogKind.TWICE in self._log_kinds),
         )
-        self._wires: Wires = namespaces or SteeredWires(self._servers, self._client_cuts)
+        self._network: NetworkFaults = namespaces or TransportFaults(
+            self._servers, self._client_cuts
+        )
         self._disk = self._mount_disk(directory) if Kind.DISK_FULL in settings.kinds else None
 
     def _mount_disk(self, directory: Path) -> SmallDisk | None:
@@ -210,83 +216,83 @@ class _Campaign:
     async def run(self) -> None:
         outcome = self._outcome
         try:
-            await _until_signal(self._play)
+            await _until_signal(self._run_with_service)
         except ServerFailed as failure:
             outcome.problems.append(Problem("servers", str(failure)))
-        except ShopFailed as failure:
+        except WorkloadFailed as failure:
             outcome.problems.append(Problem("progress", str(failure)))
         except (_Interrupted, ConfigError):
             raise
-        except Exception as error:  # a bug of the campaign's own is no reason to lose the evidence
+        except Exception as error:  # Keep the evidence even if the campaign itself has a bug.
             text = "".join(traceback.format_exception(error))
             outcome.problems.append(Problem("campaign", text))
         finally:
             outcome.seconds = time.monotonic() - self._started
-        self._say("checking what the clients were told")
-        outcome.judgement = check(outcome.calls)
-        outcome.problems.extend(outcome.judgement.problems)
+        self._log("checking the history")
+        outcome.check_result = check(outcome.calls)
+        outcome.problems.extend(outcome.check_result.problems)
 
-    async def _play(self) -> None:
+    async def _run_with_service(self) -> None:
         if not self._settings.log:
-            await self._play_on(None)
+            await self._run_phases(None)
             return
         async with log_service(self._settings.log) as service:
             self._servers.log = service.url
-            await self._play_on(service)
+            await self._run_phases(service)
 
-    async def _play_on(self, service: LogService | None) -> None:
-        self._say(f"starting {self._settings.servers} servers, seed {self._settings.seed}")
+    async def _run_phases(self, service: LogService | None) -> None:
+        self._log(f"starting {self._settings.servers} servers, seed {self._settings.seed}")
         async with self._servers as servers:
-            shop = self._open_shop(servers)
-            await shop.open()
-            nemesis = Nemesis(servers, self._wires, shop.recorder, self._disk, self._say)
+            workload = self._make_workload(servers)
+            await workload.open()
+            nemesis = Nemesis(servers, self._network, workload.recorder, self._disk, self._log)
             self._outcome.faults = nemesis.counts
             log_faults = None
             if service is not None:
-                log_faults = LogFaults(service, shop.recorder, nemesis.counts, self._say)
+                log_faults = LogFaults(service, workload.recorder, nemesis.counts, self._log)
                 if LogKind.ROLLBACK in self._log_kinds:
                     await service.save()
                     await servers.leader()
             async with _group() as group:
-                group.start_soon(shop.run)
-                shop.recorder.start_clock()
+                group.start_soon(workload.run)
+                workload.recorder.start_clock()
                 await self._torture(nemesis, log_faults)
-                self._say("everything heals")
+                self._log("healing all faults")
                 await nemesis.heal()
                 await anyio.sleep(_QUIET_S)
-                self._outcome.write_gap_us = shop.recorder.stop_clock()
-                shop.close()
+                self._outcome.write_gap_us = workload.recorder.stop_clock()
+                workload.close()
             if log_faults is not None and LogKind.ROLLBACK in self._log_kinds:
                 await log_faults.roll_back_and_recover(servers)
-            self._say("the clients are done; reading the books")
-            await shop.audit()
+            self._log("the clients have finished; running the final reads")
+            await workload.audit()
             await self._compare_servers(servers)
             nemesis.count_snapshots()
 
-    def _open_shop(self, servers: ServerProcesses) -> Shop:
+    def _make_workload(self, servers: ServerProcesses) -> Workload:
         settings = self._settings
-        return Shop(
+        return Workload(
             self._outcome.recorder,
             lambda name: servers.client(
                 name, cuts=None if settings.namespaces else self._client_cuts
             ),
             settings.seed,
-            Habits(settings.clients, settings.callers, settings.think_us),
+            WorkloadSettings(settings.clients, settings.callers, settings.think_us),
         )
 
     async def _torture(self, nemesis: Nemesis, log_faults: LogFaults | None) -> None:
-        """All schedules side by side, until it is time and leaders enough have died."""
+        """Run all fault schedules concurrently until the duration and leader kills are reached."""
         settings = self._settings
         kinds = self._permitted()
         hurry = kinds == (Kind.LEADER_KILL,)
         until = time.monotonic() + settings.duration_s
         kills = plan.leader_kills(settings.seed, settings.servers, hurry=hurry)
-        troubles = plan.troubles(settings.seed, settings.servers, kinds)
+        other_faults = plan.other_faults(settings.seed, settings.servers, kinds)
         async with _group() as group:
             group.start_soon(nemesis.guard)
             if Kind.LEADER_KILL in kinds:
                 group.start_soon(nemesis.kill_leaders, kills)
-            group.start_soon(nemesis.trouble, troubles)
+            group.start_soon(nemesis.inject, other_faults)
             if log_faults is not None:
                 group.start_soon(log_faults.run, settings.seed, self._log_kinds)
             while time.monotonic() < until or (
@@ -300,10 +306,12 @@ class _Campaign:
         if self._disk is None:
             impossible.append(Kind.DISK_FULL)
         if self._settings.log:
-            impossible.append(Kind.LEAVE)  # nobody has a vote to give up
+            impossible.append(Kind.LEAVE)  # Servers on a shared log have no votes to give up.
         elif self._settings.servers < Limits().voters_min:
             impossible += _NEED_OTHERS
-            reason = "with so few servers the one that votes may be the only one with everything"
+            reason = (
+                "with so few servers, the only voter may hold the only complete copy of the data"
+            )
             self._outcome.left_out |= dict.fromkeys(_NEED_OTHERS, reason)
         return tuple(kind for kind in self._settings.kinds if kind not in impossible)
 
@@ -311,7 +319,9 @@ class _Campaign:
         statuses = await servers.wait_converged()
         voters = {each.voters for each in statuses if not self._settings.log}
         if any(len(each) % 2 == 0 or len(each) > Limits().voters_max for each in voters):
-            text = f"voters have to be odd in number, and few: {sorted(map(len, voters))}"
+            text = (
+                f"the number of voters must be odd and within the limit: {sorted(map(len, voters))}"
+            )
             self._outcome.problems.append(Problem("servers", text))
         found = [
             {
@@ -325,38 +335,41 @@ class _Campaign:
         answer = {"outcome": "value", "servers": found}
         self._outcome.recorder.note("auditor", "servers", answer)
 
-    def _say(self, text: str) -> None:
+    def _log(self, text: str) -> None:
         line = f"{time.monotonic() - self._started:8.3f} {text}"
-        self._log.write(line + "\n")
-        self._say_aloud(line)
+        self._log_file.write(line + "\n")
+        self._log_callback(line)
 
 
-# --- how it ends ------------------------------------------------------------------------------
+# --- validation and cleanup -------------------------------------------------------------------
 
 
 def _check_settings(settings: Settings) -> None:
-    """Raises ConfigError for a campaign that could not start, or would never end."""
+    """Raise ConfigError if the campaign could not start or would never end."""
     servers_max = Limits().servers_max
     if not 1 <= settings.servers <= servers_max:
-        raise ConfigError(f"there cannot be {settings.servers} servers: 1 to {servers_max}")
-    if settings.log and settings.namespaces:
-        raise ConfigError("--log does not go with --namespaces: the service listens on loopback")
-    if settings.leader_kills and Kind.LEADER_KILL not in settings.kinds:
         raise ConfigError(
-            f"no leader would be killed: leader kills need the fault {Kind.LEADER_KILL}"
+            f"the number of servers must be from 1 to {servers_max}, not {settings.servers}"
         )
+    if settings.log and settings.namespaces:
+        raise ConfigError(
+            "--log cannot be combined with --namespaces, because the log service listens on "
+            "loopback"
+        )
+    if settings.leader_kills and Kind.LEADER_KILL not in settings.kinds:
+        raise ConfigError(f"--leader-kills requires {Kind.LEADER_KILL} in --faults")
 
 
 def _check_writable(path: Path) -> None:
-    """Before the campaign, not after it. Raises ConfigError."""
+    """Raise ConfigError now if the history could not be written after the campaign."""
     try:
         path.open("ab").close()
     except OSError as error:
-        raise ConfigError(f"the history {path} cannot be written: {error.strerror}") from error
+        raise ConfigError(f"cannot write the history {path}: {error.strerror}") from error
 
 
 def _keep(outcome: Outcome, directory: Path) -> None:
-    """Write the history where it is wanted; keep everything when something is wrong."""
+    """Write the history if requested, and keep the directory only if the campaign failed."""
     if outcome.settings.history is not None:
         write_history(outcome.settings.history, outcome.calls)
     if outcome.verdict == "failed":
@@ -368,7 +381,7 @@ def _keep(outcome: Outcome, directory: Path) -> None:
 
 @asynccontextmanager
 async def _group() -> AsyncIterator[TaskGroup]:
-    """A task group whose first failure is raised as it is, and not within a group."""
+    """Open a task group that raises its first exception directly, without an exception group."""
     try:
         async with anyio.create_task_group() as group:
             yield group
@@ -380,7 +393,7 @@ async def _group() -> AsyncIterator[TaskGroup]:
 
 
 async def _until_signal(play: Callable[[], Awaitable[None]]) -> None:
-    """Play; SIGTERM and SIGINT end it, and everything in it is cleaned up first."""
+    """Run `play`. On SIGTERM or SIGINT, cancel it, let it clean up, and raise `_Interrupted`."""
     received: list[int] = []
     with anyio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with _group() as group:
@@ -399,7 +412,7 @@ async def _until_signal(play: Callable[[], Awaitable[None]]) -> None:
 
 @contextmanager
 def _terminable() -> Iterator[None]:
-    """Outside of the event loop too SIGTERM is an exception, which cleans up."""
+    """Turn SIGTERM into an exception, so that cleanup also runs outside the event loop."""
 
     def stop(number: int, frame: object) -> None:
         raise _Interrupted(number)

@@ -1,8 +1,8 @@
-"""The servers of a campaign: `python -m … serve …`, with a bug `python -m … --plant BUG serve …`.
+"""The server program for campaigns: `python -m … [--twice] [--plant BUG] serve …`.
 
-They are distinv, in a hurry: who votes changes within seconds, and so little of the log is kept
-that whoever was away for a moment needs a snapshot. A planted bug shows that a campaign would
-notice. The product has neither switch.
+It runs distinv with an accelerated configuration. Voters change within seconds, and the log is so
+short that a server needs a snapshot after a brief absence. An injected bug proves that a campaign
+detects failures. The production command has neither of these options.
 """
 
 from __future__ import annotations
@@ -24,29 +24,32 @@ _PLANT = "--plant"
 _TWICE = "--twice"
 
 
-def in_a_hurry() -> config.Config:
-    """The default configuration, with the patience and the log of a cluster that lives a minute."""
+def fast_config() -> config.Config:
+    """Return the default configuration with timers and log size scaled to a one-minute run."""
     usual = config.Config()
     timing = evolve(
         usual.timing,
         autopilot_us=250 * config.MILLISECOND,
         promote_after_us=500 * config.MILLISECOND,
-        evict_after_us=4 * config.SECOND,  # what is only killed, paused or cut is back before
+        evict_after_us=4 * config.SECOND,  # longer than any kill, pause or partition
         compact_us=1 * config.SECOND,
     )
     return evolve(usual, timing=timing, limits=evolve(usual.limits, log_keep_entries=50))
 
 
 def program_with(bug: str = "", *, twice: bool = False) -> Sequence[str]:
-    """What Python runs instead of distinv. Raises ConfigError for an unknown bug."""
+    """Return the Python arguments to use instead of `-m distinv`.
+
+    Raises ConfigError for an unknown bug.
+    """
     if bug and bug not in PLANTED:
-        raise ConfigError(f"there is no bug {bug!r} to plant; choose from {', '.join(PLANTED)}")
+        raise ConfigError(f"unknown bug {bug!r}; choose from {', '.join(PLANTED)}")
     switches = (*((_TWICE,) if twice else ()), *((_PLANT, bug) if bug else ()))
     return ("-m", "distinv.testing.torture.campaign_server", *switches)
 
 
 def _repeat_records() -> None:
-    """Before every fifth record, one of the last twenty is appended again."""
+    """Patch the log worker to precede about one record in five with a duplicate of a recent one."""
     append = LogWorker._append
     earlier: deque[bytes] = deque(maxlen=20)
 
@@ -60,9 +63,9 @@ def _repeat_records() -> None:
 
 
 def _run(arguments: Sequence[str]) -> int:
-    from distinv.cli.main import main  # its command `torture` imports this module
+    from distinv.cli.main import main  # Avoid an import cycle with `distinv torture`.
 
-    config.lan = in_a_hurry  # the command line takes it from there
+    config.lan = fast_config  # The CLI gets its default configuration from `config.lan`.
     if arguments[0] == _TWICE:
         _repeat_records()
         arguments = arguments[1:]

@@ -1,14 +1,14 @@
-"""Whether a history may have happened: one order of all commands explains every answer.
+"""The history checker, which verifies that a single order of commands explains every response.
 
-- A replay of all commands by seq in the reference model gives every answer, every read and the
+- Replaying all commands by seq in the reference model reproduces every response, every read and the
   ledger.
-- Real time: what began after another call's answer has a higher seq; a linearizable read is of
-  a seq not lower than anything answered before it began.
-- No acknowledged command is missing at the end, and none took effect twice.
-- The commands of one client took effect in the order in which it made them.
-- There is no place in the order that nobody can have.
+- Real-time order holds. A command that began after another call completed has a higher seq, and a
+  linearizable read sees at least every seq that was returned before it began.
+- No acknowledged command is lost, and no command took effect twice.
+- Each client's commands took effect in submission order.
+- Every seq can be attributed to some command.
 
-It takes time in proportion to n log n for n calls: 100,000 of them take seconds.
+The check takes O(n log n) time for n calls, or a few seconds for 100,000 calls.
 """
 
 from __future__ import annotations
@@ -24,56 +24,66 @@ from attrs import define, field, frozen
 
 from distinv.testing.reference.model import Operation, ReferenceModel, Result
 from distinv.testing.reference.operations import COMMANDS, LevelKey, Row
-from distinv.testing.torture.evidence import Evidence, Placement, Problem, Told, gather
+from distinv.testing.torture.evidence import Evidence, Observation, Placement, Problem, gather
 from distinv.testing.torture.history import Call
 
 PROBLEMS_MAX = 100
-"""One fault may spoil thousands of answers; the first ones tell what it is."""
-_GRAVITY = ("lost", "twice", "order", "read", "client", "gap", "servers", "ledger", "answer")
+"""Maximum number of problems to report. One bug can cause thousands, and the first few identify
+it.
+"""
+_SEVERITY = ("lost", "twice", "order", "read", "client", "gap", "servers", "ledger", "answer")
 
-# The fields that a history keeps of the model's rows.
+# These are the fields of the model's rows that a history records.
 _LEVEL = itemgetter("sku", "location", "on_hand", "version")
 _SHORTAGE = itemgetter("sku", "location", "requested", "available")
 _ENTRY = itemgetter("sku", "location", "delta", "on_hand_after", "kind")
 
 
 @frozen
-class Judgement:
-    """What the checker found."""
+class CheckResult:
+    """The result of checking a history."""
 
     problems: tuple[Problem, ...]
-    """At most `PROBLEMS_MAX` of them, grave ones first."""
+    """Up to `PROBLEMS_MAX` problems, the most severe first."""
     evidence: Evidence
     servers_compared: bool
-    """The history tells in which state the servers were at the end."""
+    """Whether the history includes the final state of the servers."""
 
     @property
     def ok(self) -> bool:
         return not self.problems
 
 
-def check(calls: list[Call]) -> Judgement:
-    """Judge a history."""
+def check(calls: list[Call]) -> CheckResult:
+    """Check a history for lost, duplicated and reordered commands and for incorrect responses.
+
+    Args:
+        calls: All calls of the history, in the order in which they began.
+
+    Returns:
+        The result, whose `ok` is true if the history is valid and whose `problems` lists any
+        violations.
+    """
     evidence = gather(calls)
-    checking = _Checking(evidence, problems=list(evidence.problems))
-    if checking.can_replay():
-        checking.replay()
-        checking.compare_ledger()
-        checking.compare_reads()
-        checking.check_gaps()
-        checking.compare_servers()
-    checking.check_real_time()
-    checking.check_clients()
-    problems = sorted(checking.problems, key=_gravity)
-    return Judgement(tuple(problems[:PROBLEMS_MAX]), evidence, checking.servers_compared)
+    checker = _Checker(evidence, problems=list(evidence.problems))
+    if checker.can_replay():
+        checker.replay()
+        checker.compare_ledger()
+        checker.compare_reads()
+        checker.check_gaps()
+        checker.compare_servers()
+    checker.check_real_time()
+    checker.check_clients()
+    problems = sorted(checker.problems, key=_severity)
+    return CheckResult(tuple(problems[:PROBLEMS_MAX]), evidence, checker.servers_compared)
 
 
-def _gravity(problem: Problem) -> int:
-    return _GRAVITY.index(problem.kind) if problem.kind in _GRAVITY else len(_GRAVITY)
+def _severity(problem: Problem) -> int:
+    return _SEVERITY.index(problem.kind) if problem.kind in _SEVERITY else len(_SEVERITY)
 
 
 def _sorted_rows(answer: Iterable[Iterable[Any]]) -> tuple[tuple[Any, ...], ...]:
-    """Rows of an answer, as they are compared."""
+    """Normalize the rows of a response for comparison."""
     return tuple(sorted(tuple(row) for row in answer))
 
 
@@ -95,36 +105,36 @@ def _parameters(name: str) -> list[str]:
 
 
 @define
-class _Checking:
+class _Checker:
     evidence: Evidence
     problems: list[Problem]
     model: ReferenceModel = field(factory=ReferenceModel)
     entries: dict[int, tuple[object, ...]] = field(factory=dict)
-    """The ledger entries that the replay gives, by seq."""
+    """The ledger entries that the replay produced, by seq."""
     past: dict[LevelKey, list[tuple[int, int]]] = field(factory=dict)
-    """Each version of a level, with its `on_hand`."""
+    """The (version, on_hand) history of each level."""
     servers_compared: bool = False
 
     def can_replay(self) -> bool:
-        """Without the ledger nobody knows which of the open commands were done."""
+        """Return whether a replay is possible. Indeterminate commands require the full ledger."""
         evidence = self.evidence
-        if evidence.ledger.is_whole:
+        if evidence.ledger.is_complete:
             return True
-        text = "the ledger was not read to its end: what is lost is unknown"
+        text = "the ledger was not read to the end, so lost commands cannot be detected"
         if evidence.unplaced:
-            text += f", and {len(evidence.unplaced)} commands may have been done or not"
-        self._complain("history", text)
+            text += f", and {len(evidence.unplaced)} commands have an unknown outcome"
+        self._report("history", text)
         return not evidence.unplaced
 
     def replay(self) -> None:
-        """Execute every command at its place, and compare what its caller was told."""
+        """Execute every command in seq order, and compare the result with the recorded response."""
         for seq, placement in sorted(self.evidence.placed.items()):
             call = placement.call
             self.model.skip(seq=seq - 1)
             try:
                 result = self.model.execute(_operations(call))
             except (AttributeError, KeyError, TypeError, ValueError) as error:
-                self._complain("history", f"this is no command: {error!r}", call)
+                self._report("history", f"invalid command: {error!r}", call)
                 continue
             self.model.changes.clear()  # A history has no watches.
             entries = [] if result.code else self.model.state.effects.entries
@@ -137,45 +147,45 @@ class _Checking:
     def _compare(self, placement: Placement, result: Result) -> None:
         call, answer = placement.call, placement.call.answer
         if placement.accepted != (not result.code):
-            wanted = f"refused as {result.code}" if result.code else "accepted"
-            self._complain("answer", f"replay at seq {placement.seq}: it must be {wanted}", call)
+            wanted = f"rejected with {result.code}" if result.code else "accepted"
+            self._report("answer", f"seq {placement.seq} should have been {wanted}", call)
         elif call.outcome == "accepted" and not answer.get("trimmed"):
             levels = _sorted_rows(map(_LEVEL, result.receipt["levels"]))
             if _sorted_rows(answer.get("levels", ())) != levels:
-                self._complain("answer", f"replay gives the levels {levels}", call)
+                self._report("answer", f"the levels should have been {levels}", call)
         elif call.outcome == "refused":
-            self._compare_refusal(call, result.receipt)
+            self._compare_rejection(call, result.receipt)
 
-    def _compare_refusal(self, call: Call, error: Row) -> None:
+    def _compare_rejection(self, call: Call, error: Row) -> None:
         answer = call.answer
         shortages = _sorted_rows(map(_SHORTAGE, error.get("shortages", ())))
         on_hand = error["current"]["on_hand"] if isinstance(error.get("current"), dict) else None
         if answer.get("code") != error["code"]:
-            self._complain("answer", f"replay: it must be refused as {error['code']}", call)
+            self._report("answer", f"the error code should have been {error['code']}", call)
         elif "shortages" in answer and _sorted_rows(answer["shortages"]) != shortages:
-            self._complain("answer", f"replay gives the shortages {shortages}", call)
+            self._report("answer", f"the shortages should have been {shortages}", call)
         elif "current" in answer and answer["current"] != on_hand:
-            self._complain("answer", f"replay: {on_hand} were on hand", call)
+            self._report("answer", f"the on-hand quantity should have been {on_hand}", call)
 
     def compare_ledger(self) -> None:
-        """Every accepted command stands in the ledger as it was done; nothing else does."""
+        """Check that the ledger contains exactly the entries of the accepted commands."""
         ledger = self.evidence.ledger
-        if not ledger.is_whole:
+        if not ledger.is_complete:
             return
         for seq, entries in self.entries.items():
             call = self.evidence.placed[seq].call
             found = tuple(ledger.rows.get(seq, ()))
             if entries and not found:
-                self._complain("lost", f"seq {seq} was acknowledged and is not in the ledger", call)
+                self._report("lost", f"seq {seq} was acknowledged but is not in the ledger", call)
             elif found != entries:
-                text = f"seq {seq} stands in it as {found}, replay gives {entries}"
-                self._complain("ledger", text, call)
+                text = f"the ledger has {found} at seq {seq}, but the replay gives {entries}"
+                self._report("ledger", text, call)
             elif found and ledger.references[seq] != call.reference:
-                text = f"seq {seq} stands in it as {ledger.references[seq]!r}"
-                self._complain("ledger", text, call)
+                text = f"the ledger has the wrong reference {ledger.references[seq]!r} at seq {seq}"
+                self._report("ledger", text, call)
 
     def compare_reads(self) -> None:
-        """Every level read is what it was at the seq that the answer is of."""
+        """Check that every read returned the levels as of the seq in its response."""
         for call in self.evidence.calls:
             if call.operation != "levels" or call.outcome != "value" or call.seq is None:
                 continue
@@ -183,31 +193,34 @@ class _Checking:
                 past = self.past.get((sku, location), [(0, 0)])
                 true = past[bisect(past, call.seq, lo=1, key=itemgetter(0)) - 1]
                 if (version, on_hand) != true:
-                    text = f"{sku} at {location} was {true[1]} (version {true[0]}) at {call.seq}"
-                    self._complain("read", text, call)
+                    text = (
+                        f"{sku} at {location} should have been {true[1]} (version {true[0]}) at "
+                        f"seq {call.seq}"
+                    )
+                    self._report("read", text, call)
                     break
             if call.seq < call.arguments.get("min_seq", 0):
-                self._complain("read", "it is older than the caller asked for", call)
+                self._report("read", "the read is older than the requested min_seq", call)
 
     # --- order ----------------------------------------------------------------------------------
 
     def check_real_time(self) -> None:
-        """Sweep over all beginnings and answers in the order of time."""
-        told = sorted(self.evidence.told, key=lambda each: each.at)
-        floor: Told | None = None
+        """Check real-time order by sweeping over all invocations and responses in time order."""
+        observations = sorted(self.evidence.observations, key=lambda each: each.at)
+        floor: Observation | None = None
         at = 0
         for begun, seq, least, call in sorted(self._beginnings(), key=lambda each: each[:2]):
-            while at < len(told) and told[at].at < begun:
-                if floor is None or told[at].seq > floor.seq:
-                    floor = told[at]
+            while at < len(observations) and observations[at].at < begun:
+                if floor is None or observations[at].seq > floor.seq:
+                    floor = observations[at]
                 at += 1
             if floor is not None and seq < floor.seq + least:
                 kind = "read" if not least else "order"
-                text = f"it has seq {seq}, but began after {floor.seq} had been answered"
-                self._complain(kind, text, call, floor.call)
+                text = f"the call has seq {seq}, but began after seq {floor.seq} had been returned"
+                self._report(kind, text, call, floor.call)
 
     def _beginnings(self) -> Iterator[tuple[int, int, int, Call]]:
-        """(begun, seq, how much higher than what was told before the seq must be, call)."""
+        """Yield (start time, seq, minimum increase over previously observed seqs, call)."""
         for placement in self.evidence.placed.values():
             yield placement.begun, placement.seq, 1, placement.call
         for call in self.evidence.calls:
@@ -217,38 +230,41 @@ class _Checking:
                 yield call.start, call.seq, 0, call
 
     def check_clients(self) -> None:
-        """One client's commands take effect in the order in which it made them."""
+        """Check that each client's commands took effect in submission order."""
         seq_of = {
             placement.line: placement.seq
             for placement in self.evidence.placed.values()
             if placement.line is not None
         }
         last: dict[str, tuple[int, Call]] = {}
-        for line, call in enumerate(self.evidence.calls):  # in the order in which they began
+        for line, call in enumerate(self.evidence.calls):  # sorted by start time
             seq = seq_of.get(line)
             if seq is None:
                 continue
             before = last.get(call.client)
             if before is not None and before[0] >= seq:
-                text = f"{call.client} made seq {before[0]} before seq {seq}"
-                self._complain("client", text, before[1], call)
+                text = f"{call.client} submitted seq {before[0]} before seq {seq}"
+                self._report("client", text, before[1], call)
             else:
                 last[call.client] = (seq, call)
 
     def check_gaps(self) -> None:
-        """Every place in the order is somebody's; of those unknown there are few enough."""
+        """Check that there are no more unexplained seqs than commands with an unknown outcome."""
         placed, last = self.evidence.placed, self.evidence.last_seq
         holes = [seq for seq in range(1, last + 1) if seq not in placed]
         unplaced = self.evidence.unplaced
         if len(holes) > len(unplaced):
             some = ", ".join(map(str, holes[:10]))
-            text = f"{len(holes)} seqs are nobody's ({some}), {len(unplaced)} commands are open"
-            self._complain("gap", text)
+            text = (
+                f"{len(holes)} seqs belong to no known command ({some}), but only "
+                f"{len(unplaced)} commands have an unknown outcome"
+            )
+            self._report("gap", text)
 
     # --- the servers ----------------------------------------------------------------------------
 
     def compare_servers(self) -> None:
-        """At the end all servers are in one state, and it is the replay's."""
+        """Check that all servers ended in the same state, and that it matches the replay."""
         digest = self.model.query("digest")["value"]
         for call in self.evidence.calls:
             if call.operation != "servers" or call.outcome != "value":
@@ -256,11 +272,11 @@ class _Checking:
             servers = call.answer["servers"]
             self.servers_compared |= bool(servers)
             if len({(each["seq"], each["digest"], each["state_digest"]) for each in servers}) > 1:
-                self._complain("servers", "they are not in the same state", call)
+                self._report("servers", "the servers ended in different states", call)
             for each in servers:
                 if each["seq"] == self.evidence.last_seq and each["digest"] != digest:
-                    text = f"{each['name']} has other stock than a plain replay: "
-                    self._complain("servers", text + digest, call)
+                    text = f"the stock of {each['name']} differs from the replay, whose digest is "
+                    self._report("servers", text + digest, call)
 
-    def _complain(self, kind: str, text: str, *calls: Call) -> None:
+    def _report(self, kind: str, text: str, *calls: Call) -> None:
         self.problems.append(Problem(kind, text, calls))

@@ -1,4 +1,4 @@
-"""A small disk that fills up and is freed again: a tmpfs, with a ballast file on it."""
+"""Disk-full faults, implemented with a small tmpfs and a ballast file."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ _STEPS_BYTES = (1 << 20, 1 << 16, 1 << 12)
 
 
 class SmallDisk:
-    """One mounted tmpfs. Made by `mount`, and gone after `close`."""
+    """A tmpfs that is created by `mount` and removed by `close`."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -20,7 +20,7 @@ class SmallDisk:
 
     @classmethod
     def mount(cls, path: Path, size_bytes: int) -> SmallDisk:
-        """Mount one over the directory `path`, which is made. Raises NotPermitted."""
+        """Create the directory `path` and mount a tmpfs on it. May raise NotPermitted."""
         require_root("mount")
         path.mkdir(parents=True, exist_ok=True)
         options = f"size={size_bytes},mode=0700"
@@ -28,7 +28,7 @@ class SmallDisk:
         return cls(path)
 
     def fill(self) -> None:
-        """Take all the space that is left."""
+        """Use up all remaining space."""
         with self._ballast.open("ab") as file:
             for step_bytes in _STEPS_BYTES:
                 self._grow(file.fileno(), step_bytes)
@@ -43,13 +43,13 @@ class SmallDisk:
             size += step_bytes
 
     def free(self) -> None:
-        """Give it back."""
+        """Release the space taken by `fill`."""
         self._ballast.unlink(missing_ok=True)
 
     def close(self, *, keep: bool) -> None:
-        """Unmount it, also while somebody still has a file open there.
+        """Unmount the tmpfs, even if files on it are still open.
 
-        What is on it is gone, unless it is to be kept: in a directory beside it, `….disk`.
+        With `keep`, its contents are first copied to a sibling directory with the suffix `.disk`.
         """
         if keep:
             self.free()

@@ -1,8 +1,8 @@
-"""What a history proves: which command has which place in the order, and who was told when.
+"""Extraction of facts from a history: each command's seq, and when clients observed each seq.
 
-A command's place is known from its answer, from a later `resolve` of its key, or, when nobody
-was ever told, from the ledger that was read at the end. Attempts with one idempotency key are one
-command: it takes effect at most once, though refused attempts have places of their own.
+A command's seq comes from its response, from a later `resolve` of its key or, if no client ever
+learned the outcome, from the final read of the ledger. Attempts with the same idempotency key are
+one command that takes effect at most once, although each rejected attempt has its own seq.
 """
 
 from __future__ import annotations
@@ -14,37 +14,37 @@ from msgspec.structs import replace
 
 from distinv.testing.torture.history import Call
 
-_UNHEARD = ("unknown", "abandoned")
+_INDETERMINATE = ("unknown", "abandoned")
 
 
 @frozen
 class Problem:
-    """Something that must never happen."""
+    """A violation found in a history or during a campaign."""
 
     kind: str
-    """lost, twice, order, answer, read, ledger, gap, servers, client or history."""
+    """The category: lost, twice, order, answer, read, ledger, gap, servers, client or history."""
     text: str
     calls: tuple[Call, ...] = ()
-    """The calls that prove it."""
+    """The calls that demonstrate the violation."""
 
 
 @frozen
 class Placement:
-    """One place in the order."""
+    """The assignment of a command to a seq."""
 
     seq: int
     call: Call
-    """By its words: operation and arguments."""
+    """A call with the command's operation and arguments."""
     accepted: bool
     begun: int
-    """It cannot have been sent before this."""
+    """The earliest time at which the command can have been sent."""
     line: int | None
-    """Where the call that was executed stands in the history; None when that is not certain."""
+    """Index in the history of the attempt that was executed, or None if that is ambiguous."""
 
 
 @frozen
-class Told:
-    """Somebody learned that everything up to `seq` has happened."""
+class Observation:
+    """A client's observation that all commands up to `seq` have been executed."""
 
     at: int
     seq: int
@@ -53,54 +53,61 @@ class Told:
 
 @define
 class Ledger:
-    """What stood in the ledger when it was read at the end."""
+    """The contents of the ledger at the final read."""
 
     rows: dict[int, list[tuple[Any, ...]]] = field(factory=dict)
-    """Per seq: (sku, location, delta, on_hand_after, kind), in order."""
+    """The (sku, location, delta, on_hand_after, kind) rows of each seq, in order."""
     references: dict[int, str] = field(factory=dict)
-    is_whole: bool = False
-    """It was read from its beginning to its end."""
+    is_complete: bool = False
+    """Whether the ledger was read completely."""
 
 
 @define
 class Evidence:
-    """Everything that a history proves, and what is wrong with it by itself."""
+    """The facts that a history establishes, and the contradictions found without a replay."""
 
     calls: list[Call]
     placed: dict[int, Placement] = field(factory=dict)
-    told: list[Told] = field(factory=list)
+    observations: list[Observation] = field(factory=list)
     unplaced: list[Call] = field(factory=list)
-    """Commands of which nobody knows whether they were refused; each may have one place."""
+    """Commands that may have been rejected or never executed. Each may account for one seq."""
     never: dict[str, Call] = field(factory=dict)
-    """By reference: commands that certainly had no effect, and who said so."""
+    """Commands that definitely had no effect, by reference, with the call that reported this."""
     ledger: Ledger = field(factory=Ledger)
     problems: list[Problem] = field(factory=list)
 
     @property
     def last_seq(self) -> int:
-        return max([*self.placed, *self.ledger.rows, *(told.seq for told in self.told)], default=0)
+        return max(
+            [
+                *self.placed,
+                *self.ledger.rows,
+                *(each.seq for each in self.observations),
+            ],
+            default=0,
+        )
 
 
 def gather(calls: list[Call]) -> Evidence:
-    """Read a history."""
-    gathering = _Gathering(Evidence(calls))
-    gathering.read()
-    return gathering.evidence
+    """Extract the evidence from a history."""
+    collector = _Collector(Evidence(calls))
+    collector.read()
+    return collector.evidence
 
 
 _Line: TypeAlias = tuple[int, Call]
-"""A call, and where it stands in the history."""
+"""A call's index in the history, and the call."""
 
 
-class _Gathering:
+class _Collector:
     def __init__(self, evidence: Evidence) -> None:
         self.evidence = evidence
         self._resolved: dict[str, Call] = {}
-        """By key: the answer of a `resolve` that says what became of the command."""
+        """The conclusive `resolve` call for each key."""
         self._attempts: dict[str, list[_Line]] = {}
-        """By the callers' own keys, in the order in which they began."""
-        self._unheard: dict[str, list[_Line]] = {}
-        """By reference: commands whose callers never learned what became of them."""
+        """The attempts for each caller-supplied idempotency key, in order of start time."""
+        self._indeterminate: dict[str, list[_Line]] = {}
+        """Commands whose callers never learned the outcome, by reference."""
 
     def read(self) -> None:
         evidence = self.evidence
@@ -110,16 +117,16 @@ class _Gathering:
             elif call.operation == "ledger":
                 self._read_page(call)
             if call.seq is not None and call.end is not None and call.outcome != "error":
-                evidence.told.append(Told(call.end, call.seq, call))
+                evidence.observations.append(Observation(call.end, call.seq, call))
         for line in enumerate(evidence.calls):
             if line[1].is_command:
                 self._read_command(line)
         for attempts in self._attempts.values():
             self._read_attempts(attempts)
         self._fill()
-        evidence.unplaced += [call for lines in self._unheard.values() for _, call in lines]
+        evidence.unplaced += [call for lines in self._indeterminate.values() for _, call in lines]
 
-    # --- questions ------------------------------------------------------------------------------
+    # --- queries --------------------------------------------------------------------------------
 
     def _read_resolve(self, call: Call) -> None:
         key = str(call.arguments.get("key", ""))
@@ -129,9 +136,9 @@ class _Gathering:
         if (first.outcome, first.seq) == (call.outcome, call.seq):
             return
         if first.outcome == "none" and ":" not in key:
-            self._resolved[key] = call  # "not so far", says the documentation
+            self._resolved[key] = call  # For such a key, "none" is documented to mean "not yet".
             return
-        self._complain("answer", f"{key} was resolved in two ways", first, call)
+        self._report("answer", f"{key} was resolved with two different outcomes", first, call)
 
     def _read_page(self, call: Call) -> None:
         if call.outcome != "value":
@@ -143,8 +150,8 @@ class _Gathering:
             ledger.rows.setdefault(seq, []).append((sku, location, delta, on_hand, kind))
             known = ledger.references.setdefault(seq, reference)
             if known != reference:
-                self._complain("ledger", f"seq {seq} has two references", call)
-        ledger.is_whole = call.answer.get("next") is None
+                self._report("ledger", f"seq {seq} has two references", call)
+        ledger.is_complete = call.answer.get("next") is None
 
     # --- commands -------------------------------------------------------------------------------
 
@@ -152,7 +159,7 @@ class _Gathering:
         at, call = line
         outcome = call.outcome
         if outcome in ("none", "value", "error"):
-            self._complain("client", "a command was answered by something that is no answer", call)
+            self._report("client", "a command returned an invalid outcome", call)
         elif outcome == "refused":
             if call.seq is not None:
                 self._place(Placement(call.seq, call, False, call.start, at))
@@ -160,28 +167,30 @@ class _Gathering:
             self._attempts.setdefault(call.key, []).append(line)
         elif outcome == "accepted":
             if call.answer.get("replayed"):
-                self._complain("answer", "it has no key, and was answered as a repetition", call)
+                self._report(
+                    "answer", "a command without an idempotency key was reported as replayed", call
+                )
             self._place(Placement(call.seq or 0, call, True, call.start, at))
         elif outcome == "unavailable":
             self.evidence.never[call.reference] = call
         else:
-            self._read_unheard(line)
+            self._read_indeterminate(line)
 
-    def _read_unheard(self, line: _Line) -> None:
+    def _read_indeterminate(self, line: _Line) -> None:
         at, call = line
         resolved = self._resolved.get(str(call.answer.get("key", "")))
         if resolved is None:
-            self._unheard.setdefault(call.reference, []).append(line)
+            self._indeterminate.setdefault(call.reference, []).append(line)
         elif resolved.outcome == "none":
             self.evidence.never[call.reference] = resolved
         elif resolved.seq is not None:
             accepted = resolved.outcome == "accepted"
-            # What was resolved is what the answer would have been: compare it as one.
+            # Check the result of `resolve` as if it were the command's own response.
             answered = replace(call, end=resolved.end, answer=resolved.answer, seq=resolved.seq)
             self._place(Placement(resolved.seq, answered, accepted, call.start, at))
 
     def _read_attempts(self, attempts: list[_Line]) -> None:
-        """All attempts with one key that were not refused."""
+        """Process all attempts with the same idempotency key that were not rejected."""
         key, reference = attempts[0][1].key, attempts[0][1].reference
         done = [call for _, call in attempts if call.outcome == "accepted"]
         resolved = self._resolved.get(key)
@@ -193,58 +202,63 @@ class _Gathering:
             if call.outcome == "accepted" and not call.answer.get("replayed")
         ]
         if len({call.seq for call in done}) > 1 or len(first) > 1:
-            self._complain("twice", f"the key {key} took effect more than once", *done)
-        unheard = [line for line in attempts if line[1].outcome in _UNHEARD]
+            self._report("twice", f"the key {key} took effect more than once", *done)
+        indeterminate = [line for line in attempts if line[1].outcome in _INDETERMINATE]
         if done:
-            possible = first or unheard or attempts
+            possible = first or indeterminate or attempts
             begun = min(call.start for _, call in possible)
             at = possible[0][0] if len(possible) == 1 else None
             self._place(Placement(done[0].seq or 0, possible[0][1], True, begun, at))
-            # The others may have been refused before, each at a place of its own.
-            self.evidence.unplaced += [call for _, call in unheard[0 if first else 1 :]]
-        elif unheard:
-            self._unheard.setdefault(reference, []).extend(unheard)
+            # The other attempts may have been rejected earlier, each with its own seq.
+            self.evidence.unplaced += [call for _, call in indeterminate[0 if first else 1 :]]
+        elif indeterminate:
+            self._indeterminate.setdefault(reference, []).extend(indeterminate)
         else:
             self.evidence.never[reference] = attempts[-1][1]
 
     # --- the ledger -----------------------------------------------------------------------------
 
     def _fill(self) -> None:
-        """Give places to commands that nobody was told of, as far as the ledger holds them."""
+        """Assign seqs to the commands with an unknown outcome that appear in the ledger."""
         ledger, placed = self.evidence.ledger, self.evidence.placed
         by_reference = {each.call.reference: each.call for each in placed.values()}
         for seq, reference in sorted(ledger.references.items()):
             if seq in placed:
                 continue
-            lines = self._unheard.pop(reference, None)
+            lines = self._indeterminate.pop(reference, None)
             if lines is not None:
                 begun = min(call.start for _, call in lines)
                 at = lines[0][0] if len(lines) == 1 else None
                 self._place(Placement(seq, lines[0][1], True, begun, at))
                 self.evidence.unplaced += [call for _, call in lines[1:]]
             else:
-                self._complain_of_row(seq, reference, by_reference.get(reference))
+                self._report_row(seq, reference, by_reference.get(reference))
 
-    def _complain_of_row(self, seq: int, reference: str, placed: Call | None) -> None:
-        said = self.evidence.never.get(reference)
-        if said is not None:
-            what = "lost", f"{reference} was said to have no effect, and is in the ledger at {seq}"
-            self._complain(*what, said)
+    def _report_row(self, seq: int, reference: str, placed: Call | None) -> None:
+        report = self.evidence.never.get(reference)
+        if report is not None:
+            what = (
+                "lost",
+                f"{reference} was reported to have no effect, but is in the ledger at seq {seq}",
+            )
+            self._report(*what, report)
         elif placed is not None:
-            self._complain("twice", f"{reference} is in the ledger at seq {seq} as well", placed)
+            self._report("twice", f"{reference} appears in the ledger again at seq {seq}", placed)
         else:
-            self._complain("ledger", f"seq {seq} ({reference!r}) is in it, and nobody asked for it")
+            self._report(
+                "ledger", f"seq {seq} ({reference!r}) is in the ledger, but no client sent it"
+            )
 
-    # --- what all of this ends in ---------------------------------------------------------------
+    # --- results --------------------------------------------------------------------------------
 
     def _place(self, placement: Placement) -> None:
         seq, placed = placement.seq, self.evidence.placed
         if seq < 1:
-            self._complain("answer", "a command was answered without a seq", placement.call)
+            self._report("answer", "the response to a command has no seq", placement.call)
             return
         first = placed.setdefault(seq, placement)
         if first is not placement:
-            self._complain("twice", f"seq {seq} was given twice", first.call, placement.call)
+            self._report("twice", f"seq {seq} was assigned twice", first.call, placement.call)
 
-    def _complain(self, kind: str, text: str, *calls: Call) -> None:
+    def _report(self, kind: str, text: str, *calls: Call) -> None:
         self.evidence.problems.append(Problem(kind, text, calls))

@@ -1,6 +1,6 @@
-"""What clients asked and what they were told: one `Call` each, written as JSON lines.
+"""The history of client requests and responses, stored as JSON Lines with one `Call` per line.
 
-The format is documented in docs/torture.md, so that any other checker can read it.
+The format is documented in docs/torture.md, so that other checkers can read it.
 """
 
 from __future__ import annotations
@@ -27,33 +27,40 @@ COMMANDS = (
     "transfer",
     "execute",
 )
-"""Operations that have a place in the order of all commands."""
+"""Operations that are assigned a seq."""
 
 OUTCOMES = (
-    "accepted",  # done, at `seq`
-    "refused",  # refused by the inventory, at `seq`; without one, before it was sent
-    "unavailable",  # certainly not done, nor ever will be
-    "unknown",  # may have been done, `key` says by which name to ask
-    "abandoned",  # the caller went away before the answer
-    "none",  # of a resolve: the command had no effect
-    "value",  # of a question
-    "error",  # what a client must never be told
+    "accepted",  # executed at `seq`
+    "refused",  # rejected at `seq`, or before being sent if there is no seq
+    "unavailable",  # definitely not executed, now or later
+    "unknown",  # possibly executed; `key` can be passed to `resolve`
+    "abandoned",  # cancelled by the caller before the response
+    "none",  # result of `resolve` for a command that had no effect
+    "value",  # result of a query
+    "error",  # an error that a client must never see
 )
 
 
 class Call(msgspec.Struct, frozen=True):
-    """One call of one client. Times are microseconds of one monotonic clock."""
+    """A client call and its result. Times are in microseconds on a shared monotonic clock.
+
+    Attributes:
+        start: Time of the invocation.
+        operation: Name of the client method.
+        arguments: The method's arguments.
+        answer: The response. Its "outcome" field says how the call ended.
+    """
 
     client: str
-    """Which client object: its commands take effect in the order of their lines."""
+    """Name of the client. A client's commands take effect in the order of their lines."""
     start: int
     end: int | None
-    """When it was answered; None when nobody heard the answer."""
+    """Time of the response, or None if the caller received none."""
     operation: str
     arguments: Arguments
     answer: Answer
     seq: int | None = None
-    """The command's place in the order; of a question, the place that its answer is of."""
+    """The command's seq or, for a query, the seq that the result reflects."""
 
     @property
     def outcome(self) -> str:
@@ -65,7 +72,7 @@ class Call(msgspec.Struct, frozen=True):
 
     @property
     def key(self) -> str:
-        """The caller's own idempotency key, or ""."""
+        """The caller-supplied idempotency key, or an empty string."""
         return str(self.arguments.get("key") or "")
 
     @property
@@ -73,7 +80,7 @@ class Call(msgspec.Struct, frozen=True):
         return self.operation in COMMANDS
 
     def describe(self) -> str:
-        """One line for people: the call as it stands in the file."""
+        """Return the call as one line of JSON, as it appears in a history file."""
         return _ENCODER.encode(self).decode()
 
 
@@ -90,7 +97,7 @@ _ROWS: dict[str, tuple[str, Any]] = {
     "ledger": ("entries", list[tuple[int, str, str, int, int, str, str]]),
     "servers": ("servers", list[_Server]),
 }
-"""By operation: where in its answer what is, and of what form."""
+"""The response field that holds the rows, and its type, for each query operation."""
 
 
 class _Named(msgspec.Struct, kw_only=True):
@@ -157,25 +164,25 @@ _ARGUMENTS: dict[str, Any] = {
     "resolve": _Resolve,
     "servers": Arguments,
 }
-"""By operation: the arguments that the checker reads, and their forms; there may be more."""
+"""Schema of the arguments that the checker reads, by operation. Extra arguments are allowed."""
 
 _ENCODER = msgspec.json.Encoder()
 _DECODER = msgspec.json.Decoder(Call)
 
 
 def write_history(path: str | os.PathLike[str], calls: Iterable[Call]) -> None:
-    """Write the calls, one object a line, in the order in which they began."""
+    """Write the calls, which must be in order of start time, as one JSON object per line."""
     with open(path, "wb") as file:
         for call in calls:
             file.write(_ENCODER.encode(call) + b"\n")
 
 
 def read_history(path: str | os.PathLike[str]) -> list[Call]:
-    """Read what `write_history` wrote. Raises ConfigError that names the line."""
+    """Read a history file. Raise ConfigError with the line number if it is invalid."""
     try:
         lines = Path(path).read_bytes().splitlines()
     except OSError as error:
-        raise ConfigError(f"the history {path} cannot be read: {error.strerror}") from error
+        raise ConfigError(f"cannot read the history {path}: {error.strerror}") from error
     return [_read_line(line, f"{path}:{number}") for number, line in enumerate(lines, 1) if line]
 
 
@@ -183,30 +190,30 @@ def _read_line(line: bytes, where: str) -> Call:
     try:
         call = _DECODER.decode(line)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
-        raise ConfigError(f"{where}: this is not a call of a history: {error}") from None
+        raise ConfigError(f"{where}: invalid call: {error}") from None
     if call.operation not in _ARGUMENTS:
         known = ", ".join(_ARGUMENTS)
-        raise ConfigError(f"{where}: there is no operation {call.operation!r}, only {known}")
+        raise ConfigError(f"{where}: unknown operation {call.operation!r}; expected one of {known}")
     if call.outcome not in OUTCOMES:
-        raise ConfigError(f"{where}: the answer's outcome is one of {', '.join(OUTCOMES)}")
+        raise ConfigError(f"{where}: the outcome must be one of {', '.join(OUTCOMES)}")
     if call.end is not None and call.end < call.start:
-        raise ConfigError(f"{where}: it ended before it began")
+        raise ConfigError(f"{where}: the call ends before it starts")
     try:
         _check_answer(call)
     except msgspec.ValidationError as error:
-        raise ConfigError(f"{where}: the answer is not of the documented form: {error}") from None
+        raise ConfigError(f"{where}: invalid answer field: {error}") from None
     try:
         _check_arguments(call)
     except msgspec.ValidationError as error:
-        text = f"the arguments are not of the documented form: {error}"
+        text = f"invalid arguments field: {error}"
         raise ConfigError(f"{where}: {text}") from None
     return call
 
 
 def _check_arguments(call: Call) -> None:
-    """Raises msgspec.ValidationError."""
+    """Raise msgspec.ValidationError if the arguments do not match the operation's schema."""
     if call.is_command and call.outcome == "refused" and call.seq is None:
-        return  # refused before it was sent, perhaps for these very arguments
+        return  # The client rejected the command before sending it, perhaps for invalid arguments.
     msgspec.convert(call.arguments, _ARGUMENTS[call.operation])
     if call.operation == "execute":
         for part in call.arguments["operations"]:
@@ -214,7 +221,7 @@ def _check_arguments(call: Call) -> None:
 
 
 def _check_answer(call: Call) -> None:
-    """Raises msgspec.ValidationError."""
+    """Raise msgspec.ValidationError if the response does not match the operation's schema."""
     answer = call.answer
     if call.outcome == "value" and call.operation in _ROWS:
         name, form = _ROWS[call.operation]

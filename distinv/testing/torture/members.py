@@ -1,7 +1,7 @@
-"""Servers that go and come again: with nothing, after they left or lost their disk; or one by one.
+"""Membership faults: servers that leave, lose their disks or restart one by one.
 
-One at a time, and each until the voters are as many as they can be again: who loses more disks
-than the others hold copies loses what is on them, and no protocol can help that.
+Only one server is replaced at a time, and the next fault waits until the voter set is back to full
+size. No protocol can preserve data if every disk that holds it is lost.
 """
 
 from __future__ import annotations
@@ -18,39 +18,41 @@ from distinv.errors import DistinvError
 from distinv.testing.processes import ServerFailed, ServerProcess, ServerProcesses, ServerStatus
 from distinv.testing.server_process import wait_until
 
-_PATIENCE_S = 60.0
-"""Far longer than it takes, with leaders that are killed all the time."""
-_AGAIN_S = 0.5
+_TIMEOUT_S = 60.0
+"""Timeout that is generous even while leaders are being killed continually."""
+_RETRY_S = 0.5
 
 
 class Members:
-    """What the nemesis does to who belongs to the cluster. All waits raise ServerFailed."""
+    """The nemesis's membership operations. Every wait raises ServerFailed on timeout."""
 
     def __init__(self, servers: ServerProcesses) -> None:
         self._processes = servers
         self._leaving: tuple[ServerProcess, NodeId] | None = None
-        """It was asked to leave, and has not come again yet."""
+        """The server that was asked to leave and has not rejoined yet, with its id."""
         self._stopping: ServerProcess | None = None
-        """It was told to stop, and has not been started again yet."""
+        """The server that was asked to stop and has not been restarted yet."""
 
     async def leave(self, server: ServerProcess, node: NodeId) -> None:
-        """It gives its vote up and stops by itself; it comes again with nothing."""
+        """Make a server leave the cluster and exit, then restart it with an empty directory."""
         self._leaving = server, node
-        await self._dismiss(server, node)
-        status = await server.wait_ended(_PATIENCE_S)
+        await self._remove(server, node)
+        status = await server.wait_ended(_TIMEOUT_S)
         if status != 0:
-            raise ServerFailed(f"{server.name} left with status {status}, not in good order")
-        self._begin_anew(server)
+            raise ServerFailed(
+                f"{server.name} left the cluster with exit status {status} instead of 0"
+            )
+        self._restart_empty(server)
         self._leaving = None
 
     @property
     def unfinished(self) -> tuple[ServerProcess, ...]:
-        """Those of whom `finish` takes care."""
+        """The servers with an interrupted operation, which `finish` will complete."""
         leaving = () if self._leaving is None else (self._leaving[0],)
         return leaving if self._stopping is None else (*leaving, self._stopping)
 
     async def finish(self) -> None:
-        """Whoever is about to leave, or to stop, when everything heals does so, and comes again."""
+        """Complete any interrupted leave or restart, so that its server is running again."""
         if self._stopping is not None:
             await self._stopping.stop()
             self._stopping.launch()
@@ -59,22 +61,22 @@ class Members:
             await self.leave(*self._leaving)
 
     async def lose_disk(self, server: ServerProcess) -> None:
-        """Killed, and what it has written is gone."""
+        """Kill a server and restart it with an empty directory."""
         await server.kill()
-        self._begin_anew(server)
+        self._restart_empty(server)
 
-    def _begin_anew(self, server: ServerProcess) -> None:
+    def _restart_empty(self, server: ServerProcess) -> None:
         shutil.rmtree(server.data_dir)
         server.launch()
 
     async def restart(self, server: ServerProcess) -> None:
-        """SIGTERM, and again; it comes as far as the leader was when it was stopped."""
-        await server.wait_ready()  # before that it handles no signal
+        """Restart a server gracefully, and wait until it reaches the leader's index from before."""
+        await server.wait_ready()  # The server does not handle signals until it is ready.
         applied = (await self._leader()).applied
         self._stopping = server
         status = await server.stop()
         if status != 0:
-            raise ServerFailed(f"{server.name} stopped with status {status}, not in good order")
+            raise ServerFailed(f"{server.name} stopped with exit status {status} instead of 0")
         server.launch()
         self._stopping = None
 
@@ -83,26 +85,26 @@ class Members:
             return any(each.name == server.name and each.applied >= applied for each in statuses)
 
         await wait_until(
-            caught_up, _PATIENCE_S, f"{server.name} has not caught up after its restart"
+            caught_up, _TIMEOUT_S, f"{server.name} has not caught up after its restart"
         )
 
-    # --- who votes ----------------------------------------------------------------------------
+    # --- voters -------------------------------------------------------------------------------
 
     async def node_of(self, server: ServerProcess) -> NodeId:
-        async def look() -> NodeId | None:
+        async def poll() -> NodeId | None:
             statuses = await self._processes.ask()
             return next((each.node for each in statuses if each.name == server.name), None)
 
-        return NodeId(await wait_until(look, _PATIENCE_S, f"{server.name} does not say what it is"))
+        return NodeId(await wait_until(poll, _TIMEOUT_S, f"{server.name} has not reported its id"))
 
     async def can_spare_a_disk(self) -> bool:
-        """With fewer voters it could be the only one that has everything."""
+        """Return whether there are enough voters to lose a disk without losing data."""
         if self._processes.log is not None:
             return True
         return len((await self._leader()).voters) >= Limits().voters_min
 
     async def wait_settled(self, gone: NodeId) -> None:
-        """Until `gone` does not vote any more, and as many as can."""
+        """Wait until `gone` is no longer a voter and the voter set is back to full size."""
         if self._processes.log is not None:
             return
         full = odd_voters(len(self._processes.servers), Limits().voters_max)
@@ -111,30 +113,31 @@ class Members:
             voters = (await self._leader()).voters
             return gone not in voters and len(voters) == full
 
-        await wait_until(settled, _PATIENCE_S, f"there are no {full} voters again")
+        await wait_until(settled, _TIMEOUT_S, f"the cluster is not back to {full} voters")
 
     async def _leader(self) -> ServerStatus:
-        async def look() -> list[ServerStatus]:
+        async def poll() -> list[ServerStatus]:
             return [each for each in await self._processes.ask() if each.role in SERVING]
 
-        leaders: list[ServerStatus] = await wait_until(look, _PATIENCE_S, "there is no leader")
+        leaders: list[ServerStatus] = await wait_until(poll, _TIMEOUT_S, "there is no leader")
         return max(leaders, key=lambda status: status.term)
 
-    # --- patience -----------------------------------------------------------------------------
+    # --- retries ------------------------------------------------------------------------------
 
-    async def _dismiss(self, server: ServerProcess, node: NodeId) -> None:
-        """Leaders come and go meanwhile: what one of them did not do the next one is asked.
+    async def _remove(self, server: ServerProcess, node: NodeId) -> None:
+        """Request the server's removal, retrying across leader changes.
 
-        Whoever did it may be gone before it could say so; then the server stops all the same.
+        A leader may crash after removing the server but before responding, so the server's exit
+        also counts as success.
         """
         last = ""
-        with anyio.move_on_after(_PATIENCE_S):
+        with anyio.move_on_after(_TIMEOUT_S):
             while server.running:
                 try:
                     await self._processes.watcher.dismiss_server(node, confirmed=True)
                     return
                 except DistinvError as error:
                     last = str(error)
-                await anyio.sleep(_AGAIN_S)
+                await anyio.sleep(_RETRY_S)
             return
-        raise ServerFailed(f"no leader lets {server.name} go: {last}")
+        raise ServerFailed(f"no leader agreed to remove {server.name}: {last}")

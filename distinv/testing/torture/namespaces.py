@@ -1,15 +1,15 @@
-"""Each server a host of its own: network namespaces behind a bridge, on one machine.
+"""Network faults on real links, with each server in its own Linux network namespace.
 
-A server's namespace has one interface with one address of a private network; the other end of
-that cable is a port of a bridge, in a namespace of its own, as is the clients' end. So servers
-find each other by real broadcast, and what is cut is what a network cuts:
+Each server's namespace has one interface with a private address. A veth pair connects it to a
+bridge in a separate namespace, and the clients' namespace is connected in the same way. Servers
+therefore discover each other by real broadcast, and faults behave as on a real network:
 
-partition    the ports of one side are moved to a second bridge: nothing crosses
-isolation    the cable is unplugged at the bridge, or the interface is set down in the host
-"mute"       the bridge drops all that comes from the host, broadcasts included
-"deaf"       the bridge sends nothing to the host, broadcasts included
-"pair"       a blackhole route: what the host sends to one other vanishes, but for broadcasts
-clients      the same route at the clients
+partition    The ports of one side are moved to a second bridge.
+isolation    The bridge port or the host's interface is set down.
+"mute"       The bridge drops all traffic from the host, including broadcasts.
+"deaf"       The bridge sends no traffic to the host, including broadcasts.
+"pair"       A blackhole route drops the host's unicast traffic to one other host.
+clients      The same kind of route is added in the clients' namespace.
 """
 
 from __future__ import annotations
@@ -32,16 +32,16 @@ from distinv.testing.torture.privileges import (
 
 _NETWORK = "10.213.37"
 _CLIENTS = 250
-"""The last part of the clients' address; servers are 1, 2, …"""
+"""Last octet of the clients' address. Servers are numbered from 1."""
 _NEW_NETWORK = 0x40000000
-"""CLONE_NEWNET of sched.h."""
+"""CLONE_NEWNET from sched.h."""
 
 
 class Namespaces:
-    """The hosts and their network, which is also a `Wires`. A context manager."""
+    """A context manager for the namespaces and their network, which implements `NetworkFaults`."""
 
     def __init__(self, servers: int) -> None:
-        """Raises NotPermitted, with the reason, when this machine or user cannot make them."""
+        """Create the namespaces. Raise NotPermitted if this machine or user cannot create them."""
         require_root("ip")
         require_root("bridge")
         remove_leftovers()
@@ -50,7 +50,7 @@ class Namespaces:
         self._clients = name_of("c")
         self._made: list[str] = []
         self._healing: list[tuple[str, ...]] = []
-        """The commands that undo what is broken now, last ones first."""
+        """Stack of commands that undo the current faults."""
         try:
             self._make()
         except BaseException:
@@ -64,18 +64,18 @@ class Namespaces:
         self.close()
 
     def close(self) -> None:
-        """Remove everything. Processes in it keep running, without a network."""
+        """Delete the namespaces. Processes inside them keep running without a network."""
         while self._made:
             try_command("ip", "netns", "del", self._made.pop())
 
     @property
     def places(self) -> list[Place]:
-        """Where the servers run."""
+        """The `Place` of each server."""
         return [Place(prefix=("ip", "netns", "exec", host)) for host in self._hosts]
 
     @contextmanager
     def entered(self) -> Iterator[None]:
-        """This thread, and the threads and processes that it starts, are on the clients' host."""
+        """Move this thread, and any threads and processes it starts, to the clients' namespace."""
         with open("/proc/thread-self/ns/net", "rb") as home:
             with Path("/run/netns", self._clients).open("rb") as clients:
                 _enter(clients.fileno())
@@ -84,7 +84,7 @@ class Namespaces:
             finally:
                 _enter(home.fileno())
 
-    # --- the network ----------------------------------------------------------------------------
+    # --- setup ----------------------------------------------------------------------------------
 
     def _make(self) -> None:
         self._add(self._switch)
@@ -101,7 +101,7 @@ class Namespaces:
         run_command("ip", "-n", namespace, "link", "set", "lo", "up")
 
     def _plug(self, host: str, number: int) -> None:
-        """A host with one cable to the switch."""
+        """Create a host and connect it to the bridge."""
         self._add(host)
         port = f"p{number}"
         run_command(
@@ -122,7 +122,7 @@ class Namespaces:
         run_command(*command)
         self._healing.append(undo)
 
-    # --- what breaks ----------------------------------------------------------------------------
+    # --- faults ---------------------------------------------------------------------------------
 
     def partition(self, side: Sequence[int]) -> None:
         for server in side:
@@ -130,7 +130,7 @@ class Namespaces:
             self._do((*move, "br1"), (*move, "br0"))
 
     def isolate(self, server: int) -> None:
-        """Unplug its cable at the switch; of every second server set the interface down."""
+        """Take the server's link down: at the host for odd numbers, at the bridge for even ones."""
         host, port = self._hosts[server], f"p{server + 1}"
         at = (host, "eth0") if server % 2 else (self._switch, port)
         link = ("ip", "-n", at[0], "link", "set", at[1])
@@ -142,7 +142,7 @@ class Namespaces:
             return
         port = ("bridge", "-n", self._switch, "link", "set", "dev", f"p{server + 1}")
         if way == "mute":
-            # A locked port takes only frames from addresses that the bridge knows.
+            # A locked port accepts frames only from addresses that the bridge has learned.
             self._do(
                 (*port, "learning", "off", "locked", "on"),
                 (*port, "learning", "on", "locked", "off"),
@@ -160,7 +160,7 @@ class Namespaces:
             self._blackhole(self._clients, server)
 
     def lose(self, loss: float) -> None:
-        """Real links lose nothing by themselves; the plan of a campaign leaves it out."""
+        """Do nothing. Campaigns that use namespaces do not schedule packet loss."""
 
     def heal(self) -> None:
         while self._healing:
@@ -172,7 +172,7 @@ class Namespaces:
         self._do((*route, "add", "blackhole", target), (*route, "del", "blackhole", target))
 
     def _forget(self, server: int) -> None:
-        """The bridge forgets where the host is; it may not have known."""
+        """Remove the host from the bridge's forwarding table, if it is there."""
         entry = ("fdb", "del", _hardware(server + 1), "dev", f"p{server + 1}", "master")
         try_command("bridge", "-n", self._switch, *entry)
 
@@ -182,7 +182,7 @@ def _hardware(number: int) -> str:
 
 
 def _enter(namespace: int) -> None:
-    if hasattr(os, "setns"):  # from Python 3.12 on
+    if hasattr(os, "setns"):  # Python 3.12 and later
         os.setns(namespace, _NEW_NETWORK)
         return
     library = ctypes.CDLL(None, use_errno=True)

@@ -1,7 +1,7 @@
-"""Who does the faults: kills leaders, and beside it everything else, as the plan says.
+"""The nemesis, which kills leaders and concurrently injects the plan's other faults.
 
-A server that is down on purpose is *held* by whoever brought it down, who starts it again; nobody
-else touches it meanwhile. A server that ends while nobody holds it is a failure of the campaign.
+A task that takes a server down *holds* it until it has restarted it, and other tasks leave a held
+server alone. The campaign fails if a server exits while it is not held.
 """
 
 from __future__ import annotations
@@ -19,49 +19,51 @@ from distinv.entry import NodeId
 from distinv.testing.processes import ServerFailed, ServerProcess, ServerProcesses
 from distinv.testing.torture.disk import SmallDisk
 from distinv.testing.torture.members import Members
+from distinv.testing.torture.network import NetworkFaults
 from distinv.testing.torture.plan import Fault, Kind
 from distinv.testing.torture.recorder import Recorder, now_us
-from distinv.testing.torture.wires import Wires
 
 _POLL_S = 0.02
 _DISK_S = 10.0
-"""With a full disk a server that writes stops long before."""
+"""Time to wait for a server to stop on a full disk. A server that writes stops much sooner."""
 _STOPPING_S = 2.0
-"""One that met the full disk in its last moment may still be about to stop."""
+"""Grace period for a server that ran out of space just before the disk was freed."""
 _READY_S = 60.0
-_STOPPED_BY_ITSELF = 3
-"""The exit status of `distinv serve` for it."""
+_FATAL_ERROR_STATUS = 3
+"""Exit status of `distinv serve` when the server stops because of an error."""
 _FULL = ("No space left on device", "disk is full")
-"""What the journal's error and the store's say of a full disk."""
+"""The journal's and the store's error messages for a full disk."""
 _SNAPSHOT = "goes on from a snapshot"
-"""What a server says that has installed one."""
+"""Text that a server logs after installing a snapshot."""
 _LOG_CHARS = 1_000
-"""The end of a log, with the last error in it."""
+"""Length of the log tail that is searched for the last error."""
 
 
 class Nemesis:
-    """Carries out faults until it is cancelled; `heal` ends what is still broken."""
+    """Injects faults until it is cancelled. `heal` then undoes any remaining faults."""
 
     def __init__(
         self,
         servers: ServerProcesses,
-        wires: Wires,
+        network: NetworkFaults,
         recorder: Recorder,
         disk: SmallDisk | None,
-        say: Callable[[str], None],
+        log: Callable[[str], None],
     ) -> None:
-        """`disk` is the last server's, if it has one of its own; `say` is told of each fault."""
+        """Set up the handlers. `disk` is the last server's small disk, if it has one."""
         self._processes = servers
-        self._wires = wires
+        self._network = network
         self._recorder = recorder
         self._disk = disk
-        self._say = say
+        self._log = log
         self._members = Members(servers)
         self._held: dict[str, None] = {}
         self._calm = False
-        """No leader is killed: who votes is about to be decided."""
+        """Whether leader kills are suspended so that the voter set can settle."""
         self.counts: Counter[str] = Counter()
-        """Faults done, by their kind, and `server_kills`, `leader_pauses`."""
+        """Number of injected faults by kind, plus totals such as `server_kills` and
+        `leader_pauses`.
+        """
         self._handlers: dict[Kind, Callable[[Fault], Awaitable[None]]] = {
             Kind.KILL: self._kill_any,
             Kind.PAUSE: self._pause,
@@ -73,7 +75,7 @@ class Nemesis:
             Kind.DISK_FULL: self._fill_disk,
             Kind.RESTART: self._restart_all,
             Kind.ROLLING: self._restart_in_turn,
-            Kind.LEAVE: self._let_go,
+            Kind.LEAVE: self._leave,
             Kind.DISK_LOST: self._lose_disk,
         }
 
@@ -81,26 +83,26 @@ class Nemesis:
     def _servers(self) -> tuple[ServerProcess, ...]:
         return self._processes.servers
 
-    # --- the two schedules, and the guard ---------------------------------------------------------
+    # --- fault schedules and crash detection ------------------------------------------------------
 
     async def kill_leaders(self, faults: Iterable[Fault]) -> None:
-        """Kill leader after leader, each while commands are being acknowledged."""
+        """Kill one leader after another, each while it is acknowledging commands."""
         for fault in faults:
             await _sleep_us(fault.wait_us)
             while self._calm:
                 await anyio.sleep(_POLL_S)
-            await self._some_command()
+            await self._wait_for_command()
             if leader := await self._leader():
                 await self._kill(leader, "the leader", fault)
 
-    async def trouble(self, faults: Iterable[Fault]) -> None:
-        """Do one fault after another."""
+    async def inject(self, faults: Iterable[Fault]) -> None:
+        """Inject the faults one at a time."""
         for fault in faults:
             await _sleep_us(fault.wait_us)
             await self._handlers[fault.kind](fault)
 
     async def guard(self) -> None:
-        """Raises ServerFailed when a server ends by itself."""
+        """Raise ServerFailed as soon as a server exits unexpectedly."""
         while True:
             for server in self._servers:
                 if server.name not in self._held:
@@ -108,13 +110,13 @@ class Nemesis:
             await anyio.sleep(_POLL_S)
 
     async def heal(self) -> None:
-        """Everything runs, and nothing is cut. Raises ServerFailed."""
-        await self._heal_wires()
+        """Undo all faults and wait until every server is ready. May raise ServerFailed."""
+        await self._heal_network()
         if self._disk is not None:
             self._disk.free()
         unfinished = self._members.unfinished
         self._run_again(server for server in self._servers if server not in unfinished)
-        await self._members.finish()  # which takes a leader: the others have to run for that
+        await self._members.finish()  # This needs a leader, so the other servers start first.
         self._run_again(unfinished)
         await self._processes.wait_ready(_READY_S)
 
@@ -127,18 +129,18 @@ class Nemesis:
                 server.launch()
 
     def count_snapshots(self) -> None:
-        """How often a server took another one's store over, as they say."""
+        """Count the snapshot installations in the servers' logs."""
         self.counts["snapshots"] = sum(server.log.count(_SNAPSHOT) for server in self._servers)
 
     # --- processes --------------------------------------------------------------------------------
 
     async def _kill_any(self, fault: Fault) -> None:
         if server := await self._victim(fault):
-            await self._kill(server, "any server", fault)
+            await self._kill(server, "a random server", fault)
 
     async def _kill(self, server: ServerProcess, whom: str, fault: Fault) -> None:
         with self._hold(server):
-            self._say(f"kill {server.name}, {whom}")
+            self._log(f"kill {server.name}, {whom}")
             self.counts["server_kills"] += 1
             await server.kill()
             self.counts[fault.kind] += 1
@@ -149,7 +151,7 @@ class Nemesis:
         server = await self._victim(fault)
         if server is None:
             return
-        self._say(f"pause {server.name} for {fault.lasts_us // 1_000} ms")
+        self._log(f"pause {server.name} for {fault.lasts_us // 1_000} ms")
         self.counts[Kind.PAUSE] += 1
         self.counts["leader_pauses"] += fault.at_leader
         server.pause()
@@ -159,40 +161,40 @@ class Nemesis:
             server.resume()
 
     async def _restart_all(self, fault: Fault) -> None:
-        while self._held:  # whoever holds a server starts it again soon
+        while self._held:  # Held servers are restarted and released soon.
             await anyio.sleep(_POLL_S)
         with self._hold(*self._servers):
-            self._say("kill all servers at once")
+            self._log("kill all servers at once")
             self.counts[Kind.RESTART] += 1
             self.counts["server_kills"] += len(self._servers)
             for server in self._servers:
                 if server.pid is not None:
-                    os.kill(server.pid, 9)  # all of them before any is waited for
+                    os.kill(server.pid, 9)  # Signal all servers before waiting for any.
             for server in self._servers:
                 await server.kill()
             for server in self._servers:
                 server.launch()
         await self._wait_ready(*self._servers)
 
-    # --- who belongs to it ------------------------------------------------------------------------
+    # --- membership -------------------------------------------------------------------------------
 
     async def _restart_in_turn(self, fault: Fault) -> None:
-        self._say("restart all servers, one after the other")
+        self._log("rolling restart of all servers")
         self.counts[Kind.ROLLING] += 1
         for number in fault.order:
             server = self._servers[number]
-            while server.name in self._held:  # whoever holds it starts it again soon
+            while server.name in self._held:  # A held server is restarted and released soon.
                 await anyio.sleep(_POLL_S)
             with self._hold(server):
                 await self._members.restart(server)
 
-    async def _let_go(self, fault: Fault) -> None:
+    async def _leave(self, fault: Fault) -> None:
         server = await self._expendable(fault)
         if server is None:
             return
         with self._hold(server):
             node = await self._members.node_of(server)
-            self._say(f"let {server.name} leave, and join again with nothing")
+            self._log(f"make {server.name} leave and rejoin with an empty disk")
             self.counts[Kind.LEAVE] += 1
             await self._members.leave(server, node)
         await self._settle(node)
@@ -203,14 +205,14 @@ class Nemesis:
             return
         with self._hold(server):
             node = await self._members.node_of(server)
-            self._say(f"kill {server.name}, and its disk is gone")
+            self._log(f"kill {server.name} and wipe its disk")
             self.counts["server_kills"] += 1
             self.counts[Kind.DISK_LOST] += 1
             await self._members.lose_disk(server)
         await self._settle(node)
 
     async def _expendable(self, fault: Fault) -> ServerProcess | None:
-        """The fault's victim, but not the one whose disk fills up."""
+        """Choose the fault's victim, avoiding the server that has the small disk."""
         spared = self._servers[-1] if self._disk is not None else None
         server = await self._victim(fault)
         if server is None or server is not spared:
@@ -226,9 +228,9 @@ class Nemesis:
             self._calm = False
 
     async def _wait_ready(self, *servers: ServerProcess) -> None:
-        """Wait until they know a leader, but for those that are killed again meanwhile.
+        """Wait until the servers know a leader, ignoring any that are killed again meanwhile.
 
-        Raises ServerFailed.
+        Raises ServerFailed on timeout.
         """
         with anyio.move_on_after(_READY_S):
             while not all(server.is_ready or server.name in self._held for server in servers):
@@ -241,10 +243,10 @@ class Nemesis:
         server = self._servers[-1]
         if self._disk is None:
             return
-        while server.name in self._held:  # whoever holds it starts it again soon
+        while server.name in self._held:  # A held server is restarted and released soon.
             await anyio.sleep(_POLL_S)
         with self._hold(server):
-            self._say(f"fill the disk of {server.name}")
+            self._log(f"fill the disk of {server.name}")
             await anyio.to_thread.run_sync(self._disk.fill)
             self.counts[Kind.DISK_FULL] += 1
             try:
@@ -263,20 +265,20 @@ class Nemesis:
                 await anyio.sleep(_POLL_S)
 
     def _check_full_disk(self, server: ServerProcess) -> None:
-        """It has stopped by itself, with its error and its exit status."""
+        """Check that the server either survived or stopped with the expected error and status."""
         if server.running:
-            self.counts["disk_full_survivals"] += 1  # it needed no new space meanwhile
+            self.counts["disk_full_survivals"] += 1  # The server needed no new space.
         elif self._stopped_by_disk(server):
             self.counts["disk_full_stops"] += 1
         else:
             server.check()
 
     def _stopped_by_disk(self, server: ServerProcess) -> bool:
-        """As it has to when its disk is full: by itself, with its own exit status."""
+        """Return whether the server exited with the status and error expected for a full disk."""
         return (
             self._disk is not None
             and server is self._servers[-1]
-            and server.exit_status == _STOPPED_BY_ITSELF
+            and server.exit_status == _FATAL_ERROR_STATUS
             and any(words in server.log[-_LOG_CHARS:] for words in _FULL)
         )
 
@@ -289,13 +291,15 @@ class Nemesis:
             number = self._number(leader)
             side = [number, *(other for other in fault.order if other != number)][: fault.side]
         names = " ".join(self._servers[number].name for number in side)
-        await self._break(fault, f"part {names} from the others", self._wires.partition, side)
+        await self._break(
+            fault, f"partition {names} from the others", self._network.partition, side
+        )
 
     async def _isolate(self, fault: Fault) -> None:
         server = await self._victim(fault)
         if server is not None:
             number = self._number(server)
-            await self._break(fault, f"isolate {server.name}", self._wires.isolate, number)
+            await self._break(fault, f"isolate {server.name}", self._network.isolate, number)
 
     async def _cut_one_way(self, fault: Fault) -> None:
         server = await self._victim(fault)
@@ -303,37 +307,39 @@ class Nemesis:
             return
         number = self._number(server)
         other = fault.order[0] if fault.order[0] != number else fault.order[-1]
-        text = f"cut {server.name} one way: {fault.way}"
-        await self._break(fault, text, self._wires.cut_one_way, number, fault.way, other)
+        text = f"one-way partition of {server.name} ({fault.way})"
+        await self._break(fault, text, self._network.cut_one_way, number, fault.way, other)
 
     async def _cut_clients(self, fault: Fault) -> None:
         side = list(fault.order[: fault.side])
         names = " ".join(self._servers[number].name for number in side)
-        await self._break(fault, f"cut clients from {names}", self._wires.cut_clients, side)
+        await self._break(
+            fault, f"partition the clients from {names}", self._network.cut_clients, side
+        )
 
     async def _lose(self, fault: Fault) -> None:
-        text = f"lose and delay {fault.loss:.0%} of everything"
-        await self._break(fault, text, self._wires.lose, fault.loss)
+        text = f"drop and delay {fault.loss:.0%} of all datagrams"
+        await self._break(fault, text, self._network.lose, fault.loss)
 
     async def _break(
         self, fault: Fault, text: str, action: Callable[..., None], *arguments: object
     ) -> None:
-        self._say(f"{text}, for {fault.lasts_us // 1_000} ms")
+        self._log(f"{text} for {fault.lasts_us // 1_000} ms")
         self.counts[fault.kind] += 1
         try:
             await anyio.to_thread.run_sync(action, *arguments)
             await _sleep_us(fault.lasts_us)
         finally:
-            await self._heal_wires()
+            await self._heal_network()
 
-    async def _heal_wires(self) -> None:
+    async def _heal_network(self) -> None:
         with anyio.CancelScope(shield=True):
-            await anyio.to_thread.run_sync(self._wires.heal)
+            await anyio.to_thread.run_sync(self._network.heal)
 
-    # --- whom -------------------------------------------------------------------------------------
+    # --- victim selection -------------------------------------------------------------------------
 
     async def _victim(self, fault: Fault) -> ServerProcess | None:
-        """The leader, or the first running server in the fault's order; None: nobody is free."""
+        """Return the leader or the first available server in the fault's order, or None."""
         if fault.at_leader:
             return await self._leader()
         for number in fault.order:
@@ -343,23 +349,23 @@ class Nemesis:
         return None
 
     async def _leader(self) -> ServerProcess | None:
-        """Who leads now; None when somebody holds it. Raises ServerFailed when nobody does."""
+        """Return the leader, or None if it is held. Raise ServerFailed if there is no leader."""
         leader = await self._processes.leader()
         return None if leader.name in self._held else leader
 
     def _number(self, server: ServerProcess | None) -> int:
         return 0 if server is None else self._servers.index(server)
 
-    async def _some_command(self) -> None:
-        """Wait until a command that began to be recorded is answered: service goes on.
+    async def _wait_for_command(self) -> None:
+        """Wait until another command completes, which shows that the cluster is available.
 
-        Raises ServerFailed when there is none for far longer than any fault lasts.
+        Raises ServerFailed if none completes for much longer than any fault lasts.
         """
         before = self._recorder.ordered
         deadline = now_us() + int(_READY_S * 1_000_000)
         while self._recorder.ordered == before:
             if now_us() > deadline:
-                raise ServerFailed(f"no command has been answered for {_READY_S:.0f} s")
+                raise ServerFailed(f"no command has completed for {_READY_S:.0f} s")
             await anyio.sleep(0.001)
 
     @contextmanager

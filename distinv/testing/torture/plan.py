@@ -1,8 +1,8 @@
-"""What goes wrong, and when: drawn from one seed, as two endless schedules that run side by side.
+"""The two endless fault schedules of a campaign, generated from a seed.
 
-The leader is killed again and again; beside it, one after another, come all other faults. A seed
-gives the same schedule every time, but never the same run: who leads when, and what is under way
-then, is up to the machine.
+One schedule kills the leader repeatedly, while the other injects all other faults one at a time. A
+seed always produces the same schedules, but not the same run, because leadership and in-flight
+calls depend on real timing.
 """
 
 from __future__ import annotations
@@ -17,48 +17,48 @@ _MS = 1_000
 
 
 class Kind(StrEnum):
-    """What can go wrong."""
+    """The kinds of faults that affect servers."""
 
     LEADER_KILL = "leader_kill"
-    """SIGKILL to the leader, which is started again."""
+    """The leader is killed with SIGKILL and restarted."""
     KILL = "kill"
-    """SIGKILL to any server."""
+    """Any server is killed with SIGKILL and restarted."""
     PAUSE = "pause"
-    """SIGSTOP, and SIGCONT later."""
+    """A server is paused with SIGSTOP and later resumed."""
     PARTITION = "partition"
-    """The servers are in two sides that do not hear each other."""
+    """The servers are split into two groups that cannot reach each other."""
     ISOLATION = "isolation"
-    """One server is cut from everybody, clients included."""
+    """One server is partitioned from all other servers and from the clients."""
     ONE_WAY = "one_way"
-    """One server is not heard, or hears nothing, or does not reach one other."""
+    """One server cannot send, cannot receive, or cannot reach one particular peer."""
     CLIENTS = "clients"
-    """The clients are cut from some servers."""
+    """The clients are partitioned from some servers."""
     LOSS = "loss"
-    """All servers lose, repeat and delay what they send."""
+    """All servers drop, duplicate and delay outgoing datagrams."""
     DISK_FULL = "disk_full"
     """The disk of one server fills up."""
     RESTART = "restart"
-    """All servers are killed at once, and started again."""
+    """All servers are killed at once and restarted."""
     ROLLING = "rolling"
-    """Every server is stopped in good order and started again, one after the other."""
+    """The servers are restarted gracefully, one at a time."""
     LEAVE = "leave"
-    """A server gives its vote up, stops, and joins again with nothing."""
+    """A server leaves the cluster, exits, and rejoins with an empty disk."""
     DISK_LOST = "disk_lost"
-    """A server is killed, and everything that it has written is gone; it joins as a new one."""
+    """A server is killed, loses all its data, and rejoins as a new server."""
 
 
 class LogKind(StrEnum):
-    """What can go wrong besides, on a shared log."""
+    """The additional kinds of faults for a shared log."""
 
     KILL = "log_kill"
-    """SIGKILL to the service's leader."""
+    """The log service's leader is killed with SIGKILL."""
     PAUSE = "log_pause"
     QUORUM = "log_quorum"
-    """Two of its three nodes are killed."""
+    """Two of the log service's three nodes are killed."""
     TWICE = "log_twice"
-    """All the time: records are appended once more, behind later ones."""
+    """Throughout the campaign, old records are appended again after newer ones."""
     ROLLBACK = "log_rollback"
-    """At the end the service goes back to an earlier state."""
+    """At the end of the campaign, the log service is rolled back to an earlier state."""
 
 
 ALL = tuple(Kind)
@@ -66,39 +66,39 @@ _USUAL = (
     *(Kind.PARTITION, Kind.PAUSE, Kind.ISOLATION, Kind.ONE_WAY),
     *(Kind.PARTITION, Kind.PAUSE, Kind.CLIENTS),
 )
-"""Dealt out like cards; after each hand two of the rare ones follow."""
+"""The common faults. Each round injects all of them in random order, then two rare faults."""
 _RARE = (
     *(Kind.DISK_LOST, Kind.LEAVE, Kind.ROLLING),
     *(Kind.DISK_FULL, Kind.RESTART, Kind.KILL, Kind.LOSS),
 )
-_RARE_PER_HAND = 2
-_ENDS_BY_ITSELF = (Kind.DISK_LOST, Kind.LEAVE, Kind.ROLLING, Kind.DISK_FULL, Kind.RESTART)
-"""These last as long as it takes."""
+_RARE_PER_ROUND = 2
+_UNTIMED = (Kind.DISK_LOST, Kind.LEAVE, Kind.ROLLING, Kind.DISK_FULL, Kind.RESTART)
+"""Faults that run to completion instead of having a planned duration."""
 WAYS = ("mute", "deaf", "pair")
-"""Of a one-way cut: it is not heard, it hears nothing, or it does not reach one other server."""
+"""One-way partitions: a server cannot send, cannot receive, or cannot reach one peer."""
 
 
 @frozen
 class Fault:
-    """One fault. Which server it hits is decided when its time has come."""
+    """A scheduled fault. Its victim is determined at the time of injection."""
 
     kind: Kind
     wait_us: int
-    """From the end of the one before."""
+    """Delay after the end of the previous fault."""
     lasts_us: int
     at_leader: bool
-    """Whoever leads then is its victim; otherwise `order` decides."""
+    """Whether the victim is the current leader. Otherwise `order` determines the victim."""
     order: tuple[int, ...]
-    """All servers, shuffled: the first ones are the victims, or one side."""
+    """All server numbers in random order. The first ones are the victims or form one side."""
     side: int
-    """How many servers are on the smaller side of a partition, or cut from the clients."""
+    """Number of servers on the smaller side of a partition, or partitioned from the clients."""
     way: str
     loss: float
-    """With as much delay, and a tenth as many duplicates."""
+    """Probability of loss and of delay. Duplication is a tenth as likely."""
 
 
 def leader_kills(seed: int, servers: int, *, hurry: bool = False) -> Iterator[Fault]:
-    """When the leader dies. In a `hurry` as soon as the one before has a successor."""
+    """Yield leader kills. With `hurry`, each new leader is killed as soon as it takes over."""
     random = Random(f"{seed} leader kills")
     while True:
         wait_us = 0 if hurry else random.randrange(300 * _MS, 1_500 * _MS)
@@ -106,15 +106,15 @@ def leader_kills(seed: int, servers: int, *, hurry: bool = False) -> Iterator[Fa
         yield _draw(random, Kind.LEADER_KILL, servers, wait_us, lasts_us, at_leader=True)
 
 
-def troubles(seed: int, servers: int, kinds: Sequence[Kind]) -> Iterator[Fault]:
-    """Everything else, one after another; ends at once when `kinds` names none of it."""
+def other_faults(seed: int, servers: int, kinds: Sequence[Kind]) -> Iterator[Fault]:
+    """Yield the faults other than leader kills. Yield nothing if `kinds` includes none."""
     random = Random(f"{seed} troubles")
     usual = [kind for kind in _USUAL if kind in kinds]
     chosen = [kind for kind in _RARE if kind in kinds]
     rare = _deal(random, chosen)
     while usual or chosen:
         hand = random.sample(usual, len(usual))
-        hand += [next(rare) for _ in range(min(_RARE_PER_HAND, len(chosen)))]
+        hand += [next(rare) for _ in range(min(_RARE_PER_ROUND, len(chosen)))]
         for kind in hand:
             wait_us = random.randrange(200 * _MS, 1_000 * _MS)
             lasts_us = _lasts(random, kind)
@@ -128,10 +128,11 @@ def _deal(random: Random, cards: Sequence[Kind]) -> Iterator[Kind]:
 
 
 def _lasts(random: Random, kind: Kind) -> int:
-    if kind in _ENDS_BY_ITSELF:
+    if kind in _UNTIMED:
         return 0
     if kind is Kind.PAUSE and random.random() < 0.4:
-        return random.randrange(50 * _MS, 250 * _MS)  # too short to be suspected
+        # This is too short to trigger failure detection.
+        return random.randrange(50 * _MS, 250 * _MS)
     return random.randrange(500 * _MS, 2_000 * _MS)
 
 

@@ -1,4 +1,4 @@
-"""What a campaign needs of the machine beyond a user's rights, and how what it left is removed."""
+"""Helpers for the privileged system commands of a campaign, and cleanup after killed campaigns."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from pathlib import Path
 from distinv.errors import DistinvError
 
 PREFIX = "dtv"
-"""Of everything that a campaign makes in the system: then its pid, then what it is."""
+"""Name prefix of a campaign's namespaces and mounts, followed by its pid and a label."""
 _COMMAND_S = 10.0
 
 
 class NotPermitted(DistinvError):
-    """This machine, or this user, cannot do it: not a failure, but a reason to leave it out."""
+    """This machine or user cannot perform an operation, which is skipped rather than failed."""
 
     code = "not_permitted"
 
 
 def run_command(*command: str) -> str:
-    """Run one system command; what it printed. Raises NotPermitted with what it complained of."""
+    """Run a system command and return its output. Raise NotPermitted if it fails."""
     try:
         done = subprocess.run(
             command,
@@ -37,32 +37,32 @@ def run_command(*command: str) -> str:
     except (OSError, subprocess.TimeoutExpired) as error:
         raise NotPermitted(f"{' '.join(command)}: {error}") from error
     if done.returncode != 0:
-        complaint = " ".join(done.stderr.split()) or f"status {done.returncode}"
-        raise NotPermitted(f"{' '.join(command)}: {complaint}")
+        stderr = " ".join(done.stderr.split()) or f"status {done.returncode}"
+        raise NotPermitted(f"{' '.join(command)}: {stderr}")
     return done.stdout
 
 
 def try_command(*command: str) -> None:
-    """Run a command that removes something which may be gone already."""
+    """Run a cleanup command and ignore failures, since its target may already be gone."""
     with suppress(NotPermitted):
         run_command(*command)
 
 
 def require_root(command: str) -> None:
-    """Raises NotPermitted for any other user, or without this system command."""
+    """Raise NotPermitted unless the user is root and `command` is installed."""
     if os.geteuid() != 0:
-        raise NotPermitted("this needs root: it makes network namespaces, links or mounts")
+        raise NotPermitted("root is required to create network namespaces, links and mounts")
     if shutil.which(command) is None:
         raise NotPermitted(f"the command {command!r} is not installed")
 
 
 def name_of(part: str) -> str:
-    """A name in the system that tells whose it is, short enough for a network namespace."""
+    """Return a name that identifies this process and is short enough for a network namespace."""
     return f"{PREFIX}{os.getpid()}{part}"
 
 
 def remove_leftovers() -> None:
-    """Remove the namespaces and mounts of campaigns that were killed before they could do it."""
+    """Remove the namespaces and mounts of campaigns that were killed before cleaning up."""
     for namespace in filter(_is_orphan, _namespaces()):
         try_command("ip", "netns", "del", namespace)
     for device, path in _mounts():

@@ -1,4 +1,4 @@
-"""Records what clients ask and are told, while it happens."""
+"""Recording of client calls and their responses during a campaign."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ _ABANDONED: Answer = {"outcome": "abandoned"}
 
 
 @frozen
-class Teller:
-    """A client, and the name by which the history knows it."""
+class NamedClient:
+    """A client and its name in the history."""
 
     name: str
     client: InventoryClient
@@ -41,38 +41,38 @@ class Recorder:
 
     calls: list[Call] = field(factory=list)
     ordered_at_us: int = 0
-    """When a command was last answered by its place in the order."""
+    """Time of the last command response that had a seq."""
     ordered: int = 0
-    """How many were."""
+    """Number of command responses that had a seq."""
     gap_us_max: int = 0
-    """The longest time without such an answer, since `start_clock`."""
+    """Longest gap between such responses since `start_clock`."""
 
     def start_clock(self) -> None:
-        """Measure gaps from now on."""
+        """Start measuring gaps between command responses."""
         self.ordered_at_us, self.gap_us_max = now_us(), 0
 
     def stop_clock(self) -> int:
-        """The longest gap until now, in microseconds."""
+        """Return the longest gap between command responses so far, in microseconds."""
         return max(self.gap_us_max, now_us() - self.ordered_at_us)
 
     async def command(
         self,
-        teller: Teller,
+        named: NamedClient,
         operation: str,
         arguments: Arguments,
         *,
         timeout: float,
-        patience: float | None = None,
+        cancel_after: float | None = None,
     ) -> Call:
-        """Make one command and keep how it ended; after `patience` seconds its caller goes away.
+        """Send a command and record its outcome. Cancel the call after `cancel_after` seconds.
 
-        Raises nothing of what a client may raise.
+        Client errors are recorded instead of being raised.
         """
 
         async def send() -> tuple[Answer, int | None]:
-            return _done(await _send(teller.client, operation, arguments, timeout))
+            return _done(await _send(named.client, operation, arguments, timeout))
 
-        call = await self._record(teller.name, operation, arguments, send, patience)
+        call = await self._record(named.name, operation, arguments, send, cancel_after)
         if call.seq is not None and call.end is not None:
             self.ordered += 1
             if self.ordered_at_us:
@@ -80,37 +80,37 @@ class Recorder:
             self.ordered_at_us = call.end
         return call
 
-    async def levels(self, teller: Teller, arguments: Arguments, *, timeout: float) -> Call:
-        """Read levels in one cut: `keys`, and `read`, `min_seq`."""
+    async def levels(self, named: NamedClient, arguments: Arguments, *, timeout: float) -> Call:
+        """Read the levels in `arguments["keys"]` atomically, honoring `read` and `min_seq`."""
 
         async def send() -> tuple[Answer, int | None]:
             given = dict(arguments)
             keys = [(sku, location) for sku, location in given.pop("keys")]
-            levels = await teller.client.levels(keys, timeout=timeout, **given)
+            levels = await named.client.levels(keys, timeout=timeout, **given)
             return {"outcome": "value", "levels": _rows(levels)}, levels[0].as_of
 
-        return await self._record(teller.name, "levels", arguments, send, None)
+        return await self._record(named.name, "levels", arguments, send, None)
 
-    async def resolve(self, teller: Teller, key: str, *, timeout: float) -> Call:
-        """Ask what became of a command."""
+    async def resolve(self, named: NamedClient, key: str, *, timeout: float) -> Call:
+        """Look up the outcome of the command with this key."""
 
         async def send() -> tuple[Answer, int | None]:
-            found = await teller.client.resolve(key, timeout=timeout)
+            found = await named.client.resolve(key, timeout=timeout)
             if found is None:
                 return {"outcome": "none"}, None
             if isinstance(found, Receipt):
                 answer, seq = _done(found)
-                # A result that was kept only in part has no levels any more.
+                # A trimmed result no longer contains its levels.
                 return (answer if found.levels else answer | {"trimmed": True}), seq
             return _failed(found)
 
-        return await self._record(teller.name, "resolve", {"key": key}, send, None)
+        return await self._record(named.name, "resolve", {"key": key}, send, None)
 
-    async def ledger(self, teller: Teller, after: Any, *, timeout: float) -> Call:
-        """Read the ledger's page after `after`, in the order of seqs."""
+    async def ledger(self, named: NamedClient, after: Any, *, timeout: float) -> Call:
+        """Read the page of the ledger that follows `after`, in seq order."""
 
         async def send() -> tuple[Answer, int | None]:
-            page = await teller.client.ledger(after=after, limit=1_000, timeout=timeout)
+            page = await named.client.ledger(after=after, limit=1_000, timeout=timeout)
             entries = [
                 [
                     *(row.seq, row.sku, row.location, row.delta, row.on_hand_after),
@@ -121,10 +121,10 @@ class Recorder:
             return {"outcome": "value", "entries": entries, "next": page.next}, page.as_of
 
         arguments = {"after": after, "limit": 1_000}
-        return await self._record(teller.name, "ledger", arguments, send, None)
+        return await self._record(named.name, "ledger", arguments, send, None)
 
     def note(self, client: str, operation: str, answer: Answer) -> None:
-        """What was found out otherwise than by a call."""
+        """Record an observation that did not come from a client call."""
         now = now_us()
         self.calls.append(Call(client, now, now, operation, {}, answer))
 
@@ -134,11 +134,11 @@ class Recorder:
         operation: str,
         arguments: Arguments,
         send: Callable[[], Awaitable[tuple[Answer, int | None]]],
-        patience: float | None,
+        cancel_after: float | None,
     ) -> Call:
         start, at = now_us(), len(self.calls)
         self.calls.append(Call(name, start, None, operation, arguments, _ABANDONED))
-        with anyio.move_on_after(patience) as scope:
+        with anyio.move_on_after(cancel_after) as scope:
             try:
                 answer, seq = await send()
             except DistinvError as error:
@@ -149,7 +149,7 @@ class Recorder:
 
 
 def now_us() -> int:
-    """Microseconds of the clock of a history."""
+    """Return the current time on the history's clock, in microseconds."""
     return time.monotonic_ns() // 1_000
 
 

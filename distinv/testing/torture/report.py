@@ -1,4 +1,4 @@
-"""What a campaign, or a history by itself, has come to: as JSON and in words."""
+"""JSON and text reports for a campaign or a checked history."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from msgspec.structs import asdict
 
 from distinv.testing.torture.campaign import Outcome
-from distinv.testing.torture.checker import Judgement
+from distinv.testing.torture.checker import CheckResult
 from distinv.testing.torture.evidence import Problem
 from distinv.testing.torture.history import Call
 from distinv.testing.torture.plan import Kind, LogKind
@@ -36,7 +36,7 @@ _PROBLEM_CALLS = 3
 
 
 def campaign_report(outcome: Outcome) -> dict[str, Any]:
-    """The object that `distinv torture --json` prints."""
+    """Return the object that `distinv torture --json` prints."""
     settings = outcome.settings
     if outcome.skipped:
         return {"verdict": outcome.verdict, "reason": outcome.skipped}
@@ -55,7 +55,7 @@ def campaign_report(outcome: Outcome) -> dict[str, Any]:
         "sealed": settings.sealed or settings.namespaces,
         "namespaces": settings.namespaces,
     }
-    report |= count_calls(outcome.calls, outcome.judgement)
+    report |= count_calls(outcome.calls, outcome.check_result)
     gap_us = outcome.write_gap_us
     report["write_gap_ms_max"] = None if gap_us is None else round(gap_us / 1_000, 1)
     report |= count_faults(outcome.faults)
@@ -68,17 +68,17 @@ def campaign_report(outcome: Outcome) -> dict[str, Any]:
     return report
 
 
-def history_report(calls: Sequence[Call], judgement: Judgement) -> dict[str, Any]:
-    """The object that `distinv torture --check FILE --json` prints."""
+def history_report(calls: Sequence[Call], check_result: CheckResult) -> dict[str, Any]:
+    """Return the object that `distinv torture --check FILE --json` prints."""
     return {
-        "verdict": "ok" if judgement.ok else "failed",
-        "problems": [problem_report(problem) for problem in judgement.problems],
-        "servers_compared": judgement.servers_compared,
-    } | count_calls(calls, judgement)
+        "verdict": "ok" if check_result.ok else "failed",
+        "problems": [problem_report(problem) for problem in check_result.problems],
+        "servers_compared": check_result.servers_compared,
+    } | count_calls(calls, check_result)
 
 
 def count_faults(counts: Counter[str]) -> dict[str, int]:
-    """What was done to the servers, by its name in the report."""
+    """Return the fault counts under the names that the report uses."""
     found = {name: counts[kind] for kind, name in _FAULTS.items()}
     return found | {
         "server_kills": counts["server_kills"],
@@ -89,8 +89,8 @@ def count_faults(counts: Counter[str]) -> dict[str, int]:
     }
 
 
-def count_calls(calls: Sequence[Call], judgement: Judgement | None) -> dict[str, Any]:
-    """How the calls ended, and what became of those whose outcome was unknown at first."""
+def count_calls(calls: Sequence[Call], check_result: CheckResult | None) -> dict[str, Any]:
+    """Count the calls by outcome, including how unknown outcomes were later resolved."""
     commands = Counter(call.outcome for call in calls if call.is_command)
     refusals = Counter(
         call.answer.get("code", "")
@@ -108,16 +108,16 @@ def count_calls(calls: Sequence[Call], judgement: Judgement | None) -> dict[str,
         "unavailable": commands["unavailable"],
         "abandoned": commands["abandoned"],
         "unknown_outcomes": commands["unknown"],
-        "unknown_outcomes_resolved": _resolved(calls, judgement),
-        "open_outcomes": len(judgement.evidence.unplaced) if judgement is not None else 0,
+        "unknown_outcomes_resolved": _resolved(calls, check_result),
+        "open_outcomes": len(check_result.evidence.unplaced) if check_result is not None else 0,
         "reads_linearizable": reads["linearizable"],
         "reads_local": reads["local"],
-        "last_seq": judgement.evidence.last_seq if judgement is not None else 0,
+        "last_seq": check_result.evidence.last_seq if check_result is not None else 0,
     }
 
 
-def _resolved(calls: Sequence[Call], judgement: Judgement | None) -> dict[str, int]:
-    """What became of unknown outcomes: said by `resolve` or the same key again, or the ledger."""
+def _resolved(calls: Sequence[Call], check_result: CheckResult | None) -> dict[str, int]:
+    """Count how unknown outcomes were settled by `resolve`, a retry or the ledger."""
     answers = {
         str(call.arguments["key"]): call.outcome
         for call in calls
@@ -128,7 +128,7 @@ def _resolved(calls: Sequence[Call], judgement: Judgement | None) -> dict[str, i
         for call in calls
         if call.is_command and call.key and call.outcome in ("accepted", "refused")
     }
-    rows = judgement.evidence.ledger.references.values() if judgement is not None else ()
+    rows = check_result.evidence.ledger.references.values() if check_result is not None else ()
     in_ledger = dict.fromkeys(rows, "ledger")
     found = Counter(
         answers.get(str(call.answer.get("key"))) or in_ledger.get(call.reference, "open")
@@ -139,7 +139,7 @@ def _resolved(calls: Sequence[Call], judgement: Judgement | None) -> dict[str, i
 
 
 def problem_report(problem: Problem) -> dict[str, Any]:
-    """A problem with the calls that prove it, as they stand in the history."""
+    """Return the JSON form of a problem, including the calls that demonstrate it."""
     calls = [
         asdict(call)
         for call in problem.calls[:_PROBLEM_CALLS]
@@ -149,56 +149,58 @@ def problem_report(problem: Problem) -> dict[str, Any]:
 
 
 def describe_problems(problems: Sequence[Problem]) -> Iterator[str]:
-    """Lines for people."""
+    """Yield the text lines that describe the problems."""
     for problem in problems:
-        yield f"WRONG ({problem.kind}): {problem.text}"
+        yield f"FAILED ({problem.kind}): {problem.text}"
         for call in problem.calls[:_PROBLEM_CALLS]:
             yield f"    {call.describe():.300}"
 
 
 def describe_campaign(outcome: Outcome) -> Iterator[str]:
-    """Lines for people."""
+    """Yield the lines of a campaign's text report."""
     if outcome.skipped:
         yield f"skipped: {outcome.skipped}"
         return
     report = campaign_report(outcome)
     faults = count_faults(outcome.faults)
     done = [f"{count} {name.replace('_', ' ')}" for name, count in faults.items() if count]
-    yield ", ".join(done) or "nothing was done to the servers"
+    yield ", ".join(done) or "no faults were injected"
     yield from _describe_calls(report)
     if outcome.write_gap_us is not None:
-        yield f"no answer to any command for at most {report['write_gap_ms_max']:.0f} ms"
+        yield f"longest time without a command response: {report['write_gap_ms_max']:.0f} ms"
     for kind, reason in outcome.left_out.items():
-        yield f"left out: {kind}, {reason}"
+        yield f"skipped {kind}: {reason}"
     yield from describe_problems(outcome.problems)
     if outcome.directory is not None:
         yield f"data, logs and history are kept in {outcome.directory}"
     if outcome.verdict == "ok":
-        yield "verdict ok: nothing lost, nothing done twice, one order explains every answer"
+        yield (
+            "verdict ok: no command was lost or duplicated, and one order explains every response"
+        )
     if outcome.verdict == "interrupted":
-        yield "interrupted, not judged"
+        yield "interrupted; the history was not checked"
 
 
-def describe_history(calls: Sequence[Call], judgement: Judgement) -> Iterator[str]:
-    """Lines for people."""
-    yield from _describe_calls(history_report(calls, judgement))
-    yield from describe_problems(judgement.problems)
-    if not judgement.servers_compared:
+def describe_history(calls: Sequence[Call], check_result: CheckResult) -> Iterator[str]:
+    """Yield the lines of a checked history's text report."""
+    yield from _describe_calls(history_report(calls, check_result))
+    yield from describe_problems(check_result.problems)
+    if not check_result.servers_compared:
         yield "servers were not compared"
-    if judgement.ok:
-        yield "verdict ok: one order explains every answer"
+    if check_result.ok:
+        yield "verdict ok: one order explains every response"
 
 
 def _describe_calls(report: dict[str, Any]) -> Iterator[str]:
     resolved = report["unknown_outcomes_resolved"]
     yield (
-        f"{report['operations']} operations: {report['accepted']} accepted, "
-        f"{report['refused']} refused, {report['unavailable']} certainly not done, "
-        f"{report['reads_linearizable']} reads and {report['reads_local']} local ones"
+        f"{report['operations']} operations: {report['accepted']} accepted, {report['refused']} "
+        f"rejected, {report['unavailable']} not executed, {report['reads_linearizable']} "
+        f"linearizable reads and {report['reads_local']} local reads"
     )
     yield (
-        f"{report['unknown_outcomes']} unknown outcomes: {resolved['accepted']} had been accepted, "
-        f"{resolved['refused']} refused, {resolved['none']} had had no effect, "
-        f"{resolved['ledger']} stand in the ledger, {resolved['open']} do not; "
-        f"{report['abandoned']} callers went away"
+        f"{report['unknown_outcomes']} unknown outcomes: {resolved['accepted']} resolved as "
+        f"accepted, {resolved['refused']} as rejected, {resolved['none']} as having no effect, "
+        f"{resolved['ledger']} found in the ledger, {resolved['open']} unresolved; "
+        f"{report['abandoned']} calls cancelled"
     )

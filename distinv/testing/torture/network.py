@@ -1,7 +1,7 @@
-"""The network of a campaign, as far as it can be broken.
+"""The interface for injecting network faults during a campaign.
 
-`SteeredWires` breaks it in the servers' own transports (`distinv.testing.steering`), on one
-machine's loopback; `NamespaceWires` (namespaces.py) breaks real links.
+`TransportFaults` injects them in the servers' own transports on loopback (see
+`distinv.testing.steering`). `Namespaces` in `namespaces.py` injects them on real links.
 """
 
 from __future__ import annotations
@@ -13,39 +13,42 @@ from distinv.testing.processes import ServerProcess, ServerProcesses
 from distinv.transport.faulty import EVERYBODY, Cuts
 
 
-class Wires(Protocol):
-    """Servers are named by their place in `ServerProcesses.servers`. Calls may block shortly."""
+class NetworkFaults(Protocol):
+    """Interface for injecting network faults.
+
+    Servers are identified by their index in `ServerProcesses.servers`. Calls may block briefly.
+    """
 
     def partition(self, side: Sequence[int]) -> None:
-        """Neither these servers hear the others, nor the others them."""
+        """Block all traffic between these servers and the other servers."""
         ...
 
     def isolate(self, server: int) -> None:
-        """Nobody hears it, and it hears nobody; clients neither."""
+        """Block all traffic to and from a server, including that of clients."""
         ...
 
     def cut_one_way(self, server: int, way: str, other: int) -> None:
-        """`way` is one of `plan.WAYS`; `other` is whom it does not reach, for "pair"."""
+        """Apply a one-way partition from `plan.WAYS`. `other` is the blocked peer for "pair"."""
         ...
 
     def cut_clients(self, servers: Sequence[int]) -> None:
-        """Clients do not reach these servers; whether they hear them is up to the wires."""
+        """Block traffic from the clients to these servers, and possibly the reverse direction."""
         ...
 
     def lose(self, loss: float) -> None:
-        """All servers lose, and delay, so much of what they send."""
+        """Make all servers drop and delay this fraction of their outgoing datagrams."""
         ...
 
     def heal(self) -> None:
-        """As it was at the start."""
+        """Undo all network faults."""
         ...
 
 
-class SteeredWires:
-    """Cuts made in the transports of the servers and of the clients."""
+class TransportFaults:
+    """Network faults that are injected in the transports of the servers and clients."""
 
     def __init__(self, servers: ServerProcesses, clients: Cuts) -> None:
-        """`clients` are the cuts that all clients share."""
+        """Control the given servers. `clients` holds the partitions that all clients share."""
         self._processes = servers
         self._clients = clients
 
@@ -54,12 +57,12 @@ class SteeredWires:
         return self._processes.servers
 
     def partition(self, side: Sequence[int]) -> None:
-        """What the smaller side announces by broadcast is not heard either."""
+        """Partition the servers, and also block the broadcast beacons of the smaller side."""
         for number, server in enumerate(self._servers):
             others = [
                 other
-                for place, other in enumerate(self._servers)
-                if (place in side) != (number in side)
+                for index, other in enumerate(self._servers)
+                if (index in side) != (number in side)
             ]
             server.faults.cut(*(_address(other) for other in others))
             if number in side:
@@ -92,7 +95,7 @@ class SteeredWires:
 
 
 def _address(server: ServerProcess) -> tuple[str, int]:
-    """Known before it runs: every steered server has a port of its own."""
+    """Return a server's address, which is known in advance because its port is reserved."""
     assert server.place.bind is not None
     host, _, port = server.place.bind.rpartition(":")
     return (host, int(port))

@@ -1,7 +1,7 @@
-"""The clients of a campaign: tills that sell, and customers that crash and come again.
+"""The workload of a campaign: long-lived till clients, and customer clients that crash and retry.
 
-What they ask for is drawn from the seed; what they are told is the servers' affair. Every command
-bears a reference of its own, so that the ledger tells what became of it in any case.
+The requests are generated from the seed. Every command has a unique reference, so that the ledger
+shows whether it took effect.
 """
 
 from __future__ import annotations
@@ -16,74 +16,74 @@ from attrs import define, field, frozen
 
 from distinv.client.client import InventoryClient
 from distinv.testing.torture.history import Arguments, Call
-from distinv.testing.torture.recorder import Recorder, Teller
+from distinv.testing.torture.recorder import NamedClient, Recorder
 
 SKUS = tuple(f"sku-{number}" for number in range(1, 13))
 SCARCE = SKUS[:4]
-"""There is less of these than is asked for: many commands are refused."""
+"""SKUs whose demand exceeds their stock, so that many commands are rejected."""
 LOCATIONS = ("main", "van", "attic")
 _TIMEOUT_S = 8.0
 _AUDIT_S = 30.0
-"""Everything has healed: an answer that takes longer is a fault."""
+"""Timeout for calls while no faults are active. Exceeding it is a failure."""
 
 
 @frozen
-class Habits:
-    """How the clients behave."""
+class WorkloadSettings:
+    """Parameters of the workload."""
 
     clients: int
-    """Tills: client objects that live as long as the campaign."""
+    """Number of tills, the clients that live for the whole campaign."""
     callers: int
-    """Concurrent callers of each."""
+    """Number of concurrent callers per client."""
     think_us: int
-    """How long a caller waits before its next call, at most."""
+    """Maximum time that a caller waits before its next call."""
 
 
 @define
-class Shop:
-    """All clients of a campaign."""
+class Workload:
+    """Runs all clients of a campaign."""
 
     recorder: Recorder
     make_client: Callable[[str], InventoryClient]
     seed: int
-    habits: Habits
+    settings: WorkloadSettings
     closing: bool = False
-    _asked: dict[str, None] = field(factory=dict)
-    """Keys of commands whose outcome has been found out, or will not be."""
+    _settled: dict[str, None] = field(factory=dict)
+    """Keys of commands that the final audit does not need to resolve."""
     _references: int = 0
 
-    # --- the day --------------------------------------------------------------------------------
+    # --- main workload --------------------------------------------------------------------------
 
     async def open(self) -> None:
-        """Make the catalogue and receive the opening stock."""
-        async with self._client("stockroom") as teller:
+        """Create the catalog and receive the initial stock."""
+        async with self._client("stockroom") as named:
             for sku in SKUS:
-                await self._must(teller, "put_item", {"sku": sku})
+                await self._must(named, "put_item", {"sku": sku})
             for name in LOCATIONS[1:]:
-                await self._must(teller, "put_location", {"name": name})
+                await self._must(named, "put_location", {"name": name})
             for location in LOCATIONS:
                 lines = {sku: 20 if sku in SCARCE else 2_000 for sku in SKUS}
                 await self._must(
-                    teller,
+                    named,
                     "receive",
                     {"lines": lines, "location": location, "reference": f"opening {location}"},
                 )
 
     async def run(self) -> None:
-        """Sell until `close`."""
+        """Run the workload until `close` is called."""
         async with AsyncExitStack() as stack:
             tills = [
                 await stack.enter_async_context(self._client(f"till-{number}"))
-                for number in range(1, self.habits.clients + 1)
+                for number in range(1, self.settings.clients + 1)
             ]
             async with anyio.create_task_group() as group:
-                for teller in tills:
-                    for number in range(self.habits.callers):
-                        group.start_soon(_Caller(self, tills, teller, number).run)
+                for named in tills:
+                    for number in range(self.settings.callers):
+                        group.start_soon(_Caller(self, tills, named, number).run)
                 group.start_soon(self._customers)
 
     def close(self) -> None:
-        """Every caller makes no further call."""
+        """Stop all callers after their current call."""
         self.closing = True
 
     def next_reference(self) -> str:
@@ -91,23 +91,25 @@ class Shop:
         return f"R{self._references}"
 
     def settled(self, key: str) -> None:
-        """Nobody need ask any more what became of the command with this key."""
-        self._asked[key] = None
+        """Record that the outcome of the command with this key is known."""
+        self._settled[key] = None
 
     @asynccontextmanager
-    async def _client(self, name: str) -> AsyncIterator[Teller]:
+    async def _client(self, name: str) -> AsyncIterator[NamedClient]:
         async with self.make_client(name) as client:
-            yield Teller(name, client)
+            yield NamedClient(name, client)
 
-    async def _must(self, teller: Teller, operation: str, arguments: Arguments) -> None:
-        call = await self.recorder.command(teller, operation, arguments, timeout=_AUDIT_S)
+    async def _must(self, named: NamedClient, operation: str, arguments: Arguments) -> None:
+        call = await self.recorder.command(named, operation, arguments, timeout=_AUDIT_S)
         if call.outcome != "accepted":
-            raise ShopFailed(f"nothing goes on, though nothing is wrong: {call.describe()}")
+            raise WorkloadFailed(
+                f"a command failed although no faults are active: {call.describe()}"
+            )
 
     # --- customers that crash -------------------------------------------------------------------
 
     async def _customers(self) -> None:
-        """A client after another that dies in the middle of a command with a key."""
+        """Run a series of clients that each crash during a command with an idempotency key."""
         random = Random(f"{self.seed} customers")
         number = 0
         while not self.closing:
@@ -118,39 +120,42 @@ class Shop:
             arguments = {"lines": lines, "reference": reference, "key": f"order {reference}"}
             operation = random.choice(("ship", "ship", "receive"))
             name = f"customer-{number}"
-            async with self._client(name) as teller:
+            async with self._client(name) as named:
                 await self.recorder.command(
-                    *(teller, operation, arguments),
+                    *(named, operation, arguments),
                     timeout=_TIMEOUT_S,
-                    patience=random.uniform(0.0, 0.08),
+                    cancel_after=random.uniform(0.0, 0.08),
                 )
-            await self._come_again(name, operation, arguments)
+            await self._retry_as_new_client(name, operation, arguments)
 
-    async def _come_again(self, name: str, operation: str, arguments: Arguments) -> None:
-        """The same customer, as a new process would: the same key, until it is answered."""
+    async def _retry_as_new_client(self, name: str, operation: str, arguments: Arguments) -> None:
+        """Retry the command with the same key from new clients, as a restarted process would."""
         for life in range(2, 6):
-            async with self._client(f"{name}.{life}") as teller:
-                call = await self.recorder.command(teller, operation, arguments, timeout=4.0)
+            async with self._client(f"{name}.{life}") as named:
+                call = await self.recorder.command(named, operation, arguments, timeout=4.0)
             if call.outcome in ("accepted", "refused"):
                 self.settled(call.key)
                 return
 
-    # --- the books at the end -------------------------------------------------------------------
+    # --- final reads ----------------------------------------------------------------------------
 
     async def audit(self) -> None:
-        """Find out all that is still unknown, and read everything. Raises ShopFailed."""
-        async with self._client("auditor") as teller:
+        """Resolve all unknown outcomes, then read all levels and the ledger.
+
+        Raises WorkloadFailed if the cluster is unavailable.
+        """
+        async with self._client("auditor") as named:
             arguments = {"lines": {SKUS[0]: 1}, "reference": "after all"}
-            await self._must(teller, "receive", arguments)
+            await self._must(named, "receive", arguments)
             for key in self._unknown_keys():
-                await self.recorder.resolve(teller, key, timeout=_AUDIT_S)
+                await self.recorder.resolve(named, key, timeout=_AUDIT_S)
             keys = [[sku, location] for sku in SKUS for location in LOCATIONS]
-            await self.recorder.levels(teller, {"keys": keys}, timeout=_AUDIT_S)
+            await self.recorder.levels(named, {"keys": keys}, timeout=_AUDIT_S)
             after: Any = None
             while True:
-                call = await self.recorder.ledger(teller, after, timeout=_AUDIT_S)
+                call = await self.recorder.ledger(named, after, timeout=_AUDIT_S)
                 if call.outcome != "value":
-                    raise ShopFailed(f"the ledger cannot be read: {call.describe()}")
+                    raise WorkloadFailed(f"cannot read the ledger: {call.describe()}")
                 after = call.answer["next"]
                 if after is None:
                     return
@@ -161,29 +166,31 @@ class Shop:
             for call in self.recorder.calls
             if call.is_command and call.outcome in ("unknown", "abandoned")
         }
-        return [key for key in keys if key and key not in self._asked]
+        return [key for key in keys if key and key not in self._settled]
 
 
-class ShopFailed(Exception):
-    """The service is not there, though nothing is broken any more."""
+class WorkloadFailed(Exception):
+    """The cluster is unavailable although no faults are active."""
 
 
 class _Caller:
-    """One caller of a till, with one call at a time."""
+    """A task that makes one call at a time through a till's client."""
 
-    def __init__(self, shop: Shop, tills: list[Teller], teller: Teller, number: int) -> None:
-        self._shop = shop
+    def __init__(
+        self, workload: Workload, tills: list[NamedClient], named: NamedClient, number: int
+    ) -> None:
+        self._workload = workload
         self._tills = tills
-        self._teller = teller
-        self._random = Random(f"{shop.seed} {teller.name} {number}")
+        self._client = named
+        self._random = Random(f"{workload.seed} {named.name} {number}")
         self._seen: dict[tuple[str, str], int] = {}
-        """What it last saw on hand, for a compare."""
+        """The last on-hand quantity seen for each level, used for compare-and-set."""
         self._seq = 0
-        """The highest seq it was told of."""
+        """The highest seq that this caller has seen."""
 
     async def run(self) -> None:
-        think_us = self._shop.habits.think_us
-        while not self._shop.closing:
+        think_us = self._workload.settings.think_us
+        while not self._workload.closing:
             await anyio.sleep(self._random.randrange(think_us + 1) / 1_000_000)
             if self._random.random() < 0.2:
                 await self._read()
@@ -198,38 +205,38 @@ class _Caller:
             arguments["read"] = "local"
             if random.random() < 0.5:
                 arguments["min_seq"] = self._seq
-        call = await self._shop.recorder.levels(self._teller, arguments, timeout=_TIMEOUT_S)
+        call = await self._workload.recorder.levels(self._client, arguments, timeout=_TIMEOUT_S)
         self._learn(call)
 
     async def _command(self) -> None:
-        random, recorder = self._random, self._shop.recorder
+        random, recorder = self._random, self._workload.recorder
         operation, arguments = self._draw()
-        arguments["reference"] = self._shop.next_reference()
+        arguments["reference"] = self._workload.next_reference()
         timeout = random.uniform(0.05, 1.0) if random.random() < 0.1 else _TIMEOUT_S
-        patience = random.uniform(0.0, 0.05) if random.random() < 0.01 else None
+        cancel_after = random.uniform(0.0, 0.05) if random.random() < 0.01 else None
         call = await recorder.command(
-            self._teller, operation, arguments, timeout=timeout, patience=patience
+            self._client, operation, arguments, timeout=timeout, cancel_after=cancel_after
         )
         self._learn(call)
         if call.outcome == "unknown":
-            await self._find_out(str(call.answer["key"]))
+            await self._resolve(str(call.answer["key"]))
 
-    async def _find_out(self, key: str) -> None:
-        """Ask the same client, or another one, or leave it for the audit."""
+    async def _resolve(self, key: str) -> None:
+        """Resolve an unknown outcome through this client or another, or leave it to the audit."""
         chance = self._random.random()
         if chance < 0.15:
             return
-        teller = self._teller if chance < 0.75 else self._random.choice(self._tills)
-        call = await self._shop.recorder.resolve(teller, key, timeout=_TIMEOUT_S)
+        named = self._client if chance < 0.75 else self._random.choice(self._tills)
+        call = await self._workload.recorder.resolve(named, key, timeout=_TIMEOUT_S)
         if call.outcome in ("accepted", "refused", "none"):
-            self._shop.settled(key)
+            self._workload.settled(key)
 
     def _learn(self, call: Call) -> None:
         self._seq = max(self._seq, call.seq or 0)
         for sku, location, on_hand, _ in call.answer.get("levels", ()):
             self._seen[sku, location] = on_hand
 
-    # --- what to ask for ------------------------------------------------------------------------
+    # --- command generation ---------------------------------------------------------------------
 
     def _draw(self) -> tuple[str, Arguments]:
         random = self._random
@@ -275,5 +282,5 @@ class _Caller:
 
 
 def _some_lines(random: Random) -> dict[str, int]:
-    """One to three lines of one to nine pieces."""
+    """Return one to three lines of one to nine units each."""
     return {sku: random.randint(1, 9) for sku in random.sample(SKUS, random.randint(1, 3))}
