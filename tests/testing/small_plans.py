@@ -41,7 +41,7 @@ CALM: dict[str, Any] = {
 
 
 def calm_plan(*faults: Fault, **changes: Any) -> Plan:
-    """Return a short run in which nothing goes wrong except `faults`.
+    """Return the plan of a short run in which nothing goes wrong except `faults`.
 
     A leader is elected within 500 ms.
     """
@@ -51,4 +51,6 @@ def calm_plan(*faults: Fault, **changes: Any) -> Plan:
 SPLIT = calm_plan(
     Cut(550 * MS, ("leader", "client-0"), False, 1_000 * MS), clients=2, duration_us=1_300 * MS
 )
-"""The leader and one client against the others: with the canary planted, both sides decide."""
+"""A plan that partitions the leader and one client from the rest. With the canary bug, both sides
+commit.
+"""

@@ -1,4 +1,4 @@
-"""Pictures of simulated runs: they change nothing of a run, and tell what happened in it."""
+"""Diagrams show what happened in a simulated run, and recording does not change the run."""
 
 from __future__ import annotations
 
@@ -46,29 +46,29 @@ def crash() -> Recording:
 
 
 @pytest.mark.parametrize("seed", [5, 9])
-def test_a_recorded_run_is_the_same_run(seed: int) -> None:
+def test_recording_does_not_change_a_run(seed: int) -> None:
     assert simulate(seed, recording=Recording()) == simulate(seed)
 
 
-def test_a_recorded_story_is_the_same_story() -> None:
+def test_recording_does_not_change_a_schedule() -> None:
     schedule = SCHEDULES["promise-and-restart"]
-    told = simulate(7, schedule=schedule, recording=Recording())
-    assert told == simulate(7, schedule=schedule)
+    recorded = simulate(7, schedule=schedule, recording=Recording())
+    assert recorded == simulate(7, schedule=schedule)
 
 
-def test_it_tells_how_a_leader_is_lost_and_found(crash: Recording) -> None:
-    (story,) = text_of(picture_of(crash), "desc")
-    lost = re.search(r"(server-\d) crashes\.", story)
+def test_diagram_describes_a_leader_failover(crash: Recording) -> None:
+    (description,) = text_of(picture_of(crash), "desc")
+    lost = re.search(r"(server-\d) crashes\.", description)
     assert lost is not None
-    after = story[lost.end() :]
+    after = description[lost.end() :]
     assert re.search(
-        rf"(server-\d) misses {lost[1]}\..*? (server-\d) wants to lead\..*?"
+        rf"(server-\d) suspects {lost[1]}\..*? (server-\d) is a candidate\..*?"
         rf" \2 leads in term 2\..*? \2 commits \d+\..*? {lost[1]} starts\.",
         after,
     )
 
 
-def test_what_a_dead_server_is_sent_is_lost(crash: Recording) -> None:
+def test_diagram_shows_messages_to_a_crashed_server_as_lost(crash: Recording) -> None:
     tips = text_of(picture_of(crash), "title")
     assert any(re.fullmatch(r"server-\d to server-\d: .*; sent .* s, lost", tip) for tip in tips)
     assert any(re.search(r"last heartbeat; sent .*, arrives .* ms later$", tip) for tip in tips)
@@ -78,37 +78,39 @@ def test_what_a_dead_server_is_sent_is_lost(crash: Recording) -> None:
     ("election", "words"),
     [("bully", {"ELECTION", "ANSWER", "COORDINATOR"}), ("ring", {"ELECTION", "ELECTED"})],
 )
-def test_elections_speak_the_words_of_their_papers(election: str, words: set[str]) -> None:
+def test_diagram_labels_election_messages_as_in_the_papers(election: str, words: set[str]) -> None:
     faults = (Crash(700 * MS, "leader", 300 * MS),)
     tips = " ".join(text_of(picture_of(record(plan_with(*faults, election=election))), "title"))
     assert words <= {*re.findall(r"[A-Z]{6,}", tips)}
 
 
 @pytest.mark.parametrize("multicast", ["fanout", "group"])
-def test_sealed_messages_are_read_whichever_way_they_go(multicast: str) -> None:
+def test_diagram_decodes_encrypted_messages_for_each_multicast(multicast: str) -> None:
     recording = record(calm_plan(sealed=True, multicast=multicast, duration_us=700 * MS))
     tips = " ".join(text_of(picture_of(recording), "title"))
     assert re.search(r"entry \d+;", tips)
-    assert re.search(r"has \d+;", tips)
+    assert re.search(r"ack \d+;", tips)
 
 
-def test_who_is_cut_off_or_stands_still_is_said() -> None:
+def test_diagram_marks_partitioned_and_paused_servers() -> None:
     cut = Cut(700 * MS, ("server-0", "server-1"), one_way=False, for_us=200 * MS)
     recording = record(plan_with(cut, Pause(1_100 * MS, "server-4", 100 * MS), servers=5))
-    (story,) = text_of(picture_of(recording, Window(650 * MS, 1_400 * MS)), "desc")
-    assert "server-0, server-1 are cut off from the rest for 200 ms." in story
-    said = re.findall(r"(server-\d) (is cut off|is reached again|stands still|goes on)\.", story)
-    assert said == [
-        ("server-0", "is cut off"),
-        ("server-1", "is cut off"),
-        ("server-0", "is reached again"),
-        ("server-1", "is reached again"),
-        ("server-4", "stands still"),
-        ("server-4", "goes on"),
+    (description,) = text_of(picture_of(recording, Window(650 * MS, 1_400 * MS)), "desc")
+    assert "server-0, server-1 partitioned from the rest for 200 ms." in description
+    marks = re.findall(
+        r"(server-\d) (is partitioned|is reconnected|is paused|resumes)\.", description
+    )
+    assert marks == [
+        ("server-0", "is partitioned"),
+        ("server-1", "is partitioned"),
+        ("server-0", "is reconnected"),
+        ("server-1", "is reconnected"),
+        ("server-4", "is paused"),
+        ("server-4", "resumes"),
     ]
 
 
-def test_it_is_plain_svg_and_texts_stay_texts(crash: Recording) -> None:
+def test_diagram_is_plain_svg_with_escaped_text(crash: Recording) -> None:
     title = "<script>alert(1)</script> & \x1b[31m"
     picture = draw(crash, title, None, failed=False)
     root = ET.fromstring(picture.svg)
@@ -119,7 +121,7 @@ def test_it_is_plain_svg_and_texts_stay_texts(crash: Recording) -> None:
     assert not re.search(r"href|url\(|style=| on\w+=", picture.svg)
 
 
-def test_nothing_is_drawn_outside_of_it(crash: Recording) -> None:
+def test_diagram_lines_stay_within_the_canvas(crash: Recording) -> None:
     root = ET.fromstring(picture_of(crash).svg)
     width, height = float(root.get("width", 0)), float(root.get("height", 0))
     for line in root.iter(SVG + "line"):
@@ -127,8 +129,7 @@ def test_nothing_is_drawn_outside_of_it(crash: Recording) -> None:
         assert all(0 <= float(line.get(y, -1)) <= height for y in ("y1", "y2"))
 
 
-def test_time_runs_down(crash: Recording) -> None:
-    """An arrow ends below its beginning, whatever lies between."""
+def test_diagram_arrows_point_downwards(crash: Recording) -> None:
     root = ET.fromstring(picture_of(crash).svg)
     arrows = [group for group in root.iter(SVG + "g") if group.find(SVG + "title") is not None]
     assert arrows
@@ -138,38 +139,40 @@ def test_time_runs_down(crash: Recording) -> None:
         assert float(line.get("y1", 0)) < float(line.get("y2", 0))
 
 
-def test_a_busy_run_is_drawn_in_part(crash: Recording, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(diagram, "PLEASANT", 20)
-    picture = picture_of(crash)
-    assert picture.arrows <= 20
-    (story,) = text_of(picture, "desc")
-    assert "crashes" in story, "it is about the loss of the leader"
-
-
-def test_the_end_of_a_failed_run_is_drawn(
+def test_diagram_of_a_busy_run_shows_only_the_failover(
     crash: Recording, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(diagram, "PLEASANT", 20)
+    monkeypatch.setattr(diagram, "DEFAULT_ITEMS_MAX", 20)
+    picture = picture_of(crash)
+    assert picture.arrows <= 20
+    (description,) = text_of(picture, "desc")
+    assert "crashes" in description, "the diagram should show the leader's crash"
+
+
+def test_diagram_of_a_failed_run_shows_its_end(
+    crash: Recording, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(diagram, "DEFAULT_ITEMS_MAX", 20)
     assert draw(crash, "", None, failed=True).window.until_us == crash.ended_us
 
 
-def test_a_window_with_too_much_in_it_is_refused(
+def test_diagram_rejects_an_overfull_or_empty_window(
     crash: Recording, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(diagram, "ARROWS_MAX", 10)
-    with pytest.raises(ConfigError, match=r"choose a shorter window") as refused:
+    with pytest.raises(ConfigError, match=r"choose a shorter window") as raised:
         picture_of(crash, Window(0, 10_000 * MS))
-    advised = re.search(r"--window 0:([\d.]+)$", str(refused.value))
+    advised = re.search(r"--window 0:([\d.]+)$", str(raised.value))
     assert advised is not None
     assert 0 < picture_of(crash, Window(0, round(float(advised[1]) * 1e6))).arrows <= 10
     with pytest.raises(ConfigError, match="choose an earlier window"):
         picture_of(crash, Window(60_000 * MS, 61_000 * MS))
 
 
-# --- the command ----------------------------------------------------------------------------------
+# --- command line ---------------------------------------------------------------------------------
 
 
-def test_the_command_draws_and_says_what(
+def test_diagram_option_writes_the_file_and_reports_the_window(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     file = tmp_path / "run.svg"
@@ -191,7 +194,7 @@ def test_the_command_draws_and_says_what(
         (("--seed", "5", "--diagram", "run.svg", "--window", "4"), "such as 2.5:4"),
     ],
 )
-def test_wrong_usage_is_told(
+def test_invalid_diagram_options_are_usage_errors(
     options: tuple[str, ...],
     text: str,
     tmp_path: Path,

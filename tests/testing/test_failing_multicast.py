@@ -1,4 +1,4 @@
-"""Whole clusters whose multicasts fail now and then, under loss, crashes and partitions."""
+"""Simulated clusters whose multicast plugin fails at random, under loss, crashes and partitions."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from typing import Any
 
 from distinv.multicast.api import MulticastContext
 from distinv.multicast.group import GroupMulticast
-from distinv.testing.simulator.drawing import LATER_SEEDS
+from distinv.testing.simulator.fault_generator import LATER_SEEDS
 from distinv.testing.simulator.simulation import simulate
 
 FAILS = 0.03
-"""Of the calls: most servers lose their multicast during a run, and at different times."""
+"""Failure probability per call, at which most servers' multicasts fail at some point in a run."""
 
 
 class Brittle(GroupMulticast):
-    """Fails by chance, sometimes when it has already changed its own state."""
+    """A multicast that raises at random, sometimes after it has already changed its state."""
 
     def __init__(self, context: MulticastContext, failures: list[str]) -> None:
         super().__init__(context)
@@ -37,11 +37,11 @@ class Brittle(GroupMulticast):
         return self._perhaps("on_acknowledged", super().on_acknowledged(*arguments))
 
 
-def test_nothing_is_lost_or_doubled_and_the_cluster_goes_on() -> None:
+def test_cluster_stays_safe_and_live_when_the_multicast_raises() -> None:
     failures: list[str] = []
     for seed in range(LATER_SEEDS, LATER_SEEDS + 30):
         outcome = simulate(seed, multicast=lambda context: Brittle(context, failures))
-        assert outcome.failure == "", f"seed {seed}: {outcome.failure}; failed were {failures}"
+        assert outcome.failure == "", f"seed {seed}: {outcome.failure}; failed methods: {failures}"
         if len(failures) >= 5:
             break
-    assert len(failures) >= 5, "they hardly ever failed"
+    assert len(failures) >= 5, "the multicast failed too rarely"

@@ -1,4 +1,4 @@
-"""The hand-written schedules: their situations come about, and the servers come through them."""
+"""The scripted schedules reach their scenarios, and the servers survive them."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from distinv.cli.main import main
 from distinv.errors import ConfigError
 from distinv.testing.simulator import campaign, story
 from distinv.testing.simulator.planted import CANARY, PLANTED, TOLD_BY
+from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.shrink import failure_class
 from distinv.testing.simulator.simulation import Outcome, Simulation, simulate
-from distinv.testing.simulator.stage import Heal, Schedule, Stage, Story
 
 LIGHT = ("clients=2", "callers=1", "think_us=200000")
-"""Less work than most worlds have: the time of a run is mostly that of its calls."""
+"""Settings for a light workload, because client calls dominate the time that a run takes."""
 
 
 def run_light(schedule: Schedule, seed: int, *, trace: bool = False) -> Outcome:
@@ -33,8 +33,8 @@ def first_failing(bug: str, name: str, *kinds: str) -> int | None:
 
 
 @pytest.mark.parametrize("name", SCHEDULES)
-def test_a_schedule_is_told_to_its_end(name: str) -> None:
-    """Else it fails: with `situation` when what it is about did not come about."""
+def test_schedule_runs_to_completion(name: str) -> None:
+    """A schedule that does not reach its scenario fails with "situation"."""
     outcome = run_light(SCHEDULES[name], 0)
     assert outcome.failure == ""
     assert outcome.commands > 0
@@ -42,8 +42,8 @@ def test_a_schedule_is_told_to_its_end(name: str) -> None:
 
 @pytest.mark.sweep
 @pytest.mark.parametrize("name", SCHEDULES)
-def test_a_schedule_is_told_to_its_end_in_every_world(name: str) -> None:
-    """Many more: `distinv simulate --schedule all --seeds 0:200`."""
+def test_schedule_runs_to_completion_for_many_seeds(name: str) -> None:
+    """For more seeds, run `distinv simulate --schedule all --seeds 0:200`."""
     for seed in range(8):
         outcome = simulate(seed, schedule=SCHEDULES[name])
         assert outcome.failure == "", f"seed {seed}"
@@ -51,128 +51,130 @@ def test_a_schedule_is_told_to_its_end_in_every_world(name: str) -> None:
 
 
 @pytest.mark.parametrize("bug", TOLD_BY)
-def test_a_schedule_shows_the_bug_that_it_is_about(bug: str) -> None:
+def test_schedule_exposes_its_injected_bug(bug: str) -> None:
     assert first_failing(bug, TOLD_BY[bug], "safety", "liveness") is not None
 
 
-def test_a_swap_that_forgets_the_old_voters_makes_two_histories() -> None:
-    """Of its three ways to go, the one in which the newcomer is cut off with the leader."""
+def test_swap_schedule_exposes_ignoring_the_old_voter_set() -> None:
+    """The bug shows in the variant that partitions the new voter together with the leader."""
     assert first_failing("old-set-forgotten", "swap-and-election", "safety") is not None
 
 
-def test_every_schedule_has_its_own_story() -> None:
+def test_every_schedule_has_a_distinct_summary() -> None:
     assert set(TOLD_BY.values()) <= set(SCHEDULES)
     assert len({schedule.summary for schedule in SCHEDULES.values()}) == len(SCHEDULES)
     assert all(schedule.summary.endswith(".") for schedule in SCHEDULES.values())
 
 
-def test_a_world_is_a_run() -> None:
+def test_schedule_is_deterministic_for_a_seed() -> None:
     schedule = SCHEDULES["unsynced-change"]
     first, again, other = (run_light(schedule, seed).digest for seed in (0, 0, 1))
     assert first == again != other
 
 
-# --- the stage ------------------------------------------------------------------------------------
+# --- scripting ------------------------------------------------------------------------------------
 
 
-def told(tell: object, servers: int = 3) -> Schedule:
-    return Schedule("told", tell, servers, ())  # type: ignore[arg-type]
+def schedule_of(script: object, servers: int = 3) -> Schedule:
+    return Schedule("test", script, servers, ())  # type: ignore[arg-type]
 
 
-def test_a_situation_that_does_not_come_about_fails_the_run() -> None:
-    def never(stage: Stage) -> Story:
-        yield stage.until("pigs fly", lambda: False, within_us=100_000)
+def test_unreached_condition_fails_the_run_as_situation() -> None:
+    def never(scenario: Scenario) -> Script:
+        yield scenario.until("pigs fly", lambda: False, within_us=100_000)
 
-    assert run_light(told(never), 1).failure == "situation: waited in vain until pigs fly"
-
-
-def test_what_a_story_insists_on_is_its_situation_and_what_it_demands_is_safety() -> None:
-    def insists(stage: Stage) -> Story:
-        yield stage.somebody_leads()
-        stage.insist(stage.leader is None, "nobody leads")
-
-    def demands(stage: Stage) -> Story:
-        yield stage.somebody_leads()
-        stage.demand(stage.leader is None, "nobody leads")
-
-    assert run_light(told(insists), 1).failure == "situation: not so: nobody leads"
-    assert run_light(told(demands), 1).failure == "safety: not so: nobody leads"
+    assert run_light(schedule_of(never), 1).failure == "situation: timed out waiting until pigs fly"
 
 
-def test_what_servers_owe_is_liveness_before_the_healing_and_everything_is_after_it() -> None:
-    def before(stage: Stage) -> Story:
-        yield evolve(stage.owed("pigs fly", lambda: False), within_us=100_000)
+def test_preconditions_fail_as_situation_and_checks_as_safety() -> None:
+    def insists(scenario: Scenario) -> Script:
+        yield scenario.wait_for_leader()
+        scenario.assume(scenario.leader is None, "there is no leader")
 
-    def after(stage: Stage) -> Story:
-        yield Heal(tuple(stage.servers))
-        yield stage.until("pigs fly", lambda: False, within_us=100_000)
+    def demands(scenario: Scenario) -> Script:
+        yield scenario.wait_for_leader()
+        scenario.check(scenario.leader is None, "there is no leader")
 
-    for story_of in (before, after):
-        failure = run_light(told(story_of, servers=1), 1).failure
-        assert failure == "liveness: waited in vain until pigs fly"
+    assert (
+        run_light(schedule_of(insists), 1).failure == "situation: expected that there is no leader"
+    )
+    assert run_light(schedule_of(demands), 1).failure == "safety: expected that there is no leader"
 
 
-def test_only_who_heals_runs_on() -> None:
-    def only_two(stage: Stage) -> Story:
-        yield stage.somebody_leads()
-        yield Heal(tuple(stage.servers[:2]))
-        stage.demand(not stage.servers[2].alive, "the third is down")
+def test_required_or_post_heal_conditions_time_out_as_liveness() -> None:
+    def before(scenario: Scenario) -> Script:
+        yield evolve(scenario.eventually("pigs fly", lambda: False), within_us=100_000)
 
-    outcome = run_light(told(only_two), 1, trace=True)
+    def after(scenario: Scenario) -> Script:
+        yield Heal(tuple(scenario.servers))
+        yield scenario.until("pigs fly", lambda: False, within_us=100_000)
+
+    for script in (before, after):
+        failure = run_light(schedule_of(script, servers=1), 1).failure
+        assert failure == "liveness: timed out waiting until pigs fly"
+
+
+def test_servers_outside_the_heal_step_stay_down() -> None:
+    def only_two(scenario: Scenario) -> Script:
+        yield scenario.wait_for_leader()
+        yield Heal(tuple(scenario.servers[:2]))
+        scenario.check(not scenario.servers[2].alive, "the third server is down")
+
+    outcome = run_light(schedule_of(only_two), 1, trace=True)
     assert outcome.failure == ""
     assert any("server-2" in line and "stays down" in line for line in outcome.lines)
 
 
-def test_a_story_may_end_without_healing_anybody() -> None:
-    def short(stage: Stage) -> Story:
-        yield stage.while_passes(1_000)
+def test_script_without_a_heal_step_heals_all_servers() -> None:
+    def short(scenario: Scenario) -> Script:
+        yield scenario.sleep(1_000)
 
-    run = Simulation(1, SCHEDULES["unsynced-change"].draw(1), schedule=told(short))
+    run = Simulation(1, SCHEDULES["unsynced-change"].draw(1), schedule=schedule_of(short))
     assert run.run().failure == ""
-    assert run.servers[1].alive, "all of them heal"
+    assert run.servers[1].alive, "all servers should heal"
 
 
-def test_leadership_that_nobody_may_take_is_a_situation_missed() -> None:
-    def make_lead(stage: Stage) -> Story:
-        yield stage.somebody_leads()
-        (other, *_) = [server for server in stage.servers if server is not stage.leader]
+def test_transfer_to_a_crashed_server_fails_as_situation() -> None:
+    def make_lead(scenario: Scenario) -> Script:
+        yield scenario.wait_for_leader()
+        (other, *_) = [server for server in scenario.servers if server is not scenario.leader]
         other.crash()
-        yield from stage.make_lead(other)
+        yield from scenario.make_lead(other)
 
-    outcome = run_light(told(make_lead), 1)
+    outcome = run_light(schedule_of(make_lead), 1)
     assert failure_class(outcome) == "situation"
     assert "leads" in outcome.failure
 
 
-# --- the command ----------------------------------------------------------------------------------
+# --- command line ---------------------------------------------------------------------------------
 
 
-def test_the_schedules_are_listed(capsys: pytest.CaptureFixture[str]) -> None:
+def test_schedule_list_prints_names_and_summaries(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["simulate", "--schedule", "list"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[0] for line in lines] == list(SCHEDULES)
     assert "A sole leader loses power with its 1 → 3 change unsynced." in lines[0]
 
 
-def test_all_schedules_are_told_one_after_the_other(
+def test_schedule_all_runs_every_schedule_in_order(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def nothing(stage: Stage) -> Story:
-        yield stage.while_passes(1)
+    def nothing(scenario: Scenario) -> Script:
+        yield scenario.sleep(1)
 
     for name in SCHEDULES:
-        monkeypatch.setitem(SCHEDULES, name, told(nothing, servers=1))
+        monkeypatch.setitem(SCHEDULES, name, schedule_of(nothing, servers=1))
     assert main(["simulate", "--schedule", "all", "--seeds", "0:1", "--jobs", "1"]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert [line.split()[1] for line in lines if line.startswith("schedule ")] == list(SCHEDULES)
-    assert not any("faults began" in line for line in lines)
+    assert not any("faults injected" in line for line in lines)
 
 
-def test_one_world_of_a_schedule_tells_its_story(capsys: pytest.CaptureFixture[str]) -> None:
+def test_schedule_trace_includes_the_script_steps(capsys: pytest.CaptureFixture[str]) -> None:
     arguments = ["simulate", "--schedule", "promoted-unaware", "--seed", "2"]
     assert main([*arguments, "--trace"]) == 0
     lines = capsys.readouterr().out.splitlines()
-    assert any("story      the change is committed" in line for line in lines)
+    assert any("schedule   the change is committed" in line for line in lines)
     assert lines[-1] == "seed 2 passes"
     assert main([*arguments, "--json"]) == 0
     report = json.loads(capsys.readouterr().out)
@@ -180,7 +182,7 @@ def test_one_world_of_a_schedule_tells_its_story(capsys: pytest.CaptureFixture[s
     assert report["again"] == "distinv simulate --seed 2 --trace --schedule promoted-unaware"
 
 
-def test_a_failing_world_is_named_with_what_to_type(capsys: pytest.CaptureFixture[str]) -> None:
+def test_failing_schedule_prints_the_replay_command(capsys: pytest.CaptureFixture[str]) -> None:
     bug, name = "old-set-forgotten", "unsynced-change"
     seed = first_failing(bug, name, "safety")
     assert seed is not None
@@ -191,24 +193,24 @@ def test_a_failing_world_is_named_with_what_to_type(capsys: pytest.CaptureFixtur
     assert story.tell(seed, plant=bug, schedule=name, settings=LIGHT) == 1
 
 
-def test_a_failing_world_is_shrunk(
+def test_failing_schedule_can_be_shrunk(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    def fails(stage: Stage) -> Story:
-        yield stage.while_passes(1)
-        stage.demand(False, "pigs fly")
+    def fails(scenario: Scenario) -> Script:
+        yield scenario.sleep(1)
+        scenario.check(False, "pigs fly")
 
-    monkeypatch.setitem(SCHEDULES, "fails", told(fails))
+    monkeypatch.setitem(SCHEDULES, "fails", schedule_of(fails))
     seed = next(seed for seed in range(40) if SCHEDULES["fails"].draw(seed).clients > 1)
     assert story.tell(seed, plant=CANARY, schedule="fails", shrink=True) == 1
     again = capsys.readouterr().out.splitlines()[-1]
     assert f"--schedule fails --plant {CANARY} --set clients=1 " in again
 
 
-def test_a_record_is_of_one_schedule(tmp_path: Path) -> None:
+def test_record_file_of_another_schedule_is_rejected(tmp_path: Path) -> None:
     record = tmp_path / "runs.jsonl"
     campaign.run(seeds=range(1), jobs=1, record=record, schedule="unsynced-change")
-    with pytest.raises(ConfigError, match="another schedule"):
+    with pytest.raises(ConfigError, match="different code version, injected bug, schedule"):
         campaign.run(seeds=range(1), jobs=1, record=record)
 
 
@@ -220,20 +222,22 @@ def test_a_record_is_of_one_schedule(tmp_path: Path) -> None:
         ["--schedule", "all", "--seed", "1"],
     ],
 )
-def test_an_unknown_schedule_lists_the_choices(
+def test_unknown_schedule_error_lists_the_choices(
     arguments: list[str], capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main(["simulate", *arguments]) == 2
     assert "choose from unsynced-change, swap-and-election" in capsys.readouterr().err
 
 
-def test_all_schedules_have_no_record(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_schedule_all_rejects_a_record_file(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     record = tmp_path / "runs.jsonl"
     assert main(["simulate", "--schedule", "all", "--record", str(record)]) == 2
     assert "--record is for one schedule" in capsys.readouterr().err
 
 
-def test_a_plan_may_be_changed_under_a_schedule() -> None:
+def test_schedule_accepts_a_modified_plan() -> None:
     schedule = SCHEDULES["swap-and-election"]
     plan = evolve(schedule.draw(5), clients=1, loss=0.0)
     outcome = simulate(5, schedule=schedule, plan=plan)
@@ -242,9 +246,11 @@ def test_a_plan_may_be_changed_under_a_schedule() -> None:
 
 
 @pytest.mark.parametrize("name", ["clock-ten-years-ahead", "removed-while-one-is-down"])
-def test_a_story_where_every_sync_takes_a_second(name: str) -> None:
-    """Nobody had led within 10 s, and that was called a failure; and of the servers that did not
-    keep up, the one that was down kept its vote."""
+def test_schedule_passes_with_one_second_syncs(name: str) -> None:
+    """With such disks an election can take over 10 s, which must not count as a failure.
+
+    All servers lag, but the one that is down must still be the one to lose its vote.
+    """
     schedule = SCHEDULES[name]
     plan = schedule.draw(0).changed([*LIGHT, "sync_us=1000000", "think_us=2000000"])
     assert simulate(0, plan=plan, schedule=schedule).failure == ""

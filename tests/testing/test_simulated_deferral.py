@@ -1,4 +1,4 @@
-"""The simulator runs the deferred apply, and notices when it breaks an invariant."""
+"""The simulator exercises deferred apply and detects violations of its invariants."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ Fault = Callable[[pytest.MonkeyPatch], None]
 
 
 def deadline_ignores_deferred_entries(monkeypatch: pytest.MonkeyPatch) -> None:
-    right = Engine.deadline
+    original = Engine.deadline
 
     def deadline(engine: Engine) -> int:
         waiting, engine.applier.waiting = engine.applier.waiting, False
-        due = right(engine)
+        due = original(engine)
         engine.applier.waiting = waiting
         return due
 
@@ -43,10 +43,10 @@ def follower_defers_for_clients(monkeypatch: pytest.MonkeyPatch) -> None:
     [
         (deadline_ignores_deferred_entries, "defers applying for more than a heartbeat"),
         (leader_defers, "defers applying although it follows no leader"),
-        (follower_defers_for_clients, "defers applying although a client waits"),
+        (follower_defers_for_clients, "defers applying although a client is waiting"),
     ],
 )
-def test_the_simulator_finds_a_faulty_deferral(
+def test_simulator_detects_faulty_deferred_apply(
     fault: Fault, failure: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fault(monkeypatch)

@@ -1,4 +1,4 @@
-"""The simulator on a shared log: it passes, and it would notice."""
+"""Simulations on a shared log pass, and detect injected bugs."""
 
 import pytest
 from attrs import evolve
@@ -7,15 +7,15 @@ from small_plans import MS, calm_plan
 from distinv.errors import LogUnavailable
 from distinv.sharedlog import records, relay
 from distinv.sharedlog.api import ValueTooLarge
-from distinv.testing.simulator.drawing import LATER_SEEDS
+from distinv.testing.simulator.fault_generator import LATER_SEEDS
 from distinv.testing.simulator.faults import Blank, ChangeVote, Clog, HandOver, Revoke
 from distinv.testing.simulator.plan import draw_plan
-from distinv.testing.simulator.planted import OF_SHARED_LOGS
+from distinv.testing.simulator.planted import SHARED_LOG_BUGS
 from distinv.testing.simulator.shared_log import SimLog
 from distinv.testing.simulator.simulation import simulate
 from distinv.wire.batch import decode_batch
 
-AIMED = {
+TARGETED_PLANS = {
     "terms-ignored": calm_plan(
         Revoke(300 * MS, 0),
         Revoke(400 * MS, 1),
@@ -42,8 +42,8 @@ def run(seed, plan):
     return simulate(seed, plan=evolve(plan, shared_log=True), trace=True)
 
 
-def assert_reach_what_is_rare(outcomes):
-    wanted = {"from a snapshot at entry", "has lost records", "is down for", "is told to stop"}
+def assert_pass_and_cover_rare_events(outcomes):
+    wanted = {"from a snapshot at entry", "has lost records", "is down for", "is asked to stop"}
     for outcome in outcomes:
         assert outcome.failure == "", f"seed {outcome.seed}"
         wanted = {words for words in wanted if words not in "\n".join(outcome.lines)}
@@ -52,7 +52,7 @@ def assert_reach_what_is_rare(outcomes):
     assert wanted == set()
 
 
-def test_faults_strike_the_service_and_the_relays():
+def test_shared_log_faults_affect_the_service_and_the_relays():
     plan = calm_plan(
         HandOver(200 * MS),
         ChangeVote(300 * MS, "server-1", False),
@@ -60,17 +60,17 @@ def test_faults_strike_the_service_and_the_relays():
         keep=3,
         duration_us=800 * MS,
     )
-    assert_reach_what_is_rare(run(seed, plan) for seed in range(20))
+    assert_pass_and_cover_rare_events(run(seed, plan) for seed in range(20))
 
 
 @pytest.mark.sweep
-def test_drawn_runs_pass_and_reach_what_is_rare():
+def test_random_shared_log_runs_pass_and_cover_rare_events():
     seeds = range(LATER_SEEDS, LATER_SEEDS + 100)
-    assert_reach_what_is_rare(run(seed, draw_plan(seed)) for seed in seeds)
+    assert_pass_and_cover_rare_events(run(seed, draw_plan(seed)) for seed in seeds)
 
 
 @pytest.mark.parametrize("seed", range(LATER_SEEDS, LATER_SEEDS + 3))
-def test_batches_that_are_given_up_take_effect_at_most_once(seed, monkeypatch):
+def test_abandoned_batches_take_effect_at_most_once(seed, monkeypatch):
     append = SimLog.append
 
     async def unreliable(log, payload):
@@ -79,7 +79,7 @@ def test_batches_that_are_given_up_take_effect_at_most_once(seed, monkeypatch):
         chance = server.random.random() if batch and not server.world.healed else 1
         if chance < 0.1:
             server.world.after(server.random.randrange(500_000), server.service.add, payload)
-            raise LogUnavailable("no answer")
+            raise LogUnavailable("no response")
         if chance < 0.4 and len(decode_batch(batch)) > 1:
             raise ValueTooLarge("too large", len(payload) - 1)
         return await append(log, payload)
@@ -89,13 +89,15 @@ def test_batches_that_are_given_up_take_effect_at_most_once(seed, monkeypatch):
     assert run(seed, draw_plan(seed)).failure == ""
 
 
-def test_a_seed_is_a_run():
+def test_shared_log_simulation_is_deterministic():
     plan = calm_plan(HandOver(100 * MS), loss=0.1, duplicate=0.1)
     assert run(1, plan).digest == run(1, plan).digest != run(2, plan).digest
 
 
-@pytest.mark.parametrize("bug", OF_SHARED_LOGS)
-def test_a_planted_bug_is_found(bug):
-    with OF_SHARED_LOGS[bug]():
-        seed = next(n for n in range(60) if run(n, AIMED[bug]).failure.startswith("safety"))
-    assert run(seed, AIMED[bug]).failure == ""
+@pytest.mark.parametrize("bug", SHARED_LOG_BUGS)
+def test_simulator_detects_injected_shared_log_bug(bug):
+    with SHARED_LOG_BUGS[bug]():
+        seed = next(
+            n for n in range(60) if run(n, TARGETED_PLANS[bug]).failure.startswith("safety")
+        )
+    assert run(seed, TARGETED_PLANS[bug]).failure == ""

@@ -1,4 +1,4 @@
-"""The simulator accepts `VersionMismatch` only for a server whose protocol cannot be known."""
+"""The simulator accepts `VersionMismatch` only while some server's protocol version is unknown."""
 
 import pytest
 from attrs import evolve
@@ -17,7 +17,7 @@ def ship_needs_protocol_2(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def run(seed: int) -> Outcome:
-    """Run three servers without faults, briefly."""
+    """Run a short simulation of three servers without faults."""
     plan = draw_plan(seed, hostile=False)
     plan = evolve(
         plan, faults=(), servers=3, late=(), think_us=5_000, duration_us=10**6, events=1_500
@@ -36,7 +36,7 @@ def test_version_mismatch_for_a_future_protocol_passes(monkeypatch: pytest.Monke
     assert any("VersionMismatch" in line for line in outcome.lines)
 
 
-def test_version_mismatch_after_the_agreement_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_version_mismatch_for_an_enabled_protocol_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Simulation, "_acquainted", lambda _: None)
 
     def acceptable(front, client, message, claims):
@@ -50,14 +50,14 @@ def test_version_mismatch_after_the_agreement_fails(monkeypatch: pytest.MonkeyPa
     assert "but the cluster had agreed on protocol 3" in first_failure()
 
 
-def test_version_mismatch_of_an_applied_command_fails(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_version_mismatch_for_an_applied_command_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     acceptable = Front._acceptable
     monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 99)
     monkeypatch.setattr(Front, "_acceptable", lambda *arguments: acceptable(*arguments) or True)
-    assert "was denied, but took effect" in first_failure()
+    assert "was reported as failed, but took effect" in first_failure()
 
 
-def test_version_mismatch_that_calls_an_unheard_server_too_old_fails(
+def test_version_mismatch_that_wrongly_blames_an_old_server_fails(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Protocols, "note", lambda *_: None)
@@ -65,9 +65,9 @@ def test_version_mismatch_that_calls_an_unheard_server_too_old_fails(
     assert "but no server is too old: upgrade them all first" in first_failure()
 
 
-def test_version_mismatch_for_a_server_that_all_have_heard_fails(
+def test_version_mismatch_fails_once_all_servers_know_each_other(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Protocols, "note", lambda *_: None)
     monkeypatch.setattr(Situation, "explain_protocol", lambda *_: "server s1 does not answer")
-    assert "but every server had heard all the others" in first_failure()
+    assert "but every server had heard from all the others" in first_failure()

@@ -1,4 +1,4 @@
-"""The simulator's restore fault passes, and finds clients that do not notice a restore."""
+"""Simulated restores pass, and expose clients that fail to detect a restore."""
 
 from itertools import count, islice
 
@@ -9,7 +9,7 @@ from distinv.api import watching
 from distinv.client.history import HistoryCheck
 from distinv.inventory.apply import machine
 from distinv.testing.simulator import model
-from distinv.testing.simulator.drawing import LATER_SEEDS
+from distinv.testing.simulator.fault_generator import LATER_SEEDS
 from distinv.testing.simulator.simulation import simulate
 from distinv.wire.batch import session_id
 
@@ -26,7 +26,7 @@ def test_restore_runs_pass(shared_log):
 
 
 @pytest.mark.parametrize("shared_log", [pytest.param(False, marks=pytest.mark.sweep), True])
-def test_restore_finds_a_confirmation_that_is_not_in_the_ledger(shared_log, monkeypatch):
+def test_restore_exposes_an_acknowledgement_missing_from_the_ledger(shared_log, monkeypatch):
     monkeypatch.setattr(HistoryCheck, "allows", lambda self, server: True)
     for module in (machine, model):
         monkeypatch.setattr(module, "unique_session_id", lambda at, _, n: session_id(at, n))
@@ -34,6 +34,6 @@ def test_restore_finds_a_confirmation_that_is_not_in_the_ledger(shared_log, monk
     assert any("was acknowledged, but" in each for each in found)
 
 
-def test_restore_finds_a_watch_that_skips_changes(monkeypatch):
+def test_restore_exposes_a_watch_that_skips_changes(monkeypatch):
     monkeypatch.setattr(watching, "_has_diverged", lambda *_, **__: False)
-    assert any("watches" in each for each in failures(300, servers=1, shared_log=True))
+    assert any("the watch of" in each for each in failures(300, servers=1, shared_log=True))

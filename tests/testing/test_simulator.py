@@ -1,4 +1,4 @@
-"""The simulator finds nothing in the product, and finds what is planted in it."""
+"""The simulator passes on the real code and detects injected bugs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from small_plans import MS, SPLIT, calm_plan
 from distinv.cli.main import main
 from distinv.errors import ConfigError
 from distinv.testing.simulator import campaign, story
-from distinv.testing.simulator.drawing import LATER_SEEDS
+from distinv.testing.simulator.fault_generator import LATER_SEEDS
 from distinv.testing.simulator.faults import (
     KINDS,
     Clog,
@@ -30,7 +30,7 @@ from distinv.testing.simulator.faults import (
 )
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.testing.simulator.plan import BOUNDS, LEFTOVERS, SETTINGS, Plan, draw_plan
-from distinv.testing.simulator.planted import CANARY, OF_SHARED_LOGS, PLANTED, TOLD_BY
+from distinv.testing.simulator.planted import CANARY, PLANTED, SHARED_LOG_BUGS, TOLD_BY
 from distinv.testing.simulator.shrink import Shrinker, failure_class
 from distinv.testing.simulator.simulation import Outcome, simulate
 
@@ -38,7 +38,7 @@ ROOT = Path(__file__).parents[2]
 
 TINY = calm_plan(servers=1, duration_us=1)
 
-AIMED = {
+TARGETED_PLANS = {
     CANARY: SPLIT,
     "commit-before-sync": calm_plan(
         PowerCut(550 * MS, (5 * MS,) * 3, 100 * MS, 1_500 * MS),
@@ -48,7 +48,7 @@ AIMED = {
     "promise-before-sync": calm_plan(
         Eclipse(550 * MS, "promise", "mid-sync", 5 * MS, 600 * MS), duration_us=1_500 * MS
     ),
-    "truncate-matching": calm_plan(  # The follower is sent entries that it has not synced yet.
+    "truncate-matching": calm_plan(  # The follower is resent entries that it has not synced yet.
         Stall(550 * MS, "server-0", 500 * MS),
         Clog(550 * MS, "leader", "server-0", 350 * MS),
         think_us=200 * MS,
@@ -68,14 +68,14 @@ AIMED = {
     ),
     "expired-by-own-clock": calm_plan(skew_us=1_000 * MS, think_us=10 * MS, duration_us=600 * MS),
 }
-"""For each planted bug, a plan that shows it with at least every second seed."""
+"""For each injected bug, a plan that exposes it for at least half of all seeds."""
 
 
 @cache
 def first_found(bug: str) -> Outcome:
-    """Return the first run that violates safety with the bug planted."""
+    """Return the first run that violates safety with the bug injected."""
     with PLANTED[bug]():
-        runs = (simulate(seed, plan=AIMED.get(bug)) for seed in range(60))
+        runs = (simulate(seed, plan=TARGETED_PLANS.get(bug)) for seed in range(60))
         found = next((run for run in runs if failure_class(run) == "safety"), None)
     assert found is not None, f"{bug} was not found"
     return found
@@ -83,7 +83,7 @@ def first_found(bug: str) -> Outcome:
 
 @pytest.fixture
 def draw(monkeypatch: pytest.MonkeyPatch) -> Callable[[Plan], None]:
-    """Return a function that makes the commands use one plan for every seed."""
+    """Return a function that makes the CLI commands use the same plan for every seed."""
 
     def use(plan: Plan) -> None:
         for module in (campaign, story):
@@ -94,13 +94,13 @@ def draw(monkeypatch: pytest.MonkeyPatch) -> Callable[[Plan], None]:
 
 @pytest.fixture
 def record(tmp_path: Path, draw: Callable[[Plan], None]) -> Path:
-    """The file for the record of a campaign whose runs are tiny."""
+    """Return the path of a record file, and make the campaign's runs tiny."""
     draw(TINY)
     return tmp_path / "runs.jsonl"
 
 
 @pytest.mark.parametrize("name", HOSTILE)
-def test_hostile_elections_cost_progress_only(name: str) -> None:
+def test_cluster_stays_safe_and_live_with_a_hostile_election(name: str) -> None:
     plan = calm_plan(Crash(700 * MS, "leader", 200 * MS), loss=0.05, duration_us=1_500 * MS)
     outcome = simulate(0, plan=plan, election=HOSTILE[name])
     assert outcome.failure == ""
@@ -108,14 +108,14 @@ def test_hostile_elections_cost_progress_only(name: str) -> None:
 
 
 @pytest.mark.parametrize("leftover", LEFTOVERS)
-def test_a_quorum_goes_on_whatever_is_wrong_with_the_others(leftover: str) -> None:
+def test_quorum_progresses_despite_permanent_faults_on_the_others(leftover: str) -> None:
     plan = calm_plan(servers=5, duration_us=500 * MS, heal_all=False, leftovers=(leftover,) * 7)
     outcome = simulate(16, plan=evolve(plan, quorum=(3, 1, 4, 0, 2)), trace=True)
     assert outcome.failure == ""
     assert any(f"stays {leftover}" in line for line in outcome.lines)
 
 
-def test_a_seed_is_a_run_whatever_the_hash_seed() -> None:
+def test_simulation_does_not_depend_on_pythonhashseed() -> None:
     code = "from distinv.testing.simulator.simulation import simulate; print(simulate(24).digest)"
     printed = subprocess.run(
         [sys.executable, "-c", code],
@@ -128,29 +128,29 @@ def test_a_seed_is_a_run_whatever_the_hash_seed() -> None:
     assert printed.strip() == simulate(24).digest
 
 
-def test_another_seed_is_another_run() -> None:
+def test_different_seeds_produce_different_runs() -> None:
     assert simulate(1, plan=TINY).digest != simulate(2, plan=TINY).digest
 
 
-# --- would it notice? -----------------------------------------------------------------------------
+# --- injected bugs --------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("bug", [bug for bug in PLANTED if bug not in TOLD_BY | OF_SHARED_LOGS])
-def test_a_planted_bug_is_found(bug: str) -> None:
+@pytest.mark.parametrize("bug", [bug for bug in PLANTED if bug not in TOLD_BY | SHARED_LOG_BUGS])
+def test_simulator_detects_injected_bug(bug: str) -> None:
     found = first_found(bug)
-    assert simulate(found.seed, plan=found.plan).failure == "", "the bug is gone with its switch"
+    assert simulate(found.seed, plan=found.plan).failure == "", "the run must pass without the bug"
 
 
 @pytest.mark.sweep
 @pytest.mark.parametrize(
     "bug", [CANARY, "read-unconfirmed", "retry-applied-twice", "expired-by-own-clock"]
 )
-def test_drawn_plans_find_a_planted_bug(bug: str) -> None:
+def test_random_plans_detect_injected_bug(bug: str) -> None:
     with PLANTED[bug]():
         assert any(failure_class(simulate(seed)) == "safety" for seed in range(300))
 
 
-def test_a_failing_seed_is_shrunk_to_what_matters() -> None:
+def test_shrinker_removes_irrelevant_faults() -> None:
     whole = evolve(SPLIT, faults=(*SPLIT.faults, Crash(60_000 * MS, "leader", MS)), cancel=0.02)
     seed = first_found(CANARY).seed
 
@@ -165,26 +165,28 @@ def test_a_failing_seed_is_shrunk_to_what_matters() -> None:
     assert smallest.plan.faults == SPLIT.faults
     options = [each.split() for each in smallest.plan.options_from(whole)]
     again = whole.changed(value for name, value in options if name == "--set")
-    assert run(again.only(shrinker.numbers)).digest == smallest.digest, "the printed line runs it"
+    assert run(again.only(shrinker.numbers)).digest == smallest.digest, (
+        "the printed options must reproduce the run"
+    )
 
 
 # --- plans ----------------------------------------------------------------------------------------
 
 
-def test_a_plan_is_printed_with_every_fault() -> None:
+def test_plan_description_lists_every_fault() -> None:
     plan = draw_plan(11)
     settings, *faults = plan.describe()
     assert f"servers={plan.servers} " in settings
     assert len(faults) == len(plan.faults) > 0
 
 
-def test_a_setting_that_does_not_exist_lists_the_choices() -> None:
+def test_unknown_plan_setting_error_lists_the_choices() -> None:
     with pytest.raises(ConfigError, match="servers, clients, election"):
         draw_plan(1).changed(["losss=0"])
 
 
-def test_a_setting_with_a_value_that_does_not_fit_is_said() -> None:
-    with pytest.raises(ConfigError, match=r"'loss=much': loss is a number from 0\.0 to 1\.0"):
+def test_non_numeric_plan_setting_is_rejected() -> None:
+    with pytest.raises(ConfigError, match=r"'loss=much': loss must be a number from 0\.0 to 1\.0"):
         draw_plan(1).changed(["loss=much"])
 
 
@@ -204,15 +206,15 @@ def test_a_setting_with_a_value_that_does_not_fit_is_said() -> None:
         ("election=foo", "bully, ring, "),
     ],
 )
-def test_a_setting_out_of_range_is_refused_with_what_is_allowed(setting: str, allowed: str) -> None:
-    with pytest.raises(ConfigError) as refusal:
+def test_invalid_plan_setting_error_states_the_allowed_values(setting: str, allowed: str) -> None:
+    with pytest.raises(ConfigError) as raised:
         draw_plan(7).changed([setting])
-    assert allowed in str(refusal.value)
-    assert setting in str(refusal.value)
-    assert "\n" not in str(refusal.value)
+    assert allowed in str(raised.value)
+    assert setting in str(raised.value)
+    assert "\n" not in str(raised.value)
 
 
-def test_every_number_of_a_plan_has_bounds_and_is_drawn_within_them() -> None:
+def test_generated_plan_settings_are_within_their_bounds() -> None:
     for seed in range(200):
         plan = draw_plan(seed)
         settings = [f"{name}={getattr(plan, name)}" for name in SETTINGS]
@@ -220,7 +222,7 @@ def test_every_number_of_a_plan_has_bounds_and_is_drawn_within_them() -> None:
 
 
 @pytest.mark.parametrize("name", BOUNDS)
-def test_a_run_goes_on_at_both_ends_of_a_range(name: str) -> None:
+def test_simulation_runs_at_both_bounds_of_each_setting(name: str) -> None:
     plan = calm_plan(events=2_000)
     for value in BOUNDS[name]:
         run = plan.changed([f"{name}={value}"])
@@ -230,34 +232,32 @@ def test_a_run_goes_on_at_both_ends_of_a_range(name: str) -> None:
 
 
 @pytest.mark.parametrize("number", [999, -3])
-def test_a_fault_that_the_plan_does_not_have_is_refused(number: int) -> None:
+def test_unknown_fault_number_is_rejected(number: int) -> None:
     last = len(draw_plan(7).faults) - 1
-    with pytest.raises(ConfigError, match=rf"no fault {number}; .* 0\.\.{last}$"):
+    with pytest.raises(ConfigError, match=rf"unknown fault {number}; .* 0\.\.{last}$"):
         story.tell(7, faults=[0, number])
 
 
 @pytest.mark.parametrize("arguments", [["--seeds=-5:3"], ["--seed", "-1"], ["--seed", "x"]])
-def test_a_seed_that_is_none_is_refused(
-    arguments: list[str], capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_invalid_seed_is_rejected(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as exit:
         main(["simulate", *arguments])
     assert exit.value.code == 2
     assert "number" in capsys.readouterr().err
 
 
-# --- faults happen --------------------------------------------------------------------------------
+# --- fault injection ------------------------------------------------------------------------------
 
 
-def test_drawn_plans_pass_and_every_kind_of_fault_begins() -> None:
-    """Each run is the drawn plan with the most kinds that have not begun yet."""
+def test_random_plans_pass_and_inject_every_kind_of_fault() -> None:
+    """Repeatedly run the plan that has the most fault kinds not yet injected."""
     plans = {seed: draw_plan(seed) for seed in range(LATER_SEEDS, LATER_SEEDS + 300)}
-    plans = {seed: plan for seed, plan in plans.items() if plan.patience == 1}
+    plans = {seed: plan for seed, plan in plans.items() if plan.timeout_factor == 1}
     missing, commands, reads = set(KINDS), 0, 0
     while missing:
         useful = {seed: missing & kinds_of(plan.faults) for seed, plan in plans.items()}
         seed = max(useful, key=lambda seed: len(useful[seed]))
-        assert useful[seed], f"{missing} never began"
+        assert useful[seed], f"{missing} were never injected"
         outcome = simulate(seed, plan=plans.pop(seed))
         assert outcome.failure == "", f"seed {seed}"
         assert outcome.entries > 0
@@ -273,42 +273,42 @@ def kinds_of(faults: Iterable[Fault]) -> set[str]:
 
 
 @pytest.mark.sweep
-def test_nearly_every_fault_comes_before_the_healing() -> None:
+def test_nearly_all_faults_fall_within_the_fault_phase() -> None:
     outcomes = [simulate(seed) for seed in range(LATER_SEEDS, LATER_SEEDS + 20)]
     assert {each.failure for each in outcomes} == {""}
     came = sum(len(each.struck) + len(each.missed) for each in outcomes)
     assert came > sum(len(each.plan.faults) for each in outcomes) * 9 // 10
 
 
-def test_a_seed_of_before_has_no_fault_that_came_later() -> None:
-    """It would be another run: a regression is told by its seed."""
+def test_low_seeds_exclude_the_newer_fault_kinds() -> None:
+    """New fault kinds must not change the runs of low seeds, which regression tests rely on."""
     kinds = kinds_of(fault for seed in range(300) for fault in draw_plan(seed).faults)
     assert kinds == set(KINDS) - {"Move", "Ahead", "Revoke", "ChangeKey"}
 
 
-def test_where_every_sync_takes_seconds_servers_are_slow_and_not_closed() -> None:
+def test_cluster_makes_progress_with_one_second_syncs() -> None:
     for seed in (LATER_SEEDS, LATER_SEEDS + 1):
         outcome = simulate(seed, plan=draw_plan(seed).with_slow_disks(1_000 * MS))
         assert outcome.failure == ""
         assert outcome.commands > 0
 
 
-def test_the_story_says_which_faults_never_came() -> None:
+def test_outcome_explains_why_faults_were_not_injected() -> None:
     faults = (Cut(0, ("client-0",), False, MS), Crash(MS, "nobody", MS), Crash(50_000 * MS, "x", 1))
     outcome = simulate(7, plan=calm_plan(*faults))
     _, first, second, third = outcome.describe_plan()
     assert "(" not in first
-    assert second.endswith("(found nobody to strike)")
-    assert third.endswith("(never came: phase one ended first)")
+    assert second.endswith("(not injected: no target)")
+    assert third.endswith("(not injected: the fault phase ended first)")
 
 
-def test_a_campaign_counts_the_faults_that_began(
+def test_campaign_counts_injected_faults(
     draw: Callable[[Plan], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
     draw(calm_plan(Crash(50 * MS, "server-0", MS), Crash(50 * MS, "nobody", MS), servers=1))
     campaign.run(seeds=range(8, 11), jobs=1)
     line, digest = capsys.readouterr().out.splitlines()[-2:]
-    assert " faults began: Crash " in line
+    assert " faults injected: Crash " in line
     assert digest.startswith("digest ")
     campaign.run(seeds=range(8, 11), jobs=1, json=True)
     report = json.loads(capsys.readouterr().out)
@@ -317,8 +317,8 @@ def test_a_campaign_counts_the_faults_that_began(
     assert report["range"] == "8:11"
 
 
-def test_who_comes_late_to_a_birth_is_not_born_but_joins() -> None:
-    """Else two groups of blank servers might each be as many as they wait for."""
+def test_late_servers_join_instead_of_bootstrapping() -> None:
+    """Otherwise two groups of uninitialized servers could each bootstrap a cluster."""
     born = 0
     for seed in range(60):
         plan = draw_plan(seed)
@@ -338,26 +338,26 @@ def test_who_comes_late_to_a_birth_is_not_born_but_joins() -> None:
         born += 1
         if born == 3:
             return
-    raise AssertionError("hardly ever did one come late")
+    raise AssertionError("too few plans had late servers")
 
 
 # --- many seeds -----------------------------------------------------------------------------------
 
 
-def test_a_failing_seed_is_named_with_what_to_type(
+def test_failing_seed_prints_the_replay_command(
     draw: Callable[[Plan], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
     draw(SPLIT)
     seeds = range(campaign.CHUNK - 2, 5 * campaign.CHUNK)
     assert campaign.run(seeds=seeds, jobs=1, plant=CANARY, first_failure=True) == 1
     printed = capsys.readouterr().out
-    assert f"{len(seeds)} schedules" not in printed, "it stops early"
+    assert f"{len(seeds)} schedules" not in printed, "the campaign should stop early"
     failing = next(line for line in printed.splitlines() if " fails: " in line).split()[1]
     assert f"distinv simulate --seed {failing} --trace --plant {CANARY}" in printed
     assert story.tell(int(failing), plant=CANARY) == 1
 
 
-def test_without_seeds_a_range_is_taken_that_nobody_has_used(
+def test_default_seed_range_is_derived_from_the_time(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     ran: list[range] = []
@@ -369,11 +369,11 @@ def test_without_seeds_a_range_is_taken_that_nobody_has_used(
     assert ran == [range(1_800_000_000_000, 1_800_000_000_100)] * 2
 
 
-def test_fresh_ranges_of_different_moments_do_not_overlap() -> None:
+def test_fresh_seeds_of_different_seconds_do_not_overlap() -> None:
     assert not set(campaign.fresh_seeds(1_800_000_000)) & set(campaign.fresh_seeds(1_800_000_001))
 
 
-def test_a_campaign_goes_on_from_its_record(
+def test_campaign_resumes_from_its_record_file(
     record: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert campaign.run(seeds=range(8, 11), jobs=1, record=record) == 0
@@ -383,17 +383,17 @@ def test_a_campaign_goes_on_from_its_record(
     assert report["commands"] > 0
 
 
-def test_a_record_of_other_code_is_refused(record: Path) -> None:
+def test_mismatched_or_invalid_record_file_is_rejected(record: Path) -> None:
     campaign.run(seeds=range(1), jobs=1, record=record)
-    with pytest.raises(ConfigError, match="another planted bug"):
+    with pytest.raises(ConfigError, match="different code version, injected bug"):
         campaign.run(seeds=range(1), jobs=1, record=record, plant=CANARY)
     record.write_text("nonsense\n")
-    with pytest.raises(ConfigError, match="no record of a campaign"):
+    with pytest.raises(ConfigError, match="not a campaign record"):
         campaign.run(seeds=range(1), jobs=1, record=record)
 
 
 @pytest.mark.parametrize("torn", [b'{"first":2,"la', b'{"first":2,"la\n', b"\0\0\0\n", b"{"])
-def test_a_torn_last_line_of_a_record_is_dropped(
+def test_torn_last_line_of_a_record_file_is_dropped(
     torn: bytes, record: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     campaign.run(seeds=range(19, 21), jobs=1, record=record)
@@ -404,7 +404,7 @@ def test_a_torn_last_line_of_a_record_is_dropped(
     assert record.read_bytes() == whole
 
 
-def test_a_record_torn_in_its_last_run_runs_that_again(
+def test_seeds_of_a_torn_record_line_are_rerun(
     record: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     campaign.run(seeds=range(19, 21), jobs=1, record=record)
@@ -416,12 +416,12 @@ def test_a_record_torn_in_its_last_run_runs_that_again(
         assert len(record.read_bytes().splitlines()) == 3
 
 
-def test_a_record_damaged_in_the_middle_is_refused_and_not_touched(record: Path) -> None:
+def test_corrupt_record_file_is_rejected_and_left_unchanged(record: Path) -> None:
     campaign.run(seeds=range(19, 21), jobs=1, record=record)
     title, first, last = record.read_bytes().splitlines(keepends=True)
     for damaged in (title + first[:9] + b"\n" + last, b'{"version":"x"', b"a note\nof mine"):
         record.write_bytes(damaged)
-        with pytest.raises(ConfigError, match="no record of a campaign"):
+        with pytest.raises(ConfigError, match="not a campaign record"):
             campaign.run(seeds=range(19, 21), jobs=1, record=record)
         assert record.read_bytes() == damaged
 
@@ -429,7 +429,7 @@ def test_a_record_damaged_in_the_middle_is_refused_and_not_touched(record: Path)
 # --- one seed -------------------------------------------------------------------------------------
 
 
-def test_a_single_seed_prints_its_digest_first(capsys: pytest.CaptureFixture[str]) -> None:
+def test_single_seed_prints_its_digest_first(capsys: pytest.CaptureFixture[str]) -> None:
     assert story.tell(5, trace=True) == 0
     first, *lines = capsys.readouterr().out.splitlines()
     word, digest = first.split()
@@ -439,19 +439,19 @@ def test_a_single_seed_prints_its_digest_first(capsys: pytest.CaptureFixture[str
     assert any("serving clients in term" in line for line in lines)
 
 
-def test_a_changed_plan_says_how_to_run_it_again(capsys: pytest.CaptureFixture[str]) -> None:
+def test_replay_command_includes_plan_changes(capsys: pytest.CaptureFixture[str]) -> None:
     assert story.tell(5, settings=["clients=1"], faults=[0], json=True) == 0
     report = json.loads(capsys.readouterr().out)
     assert report["again"] == "distinv simulate --seed 5 --trace --set clients=1 --faults 0"
 
 
-def test_a_seed_that_passes_is_not_shrunk(draw: Callable[[Plan], None]) -> None:
+def test_passing_seed_cannot_be_shrunk(draw: Callable[[Plan], None]) -> None:
     draw(TINY)
     with pytest.raises(ConfigError, match="nothing to shrink"):
         story.tell(5, shrink=True)
 
 
-def test_shrinking_that_is_interrupted_tells_the_smallest_so_far(
+def test_interrupted_shrink_prints_the_smallest_run_so_far(
     draw: Callable[[Plan], None],
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
@@ -469,10 +469,12 @@ def test_shrinking_that_is_interrupted_tells_the_smallest_so_far(
     assert "run 1: " in printed.err
     assert "the smallest so far" in printed.err
     again = printed.out.splitlines()[-1]
-    assert again.startswith(f"  again: distinv simulate --seed {seed} --trace --plant {CANARY}")
-    assert len(again.split("--")) > 4, "it is smaller"
+    assert again.startswith(
+        f"  reproduce with: distinv simulate --seed {seed} --trace --plant {CANARY}"
+    )
+    assert len(again.split("--")) > 4, "the plan should have been shrunk"
 
 
-def test_an_unknown_bug_lists_the_choices() -> None:
+def test_unknown_bug_error_lists_the_choices() -> None:
     with pytest.raises(ConfigError, match="minority-decides, commit-before-sync"):
         campaign.run(seeds=range(1), plant="nope")

@@ -1,4 +1,4 @@
-"""What the simulator has found in the store and in watches: each as the smallest scene of it."""
+"""Minimal regression tests for store and watch bugs that the simulator found."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ EPOCH_US = 1_700_000_000_000_000
 
 
 def apply(machine: StateMachine, time_us: int, *work: Call[object]) -> None:
-    """One entry, of a session's first commands."""
+    """Apply one entry that opens a session and runs the given commands in it."""
     session = session_id(machine.position.index + 1, 0)
     commands = [
         OpenCommand(session, "till"),
@@ -25,9 +25,12 @@ def apply(machine: StateMachine, time_us: int, *work: Call[object]) -> None:
     machine.apply(make_entry(machine.position, Ballot(1, 1), time_us, EntryKind.COMMANDS, batch))
 
 
-def test_what_was_reserved_before_the_log_had_a_time_is_no_problem() -> None:
-    """Until a leader's clock is believed its entries bear no time; with the first one that does,
-    whatever is held was held just now. The history says 1970, and the verification complained."""
+def test_reservation_made_before_the_log_has_a_time_passes_verification() -> None:
+    """Entries have no timestamp until a leader's clock is trusted.
+
+    Held reservations then count from the first timestamp. Their history still says 1970, which
+    verification must accept.
+    """
     machine = StateMachine()
     reserve = calls.reserve({"mug": 1}, ttl=60)
     apply(machine, 0, calls.put_item("mug"), calls.receive({"mug": 3}), reserve, reserve)
@@ -40,22 +43,24 @@ def test_what_was_reserved_before_the_log_had_a_time_is_no_problem() -> None:
     assert machine.problems() == []
 
 
-def test_a_server_that_has_yet_to_learn_its_cluster_ends_no_watch() -> None:
-    """It had lost its disk, or applied nothing since its restart: its answer was taken for one of
-    another cluster."""
+def test_watch_survives_a_server_that_does_not_know_its_cluster_yet() -> None:
+    """A response from a server with an empty store must not be mistaken for another cluster's.
+
+    The store is empty if the server has lost its disk or has applied nothing since its restart.
+    """
     watch = Watch()
     list(watch.read(History(5, 77, 0, (5, 0), ())))
     blank = StateMachine()
     ask = watch.ask()
-    (told,) = watch.read(ask.value(blank.query(ask.encode())))
-    assert isinstance(told, Progress)
-    assert (told.token, told.seq) == ("4d.5.0", 5), "it waits where it was"
+    (progress,) = watch.read(ask.value(blank.query(ask.encode())))
+    assert isinstance(progress, Progress)
+    assert (progress.token, progress.seq) == ("4d.5.0", 5), "the watch should keep its position"
 
 
-def test_a_watch_from_a_seq_may_begin_at_such_a_server() -> None:
+def test_watch_from_a_seq_can_start_on_a_server_with_an_empty_store() -> None:
     watch = Watch(after=0)
     ask = asks.history((0, 0), 10)
     list(watch.read(ask.value(StateMachine().query(ask.encode()))))
-    (told,) = watch.read(History(0, 77, 0, (0, 0), ()))
-    (again,) = Watch(after=told.token).read(History(0, 77, 0, (0, 0), ()))
-    assert isinstance(again, Progress), "what it gave is a place to go on from"
+    (progress,) = watch.read(History(0, 77, 0, (0, 0), ()))
+    (again,) = Watch(after=progress.token).read(History(0, 77, 0, (0, 0), ()))
+    assert isinstance(again, Progress), "the token should be valid for resuming"

@@ -1,4 +1,4 @@
-"""Failures that the simulator once reported, each as a scripted situation that needs no luck."""
+"""Regression tests that reproduce simulator failures with deterministic scripts."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ from attrs import evolve
 
 from distinv.client.open_calls import Completion
 from distinv.errors import OutcomeUnknown
-from distinv.testing.simulator.drawing import MS
+from distinv.testing.simulator.fault_generator import MS
 from distinv.testing.simulator.faults import ChangeKey
 from distinv.testing.simulator.plan import Plan, draw_plan
+from distinv.testing.simulator.scenario import Scenario, Schedule, Script
 from distinv.testing.simulator.servers import SimServer
 from distinv.testing.simulator.shared_log import LogSimulation
 from distinv.testing.simulator.simulation import EVENTS_MAX, Simulation, Spinning, simulate
-from distinv.testing.simulator.stage import Schedule, Stage, Story
 from distinv.testing.simulator.world import World
 
 CALM = {
@@ -47,7 +47,7 @@ def calm_plan(servers: int, **settings: Any) -> Plan:
 
 
 def calm(servers: int, **settings: Any) -> Simulation:
-    """Return a run without faults that has not begun. Its first servers are the voters."""
+    """Return a fault-free run that has not started yet. Its first servers are the voters."""
     plan = calm_plan(servers, **settings)
     return (LogSimulation if plan.shared_log else Simulation)(0, plan)
 
@@ -70,17 +70,19 @@ def let_pass(run: Simulation, duration_us: int) -> None:
 
 
 def learner_of(run: Simulation) -> SimServer:
-    (learner,) = [each for each in run.servers if each.node_id not in run.stake.sets()[-1]]
+    (learner,) = [each for each in run.servers if each.node_id not in run.budget.sets()[-1]]
     return learner
 
 
-# --- in the servers -------------------------------------------------------------------------------
+# --- server bugs ----------------------------------------------------------------------------------
 
 
 def with_unrecorded_snapshot(**settings: Any) -> tuple[Simulation, SimServer, Mock]:
-    """Return a run, a server whose disk has stalled since it fetched a snapshot, and its fetches.
+    """Return a run, a server whose disk stalled while fetching a snapshot, and a spy on its
+    fetches.
 
-    If it began another one now, a crash would leave a store that its journal does not explain.
+    If the server started a second fetch now, a crash would leave a store that does not match its
+    journal.
     """
     run = running(2, keep=3, think_us=100 * MS, **settings)
     server = run.servers[1]
@@ -94,7 +96,7 @@ def with_unrecorded_snapshot(**settings: Any) -> tuple[Simulation, SimServer, Mo
     return run, server, begin
 
 
-def test_follower_fetches_no_second_snapshot_until_its_journal_records_the_first() -> None:
+def test_follower_delays_second_snapshot_until_the_first_is_journaled() -> None:
     run, server, _ = with_unrecorded_snapshot()
     maintenance, leader = server.engine._maintenance, run.servers[0].node_id
     maintenance.want(leader, server.now)
@@ -104,7 +106,7 @@ def test_follower_fetches_no_second_snapshot_until_its_journal_records_the_first
     assert maintenance.fetch.source == leader
 
 
-def test_relay_fetches_no_second_snapshot_until_its_journal_records_the_first() -> None:
+def test_relay_delays_second_snapshot_until_the_first_is_journaled() -> None:
     run, server, begin = with_unrecorded_snapshot(shared_log=True)
     server.pause(run.world.now + 1_000 * MS)
     let_pass(run, 1_800 * MS)
@@ -112,51 +114,51 @@ def test_relay_fetches_no_second_snapshot_until_its_journal_records_the_first() 
     wait(run, lambda: begin.call_count > 1)
 
 
-# --- progress is demanded only where it is possible -----------------------------------------------
+# --- fault budget ---------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("servers", "removed"), [(3, 2), (5, 1), (2, 1)])
-def test_all_servers_heal_if_pending_removals_could_leave_a_broken_majority(
+def test_all_servers_heal_if_removals_could_leave_a_faulty_majority(
     servers: int, removed: int
 ) -> None:
     """With two servers, the only voter is removed and the learner takes its place."""
     run = calm(servers)
-    assert len(run.stake.choose_quorum()) < servers
+    assert len(run.budget.choose_quorum()) < servers
     for server in run.servers[:removed]:
-        run.stake.change_vote(server, votes=False)
-    assert run.stake.choose_quorum() == run.servers
+        run.budget.change_vote(server, votes=False)
+    assert run.budget.choose_quorum() == run.servers
 
 
-def test_only_server_heals_before_the_cluster_is_born() -> None:
+def test_sole_server_heals_before_bootstrap() -> None:
     run = calm(1, born=False)
-    assert run.stake.choose_quorum() == run.servers
+    assert run.budget.choose_quorum() == run.servers
 
 
 def test_learner_keeps_its_disk_while_it_may_replace_a_removed_voter() -> None:
     run = running(4)
-    assert run.stake.may_lose(learner_of(run))
-    run.stake.change_vote(run.servers[0], votes=False)
-    assert not run.stake.may_lose(learner_of(run))
+    assert run.budget.may_lose(learner_of(run))
+    run.budget.change_vote(run.servers[0], votes=False)
+    assert not run.budget.may_lose(learner_of(run))
 
 
-def test_no_voter_is_removed_while_the_leader_counts_on_a_lost_disk() -> None:
+def test_no_voter_is_removed_until_the_leader_notices_a_lost_disk() -> None:
     run = running(4)
-    run.stake.lose(learner_of(run))
-    assert not run.stake.may_remove(run.servers[0])
-    wait(run, lambda: run.stake.may_remove(run.servers[0]))
+    run.budget.lose(learner_of(run))
+    assert not run.budget.may_remove(run.servers[0])
+    wait(run, lambda: run.budget.may_remove(run.servers[0]))
 
 
-def test_disk_of_a_learner_does_not_rot_if_it_could_be_the_second_of_three_voters() -> None:
+def test_learner_disk_is_not_corrupted_if_promotion_would_break_quorum() -> None:
     run = running(6, evict_us=300 * MS)
-    assert run.stake.may_lose(learner_of(run), rots=True)
+    assert run.budget.may_lose(learner_of(run), rots=True)
     assert run.servers[0].disk.rot(0.0)
-    assert not run.stake.may_lose(learner_of(run), rots=True)
+    assert not run.budget.may_lose(learner_of(run), rots=True)
 
 
 # --- slow disks -----------------------------------------------------------------------------------
 
 
-def test_run_with_slow_disks_may_have_more_events(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_disks_raise_the_event_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     quick, slow = calm(3), calm(3, sync_us=1_000 * MS)
     monkeypatch.setattr(World, "events", EVENTS_MAX + 1)
     slow.check_spinning()
@@ -164,11 +166,13 @@ def test_run_with_slow_disks_may_have_more_events(monkeypatch: pytest.MonkeyPatc
         quick.check_spinning()
 
 
-def test_run_with_slow_disks_waits_five_times_as_long() -> None:
-    """Two servers that refuse the leader, one after the other, take more than three times."""
+def test_slow_disks_extend_timeouts_fivefold() -> None:
+    """A factor of three is too small if two servers reject the leader one after the other."""
 
-    def late(stage: Stage) -> Story:
-        yield stage.until("it is late", lambda: stage.world.now > 450 * MS, within_us=100 * MS)
+    def late(scenario: Scenario) -> Script:
+        yield scenario.until(
+            "450 ms have passed", lambda: scenario.world.now > 450 * MS, within_us=100 * MS
+        )
 
     schedule = Schedule("late", late, 1, ())
     assert simulate(0, plan=calm_plan(1), schedule=schedule).failure.startswith("situation")
@@ -178,24 +182,24 @@ def test_run_with_slow_disks_waits_five_times_as_long() -> None:
 # --- the simulated world --------------------------------------------------------------------------
 
 
-def test_page_fits_into_the_queue_of_a_link_under_tight_limits() -> None:
-    """Otherwise a watcher that has missed much gets an answer that cannot be sent."""
+def test_page_fits_into_a_link_queue_under_tight_limits() -> None:
+    """Otherwise the response to a watch that has fallen far behind could not be sent."""
     limits = calm(1, tight=True).world.config.limits
     assert limits.page_bytes < limits.link_queue_bytes
 
 
-def test_blank_server_gets_both_keys_during_a_key_change() -> None:
+def test_wiped_server_gets_both_keys_during_a_key_rotation() -> None:
     run = running(3, sealed=True)
     old, new, server = run.world.key, run.world.next_key, run.servers[0]
-    assert ChangeKey(0, "add").strike(run)
-    assert ChangeKey(0, "use").strike(run)
+    assert ChangeKey(0, "add").inject(run)
+    assert ChangeKey(0, "use").inject(run)
     server.lose_disk()
     server.start()
     assert server.has_key(old)
     assert server.has_key(new)
 
 
-def test_simulated_client_wakes_to_repeat_its_last_command_after_its_session_expired() -> None:
+def test_sim_client_retries_its_final_command_after_session_expiry() -> None:
     run = running(1)
     (client,) = run.clients
     client.wind_up()
@@ -207,8 +211,8 @@ def test_simulated_client_wakes_to_repeat_its_last_command_after_its_session_exp
     wake.assert_called()
 
 
-def test_log_service_forgets_a_command_and_not_only_empty_records() -> None:
-    """A server that continues from a snapshot cannot notice that an empty record is lost."""
+def test_log_rollback_loses_a_command_and_not_only_empty_records() -> None:
+    """A server that continues from a snapshot cannot detect the loss of an empty record."""
     run = calm(2, shared_log=True, heal_all=True)
     forget, seqs = run._forget, []
     run._forget = lambda random: seqs.append(run.world.history.model.seq) or forget(random)

@@ -1,8 +1,11 @@
-"""Whole clusters and their clients in virtual time (docs/simulator.md).
+"""Deterministic simulation of clusters and their clients in virtual time (docs/simulator.md).
 
-`plan` and `drawing` draw what will go wrong from a seed, `faults` are the ways in which it can.
-`simulation` runs a plan in a `world` of `servers` (each with a `disk`) and `clients`, and
-`checkers` judge it against a plain `model`; `at_stake` says what may be lost, and who heals.
-`campaign` runs many seeds, `story` tells of one, `shrink` makes a failing one small; `planted` bugs
-and `hostile` elections show that it would be noticed.
+`plan` and `fault_generator` derive a run's settings and `faults` from a seed. `simulation` executes
+the plan in a `world` of `servers`, each with a `disk`, and `clients` that run a `workload`.
+`checkers` verify the run against a reference `model`, and `fault_budget` limits the faults so that
+progress remains possible. `schedules` are scripted scenarios that replace the random faults.
+
+`campaign` runs many seeds, `trace` prints a single run, and `shrink` minimizes a failing run. The
+injected bugs in `planted` prove that the checkers detect failures, and the `hostile` elections
+prove that safety does not depend on the election.
 """

@@ -1,4 +1,4 @@
-"""Many seeds, in ranges that can be taken up again, and what to type to see a failing one."""
+"""Simulation campaigns: resumable runs of many seeds, with a replay command for each failure."""
 
 from __future__ import annotations
 
@@ -25,18 +25,20 @@ from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.simulation import simulate
 
 CHUNK = 20
-"""Seeds that a worker process takes at a time, and that are recorded as one."""
+"""Number of seeds that a worker process runs and records as one unit."""
 
 
 FRESH = 100
-"""Seeds that are run when none are named."""
+"""Number of seeds to run by default."""
 PER_SECOND = 1_000
-"""Seeds for each second since 1970: ranges of different seconds do not overlap."""
+"""Seeds allotted to each second of Unix time, so that default ranges never overlap."""
 
 
 def fresh_seeds(time_s: int) -> range:
-    """Seeds of that moment, which nobody has used: what has been run before proves little, since
-    whatever failed in it was mended."""
+    """Return a range of unused seeds, derived from the current time.
+
+    Rerunning old seeds proves little, because the bugs that they found have been fixed.
+    """
     first = time_s * PER_SECOND
     return range(first, first + FRESH)
 
@@ -45,11 +47,11 @@ class Failed(msgspec.Struct, frozen=True):
     seed: int
     failure: str
     again: str
-    """What to type to see it."""
+    """The command line that reproduces the failure."""
 
 
-class Done(msgspec.Struct, frozen=True):
-    """Seeds `first..last` were run."""
+class ChunkResult(msgspec.Struct, frozen=True):
+    """Results for the seeds from `first` to `last`, inclusive."""
 
     first: int
     last: int
@@ -58,18 +60,18 @@ class Done(msgspec.Struct, frozen=True):
     reads: int
     leaderships: int
     seconds: float
-    """Of one worker process."""
+    """Time that the worker process took."""
     failed: tuple[Failed, ...]
     began: dict[str, int]
-    """How many faults of each kind happened, by the names of their classes."""
+    """Number of faults injected, by class name."""
     drawn: int
-    """How many faults the plans had."""
+    """Total number of faults in the plans."""
     digest: str
-    """Of every event of these runs: another version of the code that has the same behaves alike."""
+    """Digest of all events. Two versions of the code with the same digest behave identically."""
 
 
-class _Title(msgspec.Struct, frozen=True):
-    """The first line of a record."""
+class _Header(msgspec.Struct, frozen=True):
+    """The header line of a record file."""
 
     version: str
     plant: str | None
@@ -78,51 +80,50 @@ class _Title(msgspec.Struct, frozen=True):
 
 
 class Record:
-    """A file of JSON lines: which seeds this very code has run, and what came of them."""
+    """A JSON Lines file with the results of the seeds that this version of the code has run."""
 
-    def __init__(self, path: Path | None, title: _Title) -> None:
-        """Raises ConfigError for a file that is none, or that other code has written."""
+    def __init__(self, path: Path | None, header: _Header) -> None:
+        """Load or create the file. Raise ConfigError if it is invalid or its header differs."""
         self._path = path
-        self.done: dict[int, Done] = {}
+        self.done: dict[int, ChunkResult] = {}
         if path is None:
             return
         if not path.exists():
-            self._write(title)
+            self._write(header)
             return
         try:
             whole, torn = _split_torn(path.read_bytes())
-            if not whole and not msgspec.json.encode(title).startswith(torn):
-                raise ValueError("it does not begin with a title")
-            found = msgspec.json.decode(whole[0], type=_Title) if whole else title
-            if found == title:
+            if not whole and not msgspec.json.encode(header).startswith(torn):
+                raise ValueError("the header line is missing")
+            found = msgspec.json.decode(whole[0], type=_Header) if whole else header
+            if found == header:
                 for line in whole[1:]:
-                    done = msgspec.json.decode(line, type=Done)
+                    done = msgspec.json.decode(line, type=ChunkResult)
                     self.done[done.first] = done
         except (OSError, ValueError) as problem:
-            raise ConfigError(f"{path} is no record of a campaign: {problem}") from None
-        if found != title:
+            raise ConfigError(f"{path} is not a campaign record: {problem}") from None
+        if found != header:
             raise ConfigError(
-                f"{path} records what another version of the code did, another planted bug, "
-                "another schedule or other settings: what it ran says nothing of this one. Name "
-                "a new file"
+                f"{path} was recorded with a different code version, injected bug, schedule or "
+                "settings, so its results do not apply; choose a new file"
             )
         if torn:
             self._cut_to(sum(len(line) + 1 for line in whole))
         if not whole:
-            self._write(title)
+            self._write(header)
 
-    def add(self, done: Done) -> None:
+    def add(self, done: ChunkResult) -> None:
         self.done[done.first] = done
         if self._path is not None:
             self._write(done)
 
     def _cut_to(self, size_bytes: int) -> None:
-        """The next line is to begin on a line of its own."""
+        """Truncate a torn last line, so that the next write starts on a new line."""
         assert self._path is not None
         try:
             os.truncate(self._path, size_bytes)
         except OSError as problem:
-            raise ConfigError(f"{self._path} cannot be written: {problem}") from None
+            raise ConfigError(f"cannot write {self._path}: {problem}") from None
 
     def _write(self, line: msgspec.Struct) -> None:
         assert self._path is not None
@@ -130,13 +131,13 @@ class Record:
             with self._path.open("ab") as file:
                 file.write(msgspec.json.encode(line) + b"\n")
         except OSError as problem:
-            raise ConfigError(f"{self._path} cannot be written: {problem}") from None
+            raise ConfigError(f"cannot write {self._path}: {problem}") from None
 
 
 def _split_torn(data: bytes) -> tuple[list[bytes], bytes]:
-    """The lines of a record, and a last one that was not written to its end, if there is one.
+    """Split a record file into its complete lines and a torn last line, which may be empty.
 
-    That is what a killed process or a full disk leaves behind.
+    A killed process or a full disk can leave a torn line.
     """
     *whole, torn = data.split(b"\n")
     if len(whole) > 1 and not torn and not _is_json(whole[-1]):
@@ -153,7 +154,7 @@ def _is_json(line: bytes) -> bool:
 
 
 def code_version() -> str:
-    """A digest of the package's source: a seed is a run of one version of the code."""
+    """Return a digest of the package's source. A seed identifies a run only within one version."""
     digest = hashlib.blake2b(digest_size=8)
     root = Path(distinv.__file__).parent
     for path in sorted(root.rglob("*.py")):
@@ -163,15 +164,17 @@ def code_version() -> str:
 
 
 def replay_command(seed: int, plant: str | None, *options: str, schedule: str | None = None) -> str:
-    """The one line that tells the story of a seed."""
-    told = () if schedule is None else (f"--schedule {schedule}",)
-    planted = () if plant is None else (f"--plant {plant}",)
-    return " ".join((f"distinv simulate --seed {seed} --trace", *told, *planted, *options))
+    """Return the command line that reruns a seed and prints its trace."""
+    schedule_option = () if schedule is None else (f"--schedule {schedule}",)
+    bug_option = () if plant is None else (f"--plant {plant}",)
+    return " ".join(
+        (f"distinv simulate --seed {seed} --trace", *schedule_option, *bug_option, *options)
+    )
 
 
 def _run_chunk(
     seeds: range, plant: str | None, schedule: str | None, settings: tuple[str, ...]
-) -> Done:
+) -> ChunkResult:
     started = time.perf_counter()
     events = commands = reads = leaderships = 0
     failed: list[Failed] = []
@@ -180,9 +183,9 @@ def _run_chunk(
     digest = hashlib.blake2b(digest_size=8)
     with PLANTED[plant]() if plant else nullcontext():
         for seed in seeds:
-            told = SCHEDULES[schedule] if schedule else None
-            plan = (told.draw(seed) if told else draw_plan(seed)).changed(settings)
-            outcome = simulate(seed, plan=plan, schedule=told)
+            scripted = SCHEDULES[schedule] if schedule else None
+            plan = (scripted.draw(seed) if scripted else draw_plan(seed)).changed(settings)
+            outcome = simulate(seed, plan=plan, schedule=scripted)
             events += outcome.events
             commands += outcome.commands
             reads += outcome.reads
@@ -195,7 +198,7 @@ def _run_chunk(
                 again = replay_command(seed, plant, *changes, schedule=schedule)
                 failed.append(Failed(seed, outcome.failure, again))
     seconds = time.perf_counter() - started
-    return Done(
+    return ChunkResult(
         seeds[0],
         seeds[-1],
         events,
@@ -211,12 +214,14 @@ def _run_chunk(
 
 
 def _chunks(seeds: range) -> list[range]:
-    """Aligned, so that ranges that overlap share them."""
+    """Split the seeds into aligned chunks, so that overlapping ranges share chunks."""
     cuts = [seeds.start, *range((seeds.start // CHUNK + 1) * CHUNK, seeds.stop, CHUNK), seeds.stop]
     return [range(first, last) for first, last in itertools.pairwise(cuts)]
 
 
-def _results(run_chunk: Callable[[range], Done], chunks: list[range], jobs: int) -> Iterator[Done]:
+def _results(
+    run_chunk: Callable[[range], ChunkResult], chunks: list[range], jobs: int
+) -> Iterator[ChunkResult]:
     if jobs <= 1:
         yield from map(run_chunk, chunks)
         return
@@ -239,32 +244,32 @@ def run(
     first_failure: bool = False,
     json: bool = False,
 ) -> int:
-    """Run the seeds and print what happened. Returns the exit status: 1 when any seed fails.
+    """Run the seeds, print the results, and return the exit status (1 if any seed fails).
 
-    `plant` names a bug to run them with, one of `planted.PLANTED`, `schedule` a story to tell in
-    them instead of drawn faults, one of `schedules.SCHEDULES`. `settings` change every plan, such
-    as "multicast=group". `record` names a file that
-    remembers what has been run: seeds that it holds already are not run again, but counted.
-    `first_failure` stops at the first chunk of seeds with one that fails.
+    `plant` names a bug from `planted.PLANTED` to inject. `schedule` names an entry of
+    `schedules.SCHEDULES` that replaces the random faults. `settings`, such as "multicast=group",
+    are applied to every plan. Results are saved to the file `record`, and seeds that it already
+    contains are counted but not rerun. `first_failure` stops after the first chunk that contains a
+    failure.
 
-    Raises ConfigError for an unknown bug, schedule or setting, or a record of other code.
+    Raises ConfigError for an unknown bug, schedule or setting, or for a mismatched record file.
     """
     check_plant(plant)
     check_schedule(schedule)
     draw_plan(0).changed(settings)
     changes = tuple(settings)
-    book = Record(record, _Title(code_version(), plant, schedule, changes))
+    record_file = Record(record, _Header(code_version(), plant, schedule, changes))
     kept, todo = [], []
     for chunk in _chunks(seeds):
-        if (done := book.done.get(chunk[0])) is not None and done.last == chunk[-1]:
+        if (done := record_file.done.get(chunk[0])) is not None and done.last == chunk[-1]:
             kept.append(done)
         else:
             todo.append(chunk)
     started = time.perf_counter()
-    results: list[Done] = []
+    results: list[ChunkResult] = []
     run_chunk = partial(_run_chunk, plant=plant, schedule=schedule, settings=changes)
     for done in _results(run_chunk, todo, jobs or os.cpu_count() or 1):
-        book.add(done)
+        record_file.add(done)
         results.append(done)
         if not json:
             _print_progress(done, sum(each.last - each.first + 1 for each in kept + results), seeds)
@@ -275,23 +280,25 @@ def run(
 
 def check_plant(plant: str | None) -> None:
     if plant is not None and plant not in PLANTED:
-        raise ConfigError(f"there is no bug {plant!r} to plant; choose from {', '.join(PLANTED)}")
+        raise ConfigError(f"unknown bug {plant!r}; choose from {', '.join(PLANTED)}")
 
 
 def check_schedule(schedule: str | None) -> None:
     if schedule is not None and schedule not in SCHEDULES:
-        raise ConfigError(f"there is no schedule {schedule!r}; choose from {', '.join(SCHEDULES)}")
+        raise ConfigError(f"unknown schedule {schedule!r}; choose from {', '.join(SCHEDULES)}")
 
 
-def _print_progress(done: Done, ran: int, seeds: range) -> None:
+def _print_progress(done: ChunkResult, ran: int, seeds: range) -> None:
     for each in done.failed:
         print(f"seed {each.seed} fails: {each.failure}", flush=True)
-        print(f"  again: {each.again}", flush=True)
+        print(f"  reproduce with: {each.again}", flush=True)
     if ran % 500 == 0:
         print(f"{ran} of {len(seeds)} seeds", flush=True)
 
 
-def _report(seeds: range, kept: list[Done], results: list[Done], seconds: float, json: bool) -> int:
+def _report(
+    seeds: range, kept: list[ChunkResult], results: list[ChunkResult], seconds: float, json: bool
+) -> int:
     everything = kept + results
     ran = sum(each.last - each.first + 1 for each in results)
     rate, events = ran / seconds, sum(each.events for each in results) / seconds
@@ -325,14 +332,14 @@ def _report(seeds: range, kept: list[Done], results: list[Done], seconds: float,
         }
         print(json_module.dumps(report))
     else:
-        recorded = f" ({total['seeds'] - ran} of them before)" if kept else ""
+        recorded = f" ({total['seeds'] - ran} from the record file)" if kept else ""
         print(
-            f"{total['seeds']} schedules{recorded}, {len(failed)} failed; {rate:.1f} schedules/s, "
-            f"{events:,.0f} events/s; {total['commands']:,} commands and {total['reads']:,} reads "
-            f"checked, {total['leaderships']:,} leaderships"
+            f"{total['seeds']} schedules{recorded}, {len(failed)} failed; {rate:.1f} "
+            f"schedules/s, {events:,.0f} events/s; {total['commands']:,} commands and "
+            f"{total['reads']:,} reads checked, {total['leaderships']:,} leader terms"
         )
         if drawn:
             kinds = ", ".join(f"{kind} {count:,}" for kind, count in began.items())
-            print(f"{began.total():,} of {drawn:,} faults began: {kinds}")
-        print(f"digest {digest.hexdigest()}: equal when two versions of the code behave alike")
+            print(f"{began.total():,} of {drawn:,} faults injected: {kinds}")
+        print(f"digest {digest.hexdigest()} (the same for code versions that behave identically)")
     return 1 if failed else 0

@@ -1,7 +1,7 @@
-"""What must be true of every run, checked without asking the code that is being checked.
+"""Safety invariants of every run, checked independently of the code under test.
 
-All checks are incremental: each entry is looked at once when it is first applied anywhere, each
-answer once when it arrives.
+All checks are incremental. Each entry is checked once, when the first server applies it, and each
+response is checked once, when it arrives.
 """
 
 from __future__ import annotations
@@ -20,27 +20,27 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol import outcomes
 from distinv.testing.reference.model import Result, all_pages, plain
 from distinv.testing.reference.operations import LevelKey
-from distinv.testing.simulator.model import LogModel, Place
+from distinv.testing.simulator.model import HistoryPosition, LogModel
 from distinv.wire.frame import SPEAKS
 
 VOTERS_MAX = 5
 
 
 class SafetyViolation(AssertionError):
-    """Something happened that must never happen."""
+    """A safety invariant was violated."""
 
 
 @define
-class Pledge:
-    """One command of one client, from call to answer."""
+class CommandCall:
+    """A client's command, tracked from its invocation to its response."""
 
     client: str
     issue: int
-    """The client's calls are counted as it makes them."""
-    floor: Place
-    """The last place in the history that anybody had been told of when the call began."""
+    """Position of the command in the client's submission order."""
+    floor: HistoryPosition
+    """The latest history position that any client had observed when the call began."""
     protocol: int
-    """The protocol that the command needs."""
+    """The protocol version that the command requires."""
     agreed: int
     """`History.agreed` when the call began."""
     acquainted: object
@@ -48,42 +48,50 @@ class Pledge:
 
 
 class History:
-    """One history of commits, one leader per ballot, every answer as the reference model has it."""
+    """The committed history of a run, against which servers and responses are checked.
+
+    All servers must commit the same entries, each ballot must have at most one leader, and every
+    response must match the reference model.
+    """
 
     def __init__(self, limits: Limits, *, shared_log: bool = False) -> None:
         self._shared_log = shared_log
         self.has_forked = False
-        """A shared log was made to forget: servers may apply different entries until they stop."""
+        """Whether the shared log has lost records, so that servers may diverge until they stop."""
         self.model = LogModel(limits)
         self._entries: list[Entry] = []
         self.hashes: list[bytes] = [b""]
-        """Of the committed entry at each index, as first applied anywhere."""
+        """Hash of the committed entry at each index, from the first server that applied it."""
         self._leaders: dict[Ballot, tuple[NodeId, int]] = {}
-        self.told: Place = (0, 0)
-        """The last place in the history that any client has been told of."""
+        self.observed: HistoryPosition = (0, 0)
+        """The latest history position that any client has observed."""
         self._seqs_of: dict[str, list[tuple[int, int]]] = {}
-        """Per client: (issue, seq) of every answer, ascending in both."""
+        """The (issue, seq) pairs of each client's responses, ascending in both values."""
         self._digests: dict[int, str] = {}
-        self._denied: list[tuple[int, int]] = []
+        self._reported_failed: list[tuple[int, int]] = []
         self.leaders_protocols: Callable[[], Iterable[int]] = tuple
-        """Returns the agreed protocol as each serving leader knows it, even a deposed one."""
+        """Callback that returns the cluster's protocol version according to each serving leader,
+        including deposed ones.
+        """
         self.acquainted: Callable[[], object] = lambda: None
-        """Returns the servers' processes if each running one has heard every member, else None."""
+        """Callback that returns a token for the current server processes if each running server has
+        heard from every member, and None otherwise.
+        """
         self.answers = 0
         self.reads = 0
 
     @property
     def time_us(self) -> int:
-        """Of the last entry."""
+        """Timestamp of the last committed entry."""
         return self.model.state.time_us
 
     @property
     def agreed(self) -> int:
-        """The newest protocol that no server may reject any more."""
+        """The newest protocol version that every server must accept."""
         return min([self.model.state.protocol, *self.leaders_protocols()])
 
     def on_leader(self, node: NodeId, boot: int, ballot: Ballot) -> None:
-        """A process leads in `ballot`: nobody else ever does, not even its own next life."""
+        """Check that only one process ever leads in `ballot`. A restart counts as a new process."""
         first = self._leaders.setdefault(ballot, (node, boot))
         if first != (node, boot):
             raise SafetyViolation(f"two leaders in ballot {ballot}: {first} and {(node, boot)}")
@@ -93,19 +101,21 @@ class History:
         return len(self._leaders)
 
     def on_applied(self, who: str, entry: Entry) -> bool:
-        """A server applied a committed entry; True when it is the first to do so."""
+        """Check an entry that a server has applied, and return whether it is the first to do so."""
         index = entry.index
         if self.has_forked:
             return False
         if index < len(self.hashes):
             if self.hashes[index] != entry.hash:
-                raise SafetyViolation(f"{who} applied another entry {index} than others did")
+                raise SafetyViolation(
+                    f"{who} applied an entry {index} that differs from other servers'"
+                )
             return False
         if index != len(self.hashes):
-            raise SafetyViolation(f"{who} applied {index} out of order")
+            raise SafetyViolation(f"{who} applied entry {index} out of order")
         self.hashes.append(entry.hash)
         if entry.time_us < self.time_us:
-            raise SafetyViolation(f"{who} applied entry {index}: the log's time goes back")
+            raise SafetyViolation(f"{who} applied entry {index}, whose timestamp goes backwards")
         if entry.kind == EntryKind.VOTERS and not self._shared_log:
             self._on_voters(who, entry)
         self._entries.append(entry)
@@ -113,25 +123,29 @@ class History:
         return True
 
     def rewind(self, index: int) -> None:
-        """The cluster is restored: whatever was committed after this entry is gone."""
-        self.check_denied()
+        """Discard the history after `index`, because the cluster was restored from a backup."""
+        self.check_reported_failures()
         del self.hashes[index + 1 :], self._entries[index:]
         sent, self.model = self.model.sent, LogModel(self.model.state.limits)
         self.model.sent = sent
         for entry in self._entries:
             self.model.apply(entry)
-        self.told = min(self.told, self.model.place)
-        for remembered in (self._leaders, self._seqs_of, self._digests, self._denied):
+        self.observed = min(self.observed, self.model.position)
+        for remembered in (self._leaders, self._seqs_of, self._digests, self._reported_failed):
             remembered.clear()
 
     def on_installed(self, who: str, position: Position) -> None:
-        """A server took another's store over instead of applying entry after entry."""
+        """Check that a snapshot installed by a server matches the committed history."""
         if self.has_forked:
             return
         if position.index >= len(self.hashes):
-            raise SafetyViolation(f"{who} installs entry {position.index}, which nobody applied")
+            raise SafetyViolation(
+                f"{who} installed a snapshot at entry {position.index}, which no server has applied"
+            )
         if self.hashes[position.index] != position.hash:
-            raise SafetyViolation(f"{who} installs another entry {position.index} than was applied")
+            raise SafetyViolation(
+                f"{who} installed a snapshot that conflicts with the applied entry {position.index}"
+            )
 
     def _on_voters(self, who: str, entry: Entry) -> None:
         count = len(decode_voters(entry.payload).voters)
@@ -139,18 +153,20 @@ class History:
             raise SafetyViolation(f"{who} applied entry {entry.index} with {count} voters")
 
     def on_end(self, who: str, store: StateMachine) -> None:
-        """At the end of a run: all of a store, and not only what clients happened to be told."""
+        """Check a server's entire store at the end of a run, including data that no client read."""
         index = store.position.index
         digest = store.state_digest()
         if self._digests.setdefault(index, digest) != digest:
-            raise SafetyViolation(f"{who} has another state at {index} than others had")
+            raise SafetyViolation(
+                f"the state of {who} at entry {index} differs from other servers'"
+            )
         for problem in store.problems():
-            raise SafetyViolation(f"{who} at {index}: {problem}")
+            raise SafetyViolation(f"{who} at entry {index}: {problem}")
         if index == len(self.hashes) - 1:
             self._check_store(who, store)
 
     def _check_store(self, who: str, store: StateMachine) -> None:
-        """A store that has applied everything holds the same as the reference model."""
+        """Check that a fully caught-up store matches the reference model."""
 
         def page(name: str, after: object) -> object:
             ask = getattr(asks, name)(after=after)
@@ -159,94 +175,113 @@ class History:
         for name in ("list_items", "list_levels", "list_reservations"):
             found, expected = all_pages(partial(page, name)), self.model.query(name)
             if found != expected:
-                raise SafetyViolation(f"{who} holds {found}, the reference model gives {expected}")
+                raise SafetyViolation(
+                    f"{who} stores {found}, but the reference model has {expected}"
+                )
 
-    def on_answer(self, pledge: Pledge, session: int, number: int, outcome: bytes) -> None:
-        """A client was told what became of a command."""
+    def on_answer(self, call: CommandCall, session: int, number: int, outcome: bytes) -> None:
+        """Check the response that a client received for a command."""
         self.answers += 1
-        what = f"{pledge.client} {session:x}:{number}"
+        what = f"{call.client} {session:x}:{number}"
         if (session, number) not in self.model.outcomes:
-            raise SafetyViolation(f"{what} was acknowledged, but no committed entry holds it")
-        if (owner := self.model.owners[session]) != pledge.client:
-            raise SafetyViolation(f"{what} was acknowledged, but the ledger has it from {owner}")
+            raise SafetyViolation(f"{what} was acknowledged, but no committed entry contains it")
+        if (owner := self.model.owners[session]) != call.client:
+            raise SafetyViolation(
+                f"{what} was acknowledged, but the ledger attributes it to {owner}"
+            )
         expected = self.model.outcomes[session, number]
         _compare(what, expected, outcomes.decode_outcome(outcome))
         if expected is None:
             return
         seq = expected.receipt["seq"]
         if not expected.replayed:
-            if seq <= pledge.floor[0]:
+            if seq <= call.floor[0]:
                 raise SafetyViolation(
-                    f"{what} has seq {seq}, but began after {pledge.floor} was answered"
+                    f"{what} has seq {seq}, but began after a client had observed {call.floor}"
                 )
-            self._check_fifo(pledge, seq)
-        self.told = max(self.told, (seq, 0))
+            self._check_fifo(call, seq)
+        self.observed = max(self.observed, (seq, 0))
 
-    def _check_fifo(self, pledge: Pledge, seq: int) -> None:
-        """A client's commands take effect in the order it issued them."""
-        seqs = self._seqs_of.setdefault(pledge.client, [])
-        at = bisect(seqs, (pledge.issue, seq))
+    def _check_fifo(self, call: CommandCall, seq: int) -> None:
+        """Check that a client's commands take effect in submission order."""
+        seqs = self._seqs_of.setdefault(call.client, [])
+        at = bisect(seqs, (call.issue, seq))
         if at and seqs[at - 1][1] >= seq:
-            raise SafetyViolation(f"{pledge.client}: {seqs[at - 1]} before ({pledge.issue}, {seq})")
+            raise SafetyViolation(
+                f"{call.client} violates FIFO order: {seqs[at - 1]} precedes ({call.issue}, {seq})"
+            )
         if at < len(seqs) and seqs[at][1] <= seq:
-            raise SafetyViolation(f"{pledge.client}: ({pledge.issue}, {seq}) before {seqs[at]}")
-        seqs.insert(at, (pledge.issue, seq))
+            raise SafetyViolation(
+                f"{call.client} violates FIFO order: ({call.issue}, {seq}) precedes {seqs[at]}"
+            )
+        seqs.insert(at, (call.issue, seq))
 
-    def on_version_mismatch(self, pledge: Pledge, message: str) -> None:
-        """All servers are of this release: only one that was never heard may hold a command up."""
-        if pledge.protocol > SPEAKS[1]:
+    def on_version_mismatch(self, call: CommandCall, message: str) -> None:
+        """Check that a `VersionMismatch` error is justified.
+
+        All simulated servers run this release, so the only valid cause is a server whose version is
+        still unknown.
+        """
+        if call.protocol > SPEAKS[1]:
             return
-        if pledge.protocol <= pledge.agreed:
-            why = f"the cluster had agreed on protocol {pledge.agreed}"
+        if call.protocol <= call.agreed:
+            why = f"the cluster had agreed on protocol {call.agreed}"
         elif "does not answer" not in message:
             why = f"no server is too old: {message}"
-        elif pledge.acquainted is not None and pledge.acquainted == self.acquainted():
-            why = "every server had heard all the others"
+        elif call.acquainted is not None and call.acquainted == self.acquainted():
+            why = "every server had heard from all the others"
         else:
             return
         raise SafetyViolation(
-            f"{pledge.client} got VersionMismatch for a command of protocol {pledge.protocol}, "
+            f"{call.client} got VersionMismatch for a command of protocol {call.protocol}, "
             f"but {why}"
         )
 
     def on_unavailable(self, session: int, number: int) -> None:
-        """A client was told that a command certainly had no effect, nor ever will."""
+        """Record that a client was promised that its command will never take effect."""
         if number:
-            self._denied.append((session, number))
+            self._reported_failed.append((session, number))
 
-    def check_denied(self) -> None:
-        """At the end of a run: the numbers of such commands were voided, if decided at all."""
-        for session, number in self._denied:
+    def check_reported_failures(self) -> None:
+        """Check at the end of a run that no command took effect after being reported as failed."""
+        for session, number in self._reported_failed:
             outcome = self.model.outcomes.get((session, number))
             if outcome is not None:
                 raise SafetyViolation(
-                    f"{session:x}:{number} was denied, but took effect: {outcome.receipt}"
+                    f"{session:x}:{number} was reported as failed, but took effect: "
+                    f"{outcome.receipt}"
                 )
 
     def on_read(
-        self, client: str, what: LevelKey | int, floor: Place, seq: int, answer: object
+        self, client: str, what: LevelKey | int, floor: HistoryPosition, seq: int, answer: object
     ) -> None:
-        """The counts of a level, or the state of a reservation: true of `seq`, and of a place in
-        the history that is not before `floor`."""
+        """Check a read of a level's quantities or of a reservation's state.
+
+        The result must be correct for `seq`, at a history position no earlier than `floor`.
+        """
         self.reads += 1
         if seq < floor[0]:
             raise SafetyViolation(
-                f"{client} read a state of seq {seq}, {floor} was answered before"
+                f"stale read: {client} read seq {seq} after a client had observed {floor}"
             )
         if seq > self.model.seq:
             raise SafetyViolation(f"{client} read seq {seq}, which is not committed")
         states = self.model.states_at(what, seq)
-        ends = [place for place, _ in states[1:]] + [(seq + 1, 0)]
-        places = [
-            place for (place, state), end in zip(states, ends) if state == answer and end > floor
+        ends = [position for position, _ in states[1:]] + [(seq + 1, 0)]
+        positions = [
+            position
+            for (position, state), end in zip(states, ends)
+            if state == answer and end > floor
         ]
-        if not places:
-            raise SafetyViolation(f"{client} read {what} = {answer} at {seq}, it was {states}")
-        self.told = max(self.told, (seq, 0), places[0])
+        if not positions:
+            raise SafetyViolation(
+                f"{client} read {what} = {answer} at seq {seq}, expected one of {states}"
+            )
+        self.observed = max(self.observed, (seq, 0), positions[0])
 
 
 def _compare(what: str, expected: Result | None, answer: outcomes.Outcome) -> None:
-    """`expected` is None for a number that was voided."""
+    """Check a response against the model's result, which is None for a cancelled command."""
     got: object = None
     wanted: object = None if expected is None else expected.receipt
     if isinstance(answer, outcomes.Refused):
@@ -261,4 +296,4 @@ def _compare(what: str, expected: Result | None, answer: outcomes.Outcome) -> No
         got = answer.seq, answer.code, answer.replayed
         wanted = expected.receipt["seq"], expected.code, expected.replayed
     if got != wanted:
-        raise SafetyViolation(f"{what} was answered {got}, the reference model gives {wanted}")
+        raise SafetyViolation(f"{what} returned {got}, but the reference model gives {wanted}")

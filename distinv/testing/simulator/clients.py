@@ -1,4 +1,4 @@
-"""A simulated client: the real session machine under a made-up shop's work."""
+"""A simulated client, which runs a random workload through the real `ClientSession`."""
 
 from __future__ import annotations
 
@@ -24,75 +24,86 @@ from distinv.inventory.protocol.commands import Command
 from distinv.inventory.protocol.outcomes import State
 from distinv.testing.reference.model import build
 from distinv.testing.reference.operations import LevelKey
-from distinv.testing.simulator.checkers import Pledge, SafetyViolation
-from distinv.testing.simulator.drawing import LATER_SEEDS
-from distinv.testing.simulator.model import Place
-from distinv.testing.simulator.shop import CLOSING, LOCATIONS, OPENING, SKUS, Order, Shop
+from distinv.testing.simulator.checkers import CommandCall, SafetyViolation
+from distinv.testing.simulator.fault_generator import LATER_SEEDS
+from distinv.testing.simulator.model import HistoryPosition
 from distinv.testing.simulator.watcher import SimWatch
+from distinv.testing.simulator.workload import (
+    FINAL_COMMAND,
+    LOCATIONS,
+    SETUP,
+    SKUS,
+    Workload,
+    WorkloadCommand,
+)
 from distinv.testing.simulator.world import Process, World
 from distinv.testing.virtual_network import BROADCAST
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.keyring import make_credential, seal_for
 
-_PATIENCES_US = (0, 0, 0, 50_000, 700_000, 1_500_000)
-"""How long a run's clients wait for an answer; 0 for the client's own default."""
+_TIMEOUTS_US = (0, 0, 0, 50_000, 700_000, 1_500_000)
+"""Call timeouts, one of which is chosen per run. 0 selects the client's default."""
 
 
 @define
-class _Asked:
+class _QueryCall:
     what: LevelKey | int
-    """A level, or the number of a reservation."""
-    floor: Place
+    """Key of the level, or id of the reservation, that is being read."""
+    floor: HistoryPosition
     linearizable: bool
 
 
 class SimClient(Process):
-    """Keeps a few calls under way until it is told to stop; then one last write and read."""
+    """A client that keeps a few calls in flight, and ends with one final write and read."""
 
     def __init__(self, world: World, number: int) -> None:
         super().__init__(world, f"client-{number}", (f"10.0.1.{number + 1}", 6000))
-        self._life = 0
+        self._incarnation = 0
         self._random = Random(f"work {number} {world.seed} {world.plan.stream}")
-        self._calls: dict[int, Pledge | _Asked] = {}
+        self._calls: dict[int, CommandCall | _QueryCall] = {}
         self._commands: dict[int, PendingCommand] = {}
-        """The session's own record of each write under way: its number, once it has one."""
-        patience = Random(f"patience {world.seed}").choice(_PATIENCES_US)
-        self._deadline_us = world.plan.patience * world.timing.client_deadline_us
-        self._patience_us = patience or self._deadline_us
+        """The session's record of each pending write, from which its command number is read."""
+        timeout_us = Random(f"patience {world.seed}").choice(_TIMEOUTS_US)
+        self._deadline_us = world.plan.timeout_factor * world.timing.client_deadline_us
+        self._timeout_us = timeout_us or self._deadline_us
         self._due = 0
         self.issued = 0
-        """How many commands, in all of its lives."""
+        """Number of commands submitted, across all restarts."""
         self.answered = 0
-        """The latest of them that has been answered."""
+        """Issue number of the latest command that has received a response."""
         self._keys = 0
-        self._shop = Shop(self._random, world.history, any_command=world.seed >= LATER_SEEDS)
+        self._workload = Workload(
+            self._random, world.history, any_command=world.seed >= LATER_SEEDS
+        )
         self._watch = SimWatch(self.name, world.history, self._random) if not number else None
-        """One of them is told whatever happens: more would be as many datagrams again."""
+        """The watch, which only client 0 runs, because each watch doubles the traffic."""
         self._watching = 0
-        """The question that it waits on."""
-        self._resend: list[Order] = []
-        """The last keyed commands: sent again by the next life, which does not know."""
+        """Call number of the watch's pending query."""
+        self._resend: list[WorkloadCommand] = []
+        """Recent commands with idempotency keys, which the client resends after a restart."""
         self._final: list[int] = []
         self.session: ClientSession | None = None
         self.key: bytes | None = None
-        """The cluster key that it uses, or that its credential was made with."""
+        """The cluster key that the client uses, directly or through its credential."""
         self.denied = False
-        """Its name is revoked, or its key dropped: it cannot go on in this life."""
+        """Whether the client has lost access until it restarts, for example by revocation."""
         self.predates_restore = False
-        """In this life it may have seen what is lost, and then no server may serve it."""
+        """Whether the client has run since before a restore. If it has observed lost history,
+        servers must not serve it.
+        """
         self.winding_up = False
         self.final_done = False
         self.problems: list[str] = []
 
     @property
     def now(self) -> int:
-        """By its own monotonic clock."""
+        """The current time on this client's monotonic clock."""
         return self.clock.read(self.world.now)
 
     def start(self) -> None:
         world = self.world
-        self._life += 1
-        self.who = f"{self.name}/{self._life}"
+        self._incarnation += 1
+        self.who = f"{self.name}/{self._incarnation}"
         random = Random(f"{self.who} {world.seed} {world.plan.stream}")
         endpoint = Endpoint(
             self_id=world.random_id(),
@@ -117,21 +128,21 @@ class SimClient(Process):
         self._due = self.now
         self._calls.clear()
         self._commands.clear()
-        if self._life == 1:
-            for order in OPENING:
-                self._submit(order, self._deadline_us)  # or there is nothing to work with
+        if self._incarnation == 1:
+            for order in SETUP:
+                self._submit(order, self._deadline_us)  # The rest of the workload depends on these.
         for order in self._resend:
             self._submit(order)
         self._resend.clear()
         if self._watch is not None:
             self._watch.resume()
-            self._look_on(self._watch)
+            self._poll_watch(self._watch)
         for _ in range(self.world.plan.callers):
             self._call_later()
         self.wake(world.now + 10)
 
     def _secret(self) -> bytes | Credential | None:
-        """Some have the key, others a credential: a new one in each life."""
+        """Return the cluster key or a new credential, at random. Return None if unencrypted."""
         world = self.world
         self.key = world.key if world.plan.sealed else None
         random = Random(f"credential {self.who} {world.seed}")
@@ -140,57 +151,61 @@ class SimClient(Process):
         return make_credential(self.key, make_claims(self.who, "office"), random.randbytes(12))
 
     def crash(self) -> None:
-        """The application dies; its next life sends its keyed commands again."""
-        self.world.note(self.who, f"crashes with {len(self._calls)} calls under way")
+        """Crash the client. After a restart it resends its commands that have idempotency keys."""
+        self.world.note(self.who, f"crashes with {len(self._calls)} calls in flight")
         self.session = None
         self.stop()
 
-    # --- work ---------------------------------------------------------------------------------
+    # --- workload -----------------------------------------------------------------------------
 
     def _call_later(self) -> None:
         think_us = self._random.randrange(self.world.plan.think_us)
-        self.world.after(think_us, self._work, self._life)
+        self.world.after(think_us, self._work, self._incarnation)
 
-    def _work(self, life: int) -> None:
-        if life != self._life or self.session is None or self.winding_up:
+    def _work(self, incarnation: int) -> None:
+        if incarnation != self._incarnation or self.session is None or self.winding_up:
             return
         if self._random.random() < 0.3:
-            self._ask()
+            self._query()
         else:
             self._submit(self._draw())
         self.wake(self.world.now + 5)
 
-    def _draw(self) -> Order:
+    def _draw(self) -> WorkloadCommand:
         chance = self._random.random()
         if chance < 0.05 and self._resend:
-            return self._random.choice(self._resend)  # as who clicks twice
+            return self._random.choice(self._resend)  # Simulate a double click.
         if chance < 0.85:
-            return self._shop.next()
+            return self._workload.next()
         return self._draw_keyed()
 
-    def _draw_keyed(self) -> Order:
+    def _draw_keyed(self) -> WorkloadCommand:
         self._keys += 1
-        order = self._shop.keyed(f"{self.name}-key-{self._keys}")
+        order = self._workload.keyed(f"{self.name}-key-{self._keys}")
         self._resend = [*self._resend[-2:], order]
         return order
 
-    def use_a_key(self, patience_us: int = 0) -> int:
-        """For a command that the next life sends again; its place among those issued.
+    def submit_keyed(self, timeout_us: int = 0) -> int:
+        """Submit a command with an idempotency key, and return its issue number.
 
-        Without `patience_us` it waits long enough for any disk.
+        The command is resent after a restart. The default timeout is long enough for the slowest
+        disk.
         """
-        self._submit(self._draw_keyed(), patience_us or self._deadline_us)
+        self._submit(self._draw_keyed(), timeout_us or self._deadline_us)
         self.wake(self.world.now + 5)
         return self.issued
 
-    def _submit(self, order: Order, patience_us: int = 0) -> int:
-        """Without `patience_us` its caller waits as all do, or gives up even earlier."""
+    def _submit(self, order: WorkloadCommand, timeout_us: int = 0) -> int:
+        """Submit a command and return its call number.
+
+        Without `timeout_us`, the call gets the run's timeout and may be cancelled at random.
+        """
         assert self.session is not None
         world = self.world
         if self.winding_up:
-            patience_us = self._deadline_us
+            timeout_us = self._deadline_us
         now = self.now
-        deadline = now + (patience_us or self._patience_us)
+        deadline = now + (timeout_us or self._timeout_us)
         self.issued += 1
         call = build(*order)
         data = call.encode()
@@ -199,29 +214,29 @@ class SimClient(Process):
         history, protocol = world.history, Command(call.operations).protocol
         agreed = history.agreed
         acquainted = history.acquainted() if protocol > agreed else None
-        self._calls[number] = Pledge(
-            self.who, self.issued, history.told, protocol, agreed, acquainted
+        self._calls[number] = CommandCall(
+            self.who, self.issued, history.observed, protocol, agreed, acquainted
         )
         command = self.session._calls.get(number)
         assert isinstance(command, PendingCommand)
         self._commands[number] = command
-        if not patience_us and self._random.random() < world.plan.cancel:
-            world.after(self._random.randrange(20_000), self._cancel, self._life, number)
+        if not timeout_us and self._random.random() < world.plan.cancel:
+            world.after(self._random.randrange(20_000), self._cancel, self._incarnation, number)
         return number
 
-    def _ask(self) -> int:
+    def _query(self) -> int:
         assert self.session is not None
         world = self.world
         now = self.now
-        what, ask = self._draw_question()
+        what, ask = self._draw_query()
         linearizable = self.winding_up or self._random.random() < 0.8
         number = self.session.query(
             ask.encode(), now, now + self._deadline_us, linearizable=linearizable
         )
-        self._calls[number] = _Asked(what, world.history.told, linearizable)
+        self._calls[number] = _QueryCall(what, world.history.observed, linearizable)
         return number
 
-    def _draw_question(self) -> tuple[LevelKey | int, Ask[object]]:
+    def _draw_query(self) -> tuple[LevelKey | int, Ask[object]]:
         random = self._random
         if random.random() < 0.3:
             number = random.randrange(len(self.world.history.model.state.reservations) + 1) + 1
@@ -229,8 +244,8 @@ class SimClient(Process):
         level = random.choice(SKUS), random.choice(LOCATIONS)
         return level, asks.level(*level)
 
-    def _look_on(self, watch: SimWatch) -> None:
-        """As a client's `watch` does: the answer comes when there is something to tell."""
+    def _poll_watch(self, watch: SimWatch) -> None:
+        """Send the watch's next long-poll query, as the real client's `watch` does."""
         assert self.session is not None
         timing, now = self.world.timing, self.now
         self._watching = self.session.query(
@@ -241,47 +256,47 @@ class SimClient(Process):
             patience_us=timing.watch_patience_us if watch.answered else 0,
         )
 
-    def _cancel(self, life: int, call: int) -> None:
-        if life == self._life and self.session is not None and call in self._calls:
+    def _cancel(self, incarnation: int, call: int) -> None:
+        if incarnation == self._incarnation and self.session is not None and call in self._calls:
             del self._calls[call]
             self.session.detach(call)
             self._call_later()
             self.wake(self.world.now)
 
     def wind_up(self) -> None:
-        """No more work but one last write and one last read, which must succeed."""
+        """Stop the workload, and submit a final write and read that must succeed."""
         self.winding_up = True
         if self.denied and self.alive:
             self.crash()
         if not self.alive:
             self.start()
-        self._final = [self._submit(CLOSING), self._ask()]
+        self._final = [self._submit(FINAL_COMMAND), self._query()]
         self.wake(self.world.now)
 
     def write_and_read(self) -> None:
-        """Once more after `wind_up`; `final_done` says when both calls have ended."""
+        """Submit another write and read after `wind_up`. `final_done` is set when both complete."""
         pending = self._final if self.alive else []
         self.final_done = False
         self.wind_up()
         self._final += pending
 
-    def skip_opening(self) -> None:
-        """For a client that comes late: the catalogue exists."""
-        self._life, self.winding_up, self.who = 1, True, self.name
+    def skip_setup(self) -> None:
+        """Skip creating the catalog, for a client that joins late."""
+        self._incarnation, self.winding_up, self.who = 1, True, self.name
 
     def on_restore(self) -> None:
-        """The history has been rewound: calls under way may be answered from the restored one."""
+        """Adjust pending calls after a restore, since the restored cluster may respond to them."""
         self.predates_restore = True
         for call in self._calls.values():
-            call.floor = min(call.floor, self.world.history.told)
-            if isinstance(call, Pledge):
+            call.floor = min(call.floor, self.world.history.observed)
+            if isinstance(call, CommandCall):
                 call.agreed = min(call.agreed, self.world.history.agreed)
         if self._watch is not None:
             self._watch.on_restore()
 
     @property
     def session_id(self) -> int:
-        """0 while it has none."""
+        """The client's session id, or 0 if it has no session."""
         return 0 if self.session is None else self.session.session
 
     @property
@@ -301,42 +316,44 @@ class SimClient(Process):
         for target, data in session.flush(now):
             world.send(self.address, target, data)
         for address in session.probes():
-            if world.nobody_at(address):
-                world.after(400, self._refused, self._life, address)
+            if world.refuses_connection(address):
+                world.after(400, self._refused, self._incarnation, address)
         for completion in session.take_completions():
             self._on_completion(completion)
         self._due = session.deadline()
         self.wake(self.clock.when(self._due) + 20 + int(self._random.random() * 180))
 
-    def _refused(self, life: int, address: tuple[str, int]) -> None:
-        if life == self._life and self.session is not None:
+    def _refused(self, incarnation: int, address: tuple[str, int]) -> None:
+        if incarnation == self._incarnation and self.session is not None:
             self.session.on_refused(address, self.now)
             self.wake(self.world.now)
 
     def _on_completion(self, completion: Completion) -> None:
         if self._watch is not None and completion.call == self._watching:
-            self._on_news(self._watch, completion)
+            self._on_watch_response(self._watch, completion)
             return
         call = self._calls.pop(completion.call, None)
         command = self._commands.pop(completion.call, None)
         if call is None:
-            raise SafetyViolation(f"{self.who}: call {completion.call} ended twice")
+            raise SafetyViolation(f"{self.who}: call {completion.call} completed twice")
         if completion.call in self._final:
             self._final.remove(completion.call)
             if isinstance(completion.error, OutcomeUnknown) and self._has_expired(command):
-                self._final.append(self._submit(CLOSING))
+                self._final.append(self._submit(FINAL_COMMAND))
                 self.wake(self.world.now + 5)
             elif completion.error is not None and not self._is_excused(completion.error):
-                self.problems.append(f"{self.who}: the last call failed: {completion.error!r}")
+                self.problems.append(f"{self.who}: the final call failed: {completion.error!r}")
             self.final_done = not self._final
         else:
             self._call_later()
         if completion.error is not None:
             if isinstance(completion.error, HistoryMismatch) and not self.predates_restore:
-                raise SafetyViolation(f"{self.who} has a false alarm: {completion.error}")
+                raise SafetyViolation(
+                    f"{self.who} reported a lost history without a restore: {completion.error}"
+                )
             if isinstance(completion.error, PermissionDenied) and self.denied:
-                self._begin_anew()
-            elif isinstance(completion.error, VersionMismatch) and isinstance(call, Pledge):
+                self._restart_with_new_credential()
+            elif isinstance(completion.error, VersionMismatch) and isinstance(call, CommandCall):
                 self.world.history.on_version_mismatch(call, str(completion.error))
             elif not isinstance(completion.error, (Unavailable, OutcomeUnknown)):
                 raise SafetyViolation(f"{self.who}: {completion.error!r}")
@@ -346,49 +363,52 @@ class SimClient(Process):
                 self.world.history.on_unavailable(command.stream.session, command.number)
             return
         assert isinstance(completion.value, bytes)
-        if isinstance(call, Pledge):
+        if isinstance(call, CommandCall):
             history = self.world.history
             history.on_answer(call, completion.session, completion.number, completion.value)
             self.answered = max(self.answered, call.issue)
-            place = f"{completion.session:x}:{completion.number}"
-            self.world.note(self.who, f"is answered {place}", text=False)
+            label = f"{completion.session:x}:{completion.number}"
+            self.world.note(self.who, f"gets the response to {label}", text=False)
         else:
             self._on_answer(call, completion.value)
 
     def _is_excused(self, error: Exception) -> bool:
-        """A call may fail after a restore, but not by a plain timeout."""
+        """Return whether a restore explains the error. It never explains a plain timeout."""
         return self.predates_restore and isinstance(error, HistoryMismatch | OutcomeUnknown)
 
-    def _begin_anew(self) -> None:
-        """Somebody gives it another credential."""
+    def _restart_with_new_credential(self) -> None:
+        """Schedule a restart with a new credential."""
         if self.session is not None and not self.winding_up:
-            self.world.after(0, self._replace, self._life)
+            self.world.after(0, self._replace, self._incarnation)
 
-    def _replace(self, life: int) -> None:
-        if life == self._life and self.alive and not self.winding_up:
+    def _replace(self, incarnation: int) -> None:
+        if incarnation == self._incarnation and self.alive and not self.winding_up:
             self.crash()
             self.start()
 
     def _has_expired(self, command: PendingCommand | None) -> bool:
-        """Its session has: by the log's time it was not used for a day, since a clock was wrong.
-        Then nobody can say what became of the command, and the client goes on in another one."""
+        """Return whether the command's session has expired.
+
+        A wrong clock can make a session look unused for a day. The command's outcome is then
+        unknown, and the client continues in a new session.
+        """
         sessions = self.world.history.model.sessions
         gone = command is not None and command.stream.session not in sessions
         return gone and not self.predates_restore
 
-    def _on_news(self, watch: SimWatch, completion: Completion) -> None:
+    def _on_watch_response(self, watch: SimWatch, completion: Completion) -> None:
         if isinstance(completion.value, bytes):
             watch.on_answer(completion.value)
         elif isinstance(completion.error, PermissionDenied) and self.denied:
-            self._begin_anew()
+            self._restart_with_new_credential()
             return
         elif not isinstance(completion.error, Unavailable):
-            raise SafetyViolation(f"{self.who} watches, and {completion.error!r}")
-        self._look_on(watch)
+            raise SafetyViolation(f"the watch of {self.who} failed: {completion.error!r}")
+        self._poll_watch(watch)
         self.wake(self.world.now + 5)
 
-    def _on_answer(self, asked: _Asked, value: bytes) -> None:
-        floor = asked.floor if asked.linearizable else (0, 0)
+    def _on_answer(self, query: _QueryCall, value: bytes) -> None:
+        floor = query.floor if query.linearizable else (0, 0)
         answer = queries.decode_answer(value)
         state: object = None
         match answer:
@@ -401,5 +421,5 @@ class SimClient(Process):
             case queries.Failure(code="unknown_reservation"):
                 pass
             case _:
-                raise SafetyViolation(f"{self.who}: {asked.what} was answered {answer}")
-        self.world.history.on_read(self.who, asked.what, floor, answer.seq, state)
+                raise SafetyViolation(f"{self.who}: unexpected response for {query.what}: {answer}")
+        self.world.history.on_read(self.who, query.what, floor, answer.seq, state)

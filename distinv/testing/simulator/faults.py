@@ -1,7 +1,8 @@
-"""Everything that can go wrong in a simulated run: one class each, struck at its time.
+"""The faults that the simulator can inject, one class per kind.
 
-A plan is a list of these (`plan.py` draws it). A fault whose target is not there (no leader yet,
-fewer clients in a smaller run) does nothing, so that any subset of a plan is a plan.
+A plan contains a list of faults (see `plan.py`). A fault whose target does not exist, such as a
+leader before the first election, does nothing. Any subset of a plan's faults is therefore a valid
+plan.
 """
 
 from __future__ import annotations
@@ -15,12 +16,12 @@ from attrs import frozen
 from distinv.entry import EntryKind
 from distinv.storage.api import BaseRecord, BirthRecord, EntryRecord, PromiseRecord, Record
 
-if TYPE_CHECKING:  # a fault acts on the run whose plan holds it
+if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
     from distinv.testing.simulator.servers import SimServer
     from distinv.testing.simulator.simulation import Simulation
 
 LEADER = "leader"
-"""As a target: whoever leads at that moment."""
+"""Fault target that stands for the current leader."""
 
 
 def _ms(time_us: int) -> str:
@@ -32,8 +33,8 @@ class Fault(ABC):
     at_us: int
 
     @abstractmethod
-    def strike(self, run: Simulation) -> bool:
-        """Do it, now. False when nothing was there to do it to."""
+    def inject(self, run: Simulation) -> bool:
+        """Inject the fault now. Return False if it has no target."""
 
 
 # --- processes ------------------------------------------------------------------------------------
@@ -41,15 +42,15 @@ class Fault(ABC):
 
 @frozen
 class Crash(Fault):
-    """A server's machine loses power: what was not synced is lost, or all but a part of it."""
+    """A server loses power, and with it some or all of its unsynced writes."""
 
     target: str
     down_us: int
 
     def __str__(self) -> str:
-        return f"{self.target} crashes, for {_ms(self.down_us)}"
+        return f"{self.target} crashes and is down for {_ms(self.down_us)}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         servers = [server for server in run.servers_at(self.target) if server.alive]
         for server in servers:
             run.crash(server, self.down_us)
@@ -58,23 +59,23 @@ class Crash(Fault):
 
 @frozen
 class PowerCut(Fault):
-    """All servers crash at once. Before that only the leader's disk still ended its writes."""
+    """All servers lose power at once, optionally after all disks but the leader's have stalled."""
 
     down_us: tuple[int, ...]
-    """Per server, in their order."""
+    """Downtime of each server, by server number."""
     held_us: int
-    """For so long the other disks have not."""
+    """Time for which the followers' disks stall before the power cut."""
     leader_us: int
-    """For so much longer the machine that led is down."""
+    """Additional downtime of the leader."""
 
     def __str__(self) -> str:
         downs = ", ".join(_ms(down) for down in self.down_us)
         if self.leader_us:
-            downs += f", the leader {_ms(self.leader_us)} more"
-        held = f" after {_ms(self.held_us)} without a sync but the leader's" if self.held_us else ""
-        return f"power cut{held}, for {downs}"
+            downs += f" (the leader for another {_ms(self.leader_us)})"
+        held = f" after follower disks stall for {_ms(self.held_us)}" if self.held_us else ""
+        return f"power cut{held}; the servers are down for {downs}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         if self.held_us:
             leaders = run.servers_at(LEADER)
             for server in run.servers:
@@ -91,7 +92,7 @@ class PowerCut(Fault):
 
 @frozen
 class Pause(Fault):
-    """A process stands still, as by SIGSTOP: a server, or a client."""
+    """A server or client process freezes, as with SIGSTOP."""
 
     target: str
     for_us: int
@@ -99,7 +100,7 @@ class Pause(Fault):
     def __str__(self) -> str:
         return f"{self.target} pauses for {_ms(self.for_us)}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         processes = run.targets(self.target)
         for process in processes:
             process.pause(run.world.now + self.for_us)
@@ -109,15 +110,15 @@ class Pause(Fault):
 
 @frozen
 class ClientCrash(Fault):
-    """An application dies; its next life sends its keyed commands again."""
+    """A client crashes. After its restart it resends its commands that have idempotency keys."""
 
     client: int
     down_us: int
 
     def __str__(self) -> str:
-        return f"client-{self.client} crashes, for {_ms(self.down_us)}"
+        return f"client-{self.client} crashes and is down for {_ms(self.down_us)}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         if self.client >= len(run.clients) or not run.clients[self.client].alive:
             return False
         client = run.clients[self.client]
@@ -128,16 +129,16 @@ class ClientCrash(Fault):
 
 @frozen
 class HandOver(Fault):
-    """The leader is ordered to hand over."""
+    """The leader is asked to transfer its leadership."""
 
     def __str__(self) -> str:
-        return "the leader is asked to hand over"
+        return "the leader is asked to transfer leadership"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         leaders = run.servers_at(LEADER)
         for server in leaders:
-            run.world.note(server.name, "is asked to hand over")
-            server.hand_over()
+            run.world.note(server.name, "is asked to transfer leadership")
+            server.transfer_leadership()
         return bool(leaders)
 
 
@@ -146,21 +147,35 @@ _KINDS = {"noop": EntryKind.NOOP, "voters": EntryKind.VOTERS}
 
 @frozen
 class Trap(Fault):
-    """The next server that writes such a record crashes in the middle of it, and returns fast."""
+    """The next server to write a given kind of record crashes, and restarts quickly."""
 
     writing: str
-    """promise (to another), noop (a new leader's first entry), entry (a follower's), voters (a
-    leader's change of them), base (its log is made shorter, or begins behind a snapshot), birth"""
+    """The kind of record that triggers the crash.
+
+    - "promise": a promise to another server
+    - "noop": a new leader's first entry
+    - "entry": an entry on a follower
+    - "voters": a voter change on the leader
+    - "base": a log compaction or a snapshot installation
+    - "birth": a bootstrap record
+    """
     how: str
-    """`mid-turn`: only a part of the turn's datagrams leave, nothing is written.
-    `mid-sync`: all leave, and the sync does not end. `after-sync`: soon after it has ended."""
+    """The moment of the crash.
+
+    - "mid-turn": only some of the turn's datagrams are sent, and nothing is written.
+    - "mid-sync": all datagrams are sent, but the sync does not complete.
+    - "after-sync": shortly after the sync completes.
+    """
     down_us: int
 
     def __str__(self) -> str:
-        return f"the next that writes a {self.writing} crashes {self.how}, for {_ms(self.down_us)}"
+        return (
+            f"the next server to write a {self.writing!r} record crashes {self.how} and is down "
+            f"for {_ms(self.down_us)}"
+        )
 
-    def strike(self, run: Simulation) -> bool:
-        run.world.note("world", f"lays a trap: {self}")
+    def inject(self, run: Simulation) -> bool:
+        run.world.note("world", f"sets a trap: {self}")
         run.traps.append(self)
         return True
 
@@ -179,30 +194,29 @@ class Trap(Fault):
             return self.writing == "base"
         return self.writing == "birth" and isinstance(record, BirthRecord)
 
-    def spring(self, run: Simulation, server: SimServer, records: Sequence[Record]) -> None:
-        """`server` is about to crash in it."""
-        run.world.note(
-            server.name, f"crashes {self.how}, in a trap for who writes a {self.writing}"
-        )
+    def trigger(self, run: Simulation, server: SimServer, records: Sequence[Record]) -> None:
+        """Handle the trap being triggered, just before `server` crashes."""
+        run.world.note(server.name, f"crashes {self.how} in a trap for {self.writing!r} records")
 
 
 @frozen
 class Eclipse(Trap):
-    """Nobody hears the leader, until one that promises another crashes: that one hears the old
-    leader again, and for a while not the other.
+    """The leader is muted until a follower promises to a new candidate, and that follower crashes.
 
-    Whoever forgets its promise, or gave it before it was durable, helps both to decide.
+    After its restart the follower hears the old leader again, while the candidate is muted for a
+    while. If the follower forgot its promise, or sent it before it was durable, both leaders can
+    commit.
     """
 
     dark_us: int
 
     def __str__(self) -> str:
         return (
-            f"eclipse of the leader for {_ms(self.dark_us)}; the first that promises another "
-            f"crashes {self.how}, for {_ms(self.down_us)}"
+            f"the leader is muted for {_ms(self.dark_us)}; the first server to promise to "
+            f"another crashes {self.how} and is down for {_ms(self.down_us)}"
         )
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         leaders = run.servers_at(LEADER)
         for leader in leaders:
             run.world.note("network", f"{self}")
@@ -211,8 +225,8 @@ class Eclipse(Trap):
             run.traps.append(self)
         return bool(leaders)
 
-    def spring(self, run: Simulation, server: SimServer, records: Sequence[Record]) -> None:
-        super().spring(run, server, records)
+    def trigger(self, run: Simulation, server: SimServer, records: Sequence[Record]) -> None:
+        super().trigger(run, server, records)
         owners = [each.ballot.node for each in records if isinstance(each, PromiseRecord)]
         until = run.world.now + self.dark_us
         for other in run.servers:
@@ -220,45 +234,45 @@ class Eclipse(Trap):
             if other.node_id in owners:
                 for one in run.servers:
                     run.world.block(other.host, one.host, until)
-                run.world.note("network", f"{other.name} is not heard for {_ms(self.dark_us)}")
+                run.world.note("network", f"{other.name} is muted for {_ms(self.dark_us)}")
 
 
-# --- who belongs to it ----------------------------------------------------------------------------
+# --- membership -----------------------------------------------------------------------------------
 
 
 @frozen
 class Arrive(Fault):
-    """A server that was not there comes, with a blank disk."""
+    """A new server starts with an empty disk."""
 
     target: str
 
     def __str__(self) -> str:
-        return f"{self.target} comes"
+        return f"{self.target} joins"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         servers = [server for server in run.servers_at(self.target) if not server.alive]
         for server in servers:
-            run.world.note(server.name, "comes")
+            run.world.note(server.name, "joins")
             run.start(server)
         return bool(servers)
 
 
 @frozen
 class Blank(Fault):
-    """A server loses its disk and returns as a new one, if a majority of the others has theirs."""
+    """A server loses its disk and returns with a new id, if the fault budget allows it."""
 
     target: str
     down_us: int
 
     def __str__(self) -> str:
-        return f"{self.target} loses its disk, and is down for {_ms(self.down_us)}"
+        return f"{self.target} loses its disk and is down for {_ms(self.down_us)}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         lost = False
         for server in run.servers_at(self.target):
-            if run.stake.may_lose(server) and not run.stake.might_begin_anew(server):
+            if run.budget.may_lose(server) and not run.budget.might_form_second_cluster(server):
                 run.world.note(server.name, "loses its disk")
-                run.stake.lose(server)
+                run.budget.lose(server)
                 run.crash(server, self.down_us)
                 lost = True
         return lost
@@ -266,25 +280,24 @@ class Blank(Fault):
 
 @frozen
 class ChangeVote(Fault):
-    """The leader is told that a server shall vote, or shall not: that only while enough disks are
-    well for it."""
+    """The leader is asked to promote a server or, if the fault budget allows it, to demote one."""
 
     target: str
     votes: bool
 
     def __str__(self) -> str:
-        return f"{self.target} shall {'' if self.votes else 'not '}vote"
+        return f"request to {'promote' if self.votes else 'demote'} {self.target}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         pairs = [
             (one, other)
             for one in run.servers_at(LEADER)
             for other in run.servers_at(self.target)
-            if self.votes or run.stake.may_remove(other)
+            if self.votes or run.budget.may_remove(other)
         ]
         for leader, server in pairs:
-            run.world.note(leader.name, f"is told: {self}")
-            run.stake.change_vote(server, votes=self.votes)
+            run.world.note(leader.name, f"receives a {self}")
+            run.budget.change_vote(server, votes=self.votes)
             leader.change_vote(server.node_id, votes=self.votes)
         return bool(pairs)
 
@@ -294,19 +307,19 @@ class ChangeVote(Fault):
 
 @frozen
 class Revoke(Fault):
-    """The present credential of a client is revoked, or the name by which it signs."""
+    """A client's name is revoked, whether it uses a credential or the cluster key."""
 
     client: int
 
     def __str__(self) -> str:
         return f"the name of client-{self.client} is revoked"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         leaders = run.servers_at(LEADER)
         if not leaders or self.client >= len(run.clients) or not run.clients[self.client].alive:
             return False
         client = run.clients[self.client]
-        run.world.note(leaders[0].name, f"is told to revoke {client.who}")
+        run.world.note(leaders[0].name, f"is asked to revoke {client.who}")
         client.denied = True
         leaders[0].revoke(client.who)
         return True
@@ -314,15 +327,18 @@ class Revoke(Fault):
 
 @frozen
 class ChangeKey(Fault):
-    """One step from the present cluster key to another, if it cuts no server off."""
+    """One step of a cluster key rotation. The step is skipped if it would lock a server out."""
 
     step: str
-    """add, use, drop"""
+    """One of "add", "use" or "drop"."""
 
     def __str__(self) -> str:
-        return f"the servers are to {self.step} {'the old' if self.step == 'drop' else 'a new'} key"
+        return (
+            f"the servers are asked to {self.step} "
+            f"{'the old' if self.step == 'drop' else 'a new'} key"
+        )
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         world, servers = run.world, [server for server in run.servers if not server.broken]
         key, changed = world.next_key, run.old_key is not None
         if not run.plan.sealed or changed is not (self.step == "drop"):
@@ -333,7 +349,7 @@ class ChangeKey(Fault):
             world.keys = [world.key, key]
             return True
         if not all(server.has_key(key) for server in servers):
-            return False  # somebody is down, or does not have it: `distinv key` refuses
+            return False  # Like `distinv key`, stop if a server is down or lacks the key.
         if self.step == "use":
             for server in servers:
                 server.change_key("use", key)
@@ -357,18 +373,18 @@ class ChangeKey(Fault):
 
 @frozen
 class Cut(Fault):
-    """Two sides do not reach one another, or one of them does not reach the other."""
+    """A network partition, in both directions or in only one."""
 
     side: tuple[str, ...]
-    """Names; everybody else is on the other side."""
+    """Names of the processes on one side. All others are on the other side."""
     one_way: bool
     for_us: int
 
     def __str__(self) -> str:
-        arrow = "cannot reach" if self.one_way else "are cut off from"
+        arrow = "cannot reach" if self.one_way else "partitioned from"
         return f"{', '.join(self.side)} {arrow} the rest for {_ms(self.for_us)}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         side = [process for name in self.side for process in run.targets(name)]
         rest = [process for process in run.processes if process not in side]
         until = run.world.now + self.for_us
@@ -378,28 +394,30 @@ class Cut(Fault):
                 if not self.one_way:
                     run.world.block(other.host, one.host, until)
         names = ", ".join(process.name for process in side)
-        arrow = "no longer reaches" if self.one_way else "is cut off from"
-        run.world.note("network", f"{names or 'nobody'} {arrow} the rest for {_ms(self.for_us)}")
+        arrow = "cannot reach" if self.one_way else "partitioned from"
+        run.world.note(
+            "network", f"{names or 'no process'} {arrow} the rest for {_ms(self.for_us)}"
+        )
         return bool(side and rest)
 
 
 @frozen
 class Bridge(Fault):
-    """Servers reach one another only if one of the two is the hub, which keeps restarting."""
+    """A bridge partition: the servers can reach only the hub, which may restart repeatedly."""
 
     hub: str
     for_us: int
     restart_every_us: int
-    """0 for never."""
+    """Interval between restarts of the hub, or 0 for no restarts."""
 
     def __str__(self) -> str:
-        restarts = f", which restarts every {_ms(self.restart_every_us)}"
+        restarts = f" and restarts every {_ms(self.restart_every_us)}"
         return (
-            f"only {self.hub} reaches the others for {_ms(self.for_us)}"
-            f"{restarts if self.restart_every_us else ''}"
+            f"only {self.hub} can reach the others for "
+            f"{_ms(self.for_us)}{restarts if self.restart_every_us else ''}"
         )
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         until = run.world.now + self.for_us
         hubs = run.servers_at(self.hub)
         for hub in hubs:
@@ -422,16 +440,16 @@ class Bridge(Fault):
 
 @frozen
 class Clog(Fault):
-    """What one process sends to another arrives much later, all at once and in any order."""
+    """Datagrams on one link are held back, then delivered in a burst in random order."""
 
     source: str
     target: str
     for_us: int
 
     def __str__(self) -> str:
-        return f"the way from {self.source} to {self.target} clogs for {_ms(self.for_us)}"
+        return f"the link from {self.source} to {self.target} is clogged for {_ms(self.for_us)}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         sources, targets = run.targets(self.source), run.targets(self.target)
         for source in sources:
             for target in targets:
@@ -442,17 +460,17 @@ class Clog(Fault):
 
 @frozen
 class Move(Fault):
-    """Servers have other addresses from now on, as when a router was replaced."""
+    """Servers get different addresses, as after a router is replaced."""
 
     targets: tuple[str, ...]
     exchange: bool
-    """They have one another's; else new ones."""
+    """Whether the servers swap addresses instead of getting new ones."""
 
     def __str__(self) -> str:
         names = ", ".join(self.targets)
-        return f"{names} exchange addresses" if self.exchange else f"{names} get new addresses"
+        return f"{names} swap addresses" if self.exchange else f"{names} get new addresses"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         world = run.world
         servers = [server for name in self.targets for server in run.servers_at(name)]
         if self.exchange:
@@ -460,7 +478,7 @@ class Move(Fault):
         else:
             addresses = [world.free_address() for _ in servers]
         for server, address in zip(servers, addresses):
-            world.note(server.name, f"has the address {address[0]}")
+            world.note(server.name, f"moves to address {address[0]}")
             world.move(server, address)
         return bool(servers)
 
@@ -470,7 +488,7 @@ class Move(Fault):
 
 @frozen
 class Stall(Fault):
-    """A server's disk ends no write."""
+    """A server's disk temporarily stops completing writes."""
 
     target: str
     for_us: int
@@ -478,17 +496,17 @@ class Stall(Fault):
     def __str__(self) -> str:
         return f"the disk of {self.target} stalls for {_ms(self.for_us)}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         servers = run.servers_at(self.target)
         for server in servers:
             server.disk.stall(run.world.now + self.for_us)
-            run.world.note(server.name, f"has a disk that stalls for {_ms(self.for_us)}")
+            run.world.note(server.name, f"has a stalled disk for {_ms(self.for_us)}")
         return bool(servers)
 
 
 @frozen
 class Fill(Fault):
-    """A server's disk is full; once there is room again the server is started again."""
+    """A server's disk fills up. The server is restarted once there is space again."""
 
     target: str
     for_us: int
@@ -496,7 +514,7 @@ class Fill(Fault):
     def __str__(self) -> str:
         return f"the disk of {self.target} is full for {_ms(self.for_us)}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         servers = run.servers_at(self.target)
         for server in servers:
             server.disk.full_until = run.world.now + self.for_us
@@ -507,30 +525,30 @@ class Fill(Fault):
 
 @frozen
 class Rot(Fault):
-    """A bit flips in a stored entry; only ever on a minority of the disks."""
+    """A bit flips in a stored entry. This affects at most a minority of the disks."""
 
     target: str
-    place: float
-    """0 for the first entry, just below 1 for the last."""
+    fraction: float
+    """Relative position in the log, from 0 (first entry) to just below 1 (last entry)."""
 
     def __str__(self) -> str:
-        return f"a stored entry of {self.target} rots at {self.place:.0%} of its log"
+        return f"an entry of {self.target} is corrupted on disk, at {self.fraction:.0%} of the log"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         struck = False
         for server in run.servers_at(self.target):
-            if server.disk.rotten or not run.stake.may_lose(server, rots=True):
+            if server.disk.rotten or not run.budget.may_lose(server, rots=True):
                 continue
-            index = server.disk.rot(self.place)
+            index = server.disk.rot(self.fraction)
             if index:
-                run.world.note(server.name, f"has a bit flipped in its stored entry {index}")
+                run.world.note(server.name, f"has a bit flipped in entry {index} on disk")
                 struck = True
         return struck
 
 
 @frozen
 class Jump(Fault):
-    """A server's wall clock is set."""
+    """A server's wall clock jumps forwards or backwards."""
 
     target: str
     by_us: int
@@ -538,17 +556,17 @@ class Jump(Fault):
     def __str__(self) -> str:
         return f"the clock of {self.target} jumps by {self.by_us / 1_000_000:+.1f} s"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         servers = run.servers_at(self.target)
         for server in servers:
             server.skew_us += self.by_us
-            run.world.note(server.name, f"has its clock set by {self.by_us / 1_000_000:+.1f} s")
+            run.world.note(server.name, f"has a clock jump of {self.by_us / 1_000_000:+.1f} s")
         return bool(servers)
 
 
 @frozen
 class Ahead(Fault):
-    """The wall clocks of some servers are far ahead for a while, and are set right again."""
+    """The wall clocks of some servers jump far ahead, and are corrected after a while."""
 
     targets: tuple[str, ...]
     by_us: int
@@ -559,7 +577,7 @@ class Ahead(Fault):
         names = ", ".join(self.targets)
         return f"the clocks of {names} are {hours:.1f} h ahead for {_ms(self.for_us)}"
 
-    def strike(self, run: Simulation) -> bool:
+    def inject(self, run: Simulation) -> bool:
         servers = [server for name in self.targets for server in run.servers_at(name)]
         for server in servers:
             self._set(run, server, self.by_us)
@@ -568,7 +586,7 @@ class Ahead(Fault):
 
     def _set(self, run: Simulation, server: SimServer, by_us: int) -> None:
         server.skew_us += by_us
-        run.world.note(server.name, f"has its clock set by {by_us / 1_000_000:+.1f} s")
+        run.world.note(server.name, f"has a clock jump of {by_us / 1_000_000:+.1f} s")
 
 
 KINDS = tuple(

@@ -1,4 +1,4 @@
-"""Elections that do everything wrong: they must not break safety, nor stop progress for good."""
+"""Misbehaving election plugins, which must neither violate safety nor prevent progress."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from distinv.entry import Ballot, NodeId
 
 
 class _Hostile:
-    """Answers every call by `act`, and always has a deadline 10 ms ahead."""
+    """Base class that responds to every callback with `act` and requests a timer every 10 ms."""
 
     def __init__(self, context: ElectionContext) -> None:
         self.context = context
@@ -47,14 +47,14 @@ class _Hostile:
 
 
 class AlwaysMe(_Hostile):
-    """Nominates itself on every occasion."""
+    """An election that nominates its own server at every opportunity."""
 
     def act(self, now: int) -> Iterable[ElectionAction]:
         return [Nominate(self.context.self_id)]
 
 
 class Anybody(_Hostile):
-    """Nominates somebody at random and sends noise to everybody."""
+    """An election that nominates a random member and sends garbage to all members."""
 
     def act(self, now: int) -> Iterable[ElectionAction]:
         random = self.context.random
@@ -67,21 +67,21 @@ class Anybody(_Hostile):
 
 
 class Silent(_Hostile):
-    """Never says anything: only the watchdog can help."""
+    """An election that does nothing, so that only the watchdog can nominate a leader."""
 
     def deadline(self) -> int | None:
         return None
 
 
 class Raising(_Hostile):
-    """Fails on every call."""
+    """An election that raises an exception from every callback."""
 
     def act(self, now: int) -> Iterable[ElectionAction]:
         raise RuntimeError("this election is broken on purpose")
 
 
 class Strangers(_Hostile):
-    """Nominates nodes that do not exist."""
+    """An election that nominates nodes that do not exist."""
 
     def act(self, now: int) -> Iterable[ElectionAction]:
         return [Nominate(NodeId(self.context.random.randrange(1, 1 << 63)))]

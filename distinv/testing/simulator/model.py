@@ -1,7 +1,7 @@
-"""Replays the committed log in the reference model: the oracle of the checkers.
+"""The checkers' oracle, which replays the committed log in the reference model.
 
-The reference model knows commands. This module adds what belongs to a log: sessions, revocations,
-the agreed protocol, and the place of each change in the history.
+The reference model covers only commands. This module adds sessions, revocations, the cluster's
+protocol version, and the position of each change in the history.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ from distinv.wire.batch import (
     unique_session_id,
 )
 
-Place: TypeAlias = tuple[int, int]
-"""A seq, and how many log entries have let reservations expire behind it."""
+HistoryPosition: TypeAlias = tuple[int, int]
+"""A position in the history: a seq, and the number of later entries that expired reservations."""
 
 
 SESSION_KEPT_US = 24 * 3_600 * 1_000_000
-"""A session ends that was not used for so long, by the log's time."""
+"""Idle time, measured in log time, after which a session expires."""
 
 
 @define
@@ -41,34 +41,36 @@ class _Session:
     nonce: int
     name: str
     used_us: int
-    """The log's time of the last command that was in it."""
+    """Log time of the session's last command."""
     last: int = 0
     closed: bool = False
 
 
 class LogModel(ReferenceModel):
-    """A reference model that is fed log entries."""
+    """A reference model that consumes log entries."""
 
     def __init__(self, limits: Limits) -> None:
         super().__init__(limits, protocol=1)
         self.sent: dict[bytes, tuple[Sequence[Operation], str | None]] = {}
-        """The operations and the key of every command that a client has encoded."""
-        self.place: Place = (0, 0)
-        self.places: list[Place] = []
-        """The place of each of `changes`."""
+        """The operations and idempotency key of each command, by its encoded bytes."""
+        self.position: HistoryPosition = (0, 0)
+        self.positions: list[HistoryPosition] = []
+        """History position of each element of `changes`."""
         self.sessions: dict[int, _Session] = {}
         self.owners: dict[int, str] = {}
-        """The client of every session, also of those that have ended."""
+        """Client name of every session, including expired sessions."""
         self.outcomes: dict[tuple[int, int], Result | None] = {}
-        """By session and number; None for a number that was voided."""
+        """Results by session and command number. A cancelled command has the result None."""
         self._nonces: dict[int, int] = {}
         self._revoked: list[str] = []
-        self._steps: dict[LevelKey | int, list[tuple[Place, Any]]] = {}
-        """The counts of a level or the state of a reservation from a place on, in their order."""
+        self._steps: dict[LevelKey | int, list[tuple[HistoryPosition, Any]]] = {}
+        """Successive values of each level or reservation, with the position where each took
+        effect.
+        """
 
     @property
     def seq(self) -> int:
-        return self.place[0]
+        return self.position[0]
 
     def apply(self, entry: Entry) -> None:
         self._let_time_pass(entry.time_us)
@@ -83,7 +85,7 @@ class LogModel(ReferenceModel):
                 opened = _Session(command.nonce, command.name, self.state.time_us)
                 session = self.sessions.setdefault(known, opened)
                 self.owners[known] = session.name
-                assert command.name not in self._revoked, "a revoked name opens a session"
+                assert command.name not in self._revoked, "a revoked client opened a session"
                 session.used_us = self.state.time_us
             elif isinstance(command, SessionCommand):
                 self._numbered(command)
@@ -98,7 +100,7 @@ class LogModel(ReferenceModel):
                         self._close(session)
 
     def on_restore(self, skip: Skip) -> None:
-        """`distinv restore` has made a new cluster of this state."""
+        """Update the model after `distinv restore` has created a new cluster from this state."""
         self.state.protocol = max(self.state.protocol, SKIPS_SINCE)
         self.skip(seq=skip.seq, reservations=skip.reservation, counts=skip.count)
 
@@ -113,7 +115,7 @@ class LogModel(ReferenceModel):
         if session is None:
             return
         revoked = session.name in self._revoked and command.command
-        assert not revoked, f"a command of {session.name} is behind its revocation"
+        assert not revoked, f"a command from {session.name} follows its revocation in the log"
         if session.closed:
             return
         session.used_us = self.state.time_us
@@ -124,32 +126,33 @@ class LogModel(ReferenceModel):
         if not command.command:
             self.outcomes[key] = None
             return
-        assert command.command in self.sent, "the log holds a command that no client has sent"
+        assert command.command in self.sent, "the log contains a command that no client sent"
         self.outcomes[key] = self.execute(*self.sent[command.command], actor=session.name)
-        self.place = max(self.place, (self.state.seq, 0))
+        self.position = max(self.position, (self.state.seq, 0))
         self._note_changes()
 
     # --- time ---------------------------------------------------------------------------------
 
     def _let_time_pass(self, time_us: int) -> None:
-        """Sessions and reservations expire before the commands of an entry, by its time."""
+        """Expire sessions and reservations at an entry's timestamp, before its commands run."""
         for number, session in list(self.sessions.items()):
             if not self.state.time_us:
                 session.used_us = time_us
             if session.used_us + SESSION_KEPT_US <= time_us:
                 del self.sessions[number]
                 self._nonces.pop(session.nonce, None)
-        # The limit counts lines. A run sets it to 1, or to more than it ever reaches.
+        # The limit counts reservation lines. A run sets it either to 1 or to a value that it never
+        # reaches.
         self.pass_time(time_us, self.state.limits.reservations_expired)
-        if len(self.changes) > len(self.places):
-            self.place = self.seq, self.place[1] + 1
+        if len(self.changes) > len(self.positions):
+            self.position = self.seq, self.position[1] + 1
             self._note_changes()
 
-    # --- the state at each place --------------------------------------------------------------
+    # --- state by history position ------------------------------------------------------------
 
     def _note_changes(self) -> None:
-        for change in self.changes[len(self.places) :]:
-            self.places.append(self.place)
+        for change in self.changes[len(self.positions) :]:
+            self.positions.append(self.position)
             for row in change["lines"]:
                 counts = row["on_hand"], row["reserved"], row["committed"]
                 self._note_step((row["sku"], row["location"]), counts)
@@ -159,14 +162,14 @@ class LogModel(ReferenceModel):
 
     def _note_step(self, what: LevelKey | int, value: object) -> None:
         steps = self._steps.setdefault(what, [])
-        if steps and steps[-1][0] == self.place:
-            del steps[-1]  # Nobody can read between two changes at one place.
-        steps.append((self.place, value))
+        if steps and steps[-1][0] == self.position:
+            del steps[-1]  # No read can fall between two changes at the same position.
+        steps.append((self.position, value))
 
-    def states_at(self, what: LevelKey | int, seq: int) -> list[tuple[Place, Any]]:
-        """What it was from which place on, while `seq` was the last command.
+    def states_at(self, what: LevelKey | int, seq: int) -> list[tuple[HistoryPosition, Any]]:
+        """Return the (position, value) pairs that a level or reservation had during `seq`.
 
-        A level that was never named has nothing; a reservation that there is not is None.
+        A level that was never used has zero quantities, and a nonexistent reservation is None.
         """
         steps = self._steps.get(what, [])
         first = bisect(steps, (seq, 0), key=lambda step: step[0])

@@ -1,4 +1,4 @@
-"""Everything that will go wrong in one simulated run, drawn from one seed."""
+"""The settings and faults of a simulated run, generated from a seed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import attrs
 from attrs import evolve, frozen
 
 from distinv.errors import ConfigError
-from distinv.testing.simulator.drawing import (
+from distinv.testing.simulator.fault_generator import (
     LATER_SEEDS,
     MS,
     draw_faults,
@@ -28,10 +28,10 @@ ELECTIONS = ("bully", "ring")
 MULTICASTS = ("fanout", "group")
 SERVERS_MAX = 7
 EVENTS_FACTOR = 2
-"""A run is cut short that has so many times more events than it was meant to have."""
+"""Factor by which a run may exceed its event budget before the fault phase is cut short."""
 
 SLOW_SYNC_US = 100 * MS
-"""From here on a disk is one whose every sync takes long: an SD card, a RAID that rebuilds."""
+"""Sync time from which a disk counts as slow, like an SD card or a rebuilding RAID array."""
 _SLOWER = 4
 
 LEFTOVERS = (
@@ -46,12 +46,12 @@ LEFTOVERS = (
     "lossy",
     "stalled",
 )
-"""What may stay wrong with a server for good; see `Simulation._leave_broken`."""
+"""Permanent faults for servers outside the healed quorum. See `Simulation._leave_broken`."""
 
 
 @frozen
 class Plan:
-    """A cluster, its clients, how the world treats them, and the faults. Times in microseconds."""
+    """The cluster, clients, environment and faults of one run. Times are in microseconds."""
 
     servers: int
     clients: int
@@ -60,67 +60,79 @@ class Plan:
     loss: float
     duplicate: float
     delay_us: int
-    """The mean of an exponential delay on top of `latency_us`; it reorders datagrams."""
+    """Mean of an exponential delay that is added to `latency_us` and reorders datagrams."""
     latency_us: int
     reaction_us: int
-    """A process takes its turn within this time of an arrival; more arrive meanwhile."""
+    """Maximum delay between a datagram's arrival and the turn that handles it."""
     sync_us: int
-    """A sync takes between half and three times as long."""
+    """Nominal sync time. Each sync takes between 0.5 and 3 times this long."""
     born: bool
-    """The cluster exists already: its voters have the first entry on their disks."""
+    """Whether the cluster is already bootstrapped, with the first entry on the voters' disks."""
     starts_us: int
-    """Within this time all servers are started."""
+    """Period within which the servers start."""
     slow_disk: int
-    """Which server's disk is a hundred times slower, -1 for none."""
+    """Number of the server whose disk is 100 times slower, or -1 for none."""
     cancel: float
-    """The share of calls whose caller gives up early."""
+    """Fraction of calls that are cancelled early."""
     skew_us: int
-    """How far the servers' wall clocks differ from the right time at most."""
+    """Maximum offset of the servers' wall clocks from the true time."""
     rate_ppm: int
-    """How much too fast or slow the clocks of servers and clients run at most."""
+    """Maximum drift of the servers' and clients' clocks."""
     payload_bytes: int
     callers: int
-    """Calls that one client has under way."""
+    """Number of concurrent calls per client."""
     think_us: int
-    """How long a caller waits before its next call, at most."""
+    """Maximum time that a caller waits before its next call."""
     tight: bool
-    """Limits so small that chunks, evictions and reads from storage happen in a short run."""
+    """Whether limits are so small that even a short run has chunking, evictions and disk reads."""
     duration_us: int
-    """Of the part in which things go wrong; healing and the demand for progress follow."""
+    """Duration of the fault phase, which is followed by the liveness phase."""
     events: int
-    """That part ends after so many events at the latest: for the few runs that have far more
-    than `drawing.draw_pace` expects, such as those of an election that floods the others."""
+    """Maximum number of events in the fault phase.
+
+    This bounds the few runs that have far more events than `drawing.draw_pace` expects, such as
+    those whose election floods the network.
+    """
     late: tuple[int, ...]
-    """Servers that are not there at first: they come by a fault, or when all heals. A cluster that
-    is yet to be born is born without them."""
+    """Servers that start late, through an `Arrive` fault or in the liveness phase.
+
+    They do not take part in bootstrapping the cluster.
+    """
     keep: int
-    """How many of the last entries servers keep; who lacks more gets a snapshot."""
+    """Number of recent entries that servers keep. A server further behind gets a snapshot."""
     evict_us: int
-    """A voter that is silent for so long is replaced."""
+    """Time after which a silent voter is replaced."""
     heal_all: bool
-    """Everything heals. Else a bare quorum does, and the other faults are for good."""
+    """Whether all servers heal. Otherwise only a minimal quorum does, and the rest stay faulty."""
     quorum: tuple[int, ...]
-    """The servers in the order in which they are taken for that quorum."""
+    """The order in which servers are considered for the healed quorum."""
     leftovers: tuple[str, ...]
-    """What stays wrong with each server that is not in it, of `LEFTOVERS`."""
+    """Each server's permanent fault if it is outside the healed quorum, from `LEFTOVERS`."""
     faults: tuple[Fault, ...]
     stream: int = 0
-    """Another one gives the same plan other delays, losses and work: for shrinking."""
+    """Number of the random stream. Shrinking varies it to get different delays, losses and
+    workloads for the same plan.
+    """
     multicast: str = MULTICASTS[0]
-    """Not drawn: a campaign is run with each."""
+    """Name of the multicast. It is never chosen at random, so run a campaign for each."""
     shared_log: bool = False
-    """Not drawn either: a service orders the commands, and nobody is elected."""
+    """Whether a log service orders the commands instead of a leader. Never chosen at random."""
 
     @property
-    def patience(self) -> int:
-        """How many times longer the end of all work may take: with slow disks an election takes
-        four syncs, and a client's first command two more. A server that has promised a higher
-        ballot is taken in after another eight and an election, and there may be two of them."""
+    def timeout_factor(self) -> int:
+        """Factor by which slow disks extend the timeouts for progress.
+
+        An election takes four syncs, and a client's first command takes two more. Readmitting a
+        server that has promised a higher ballot takes another eight syncs and an election, and
+        there may be two such servers.
+        """
         return 5 if self.sync_us >= SLOW_SYNC_US else 1
 
     def with_slow_disks(self, sync_us: int) -> Plan:
-        """The same on servers whose disks all take so long, in slow motion: or it would be over
-        before anybody leads."""
+        """Return this plan with slow disks on all servers.
+
+        The timeline is stretched too, or the fault phase would end before the first election.
+        """
         faults = tuple([evolve(fault, at_us=_SLOWER * fault.at_us) for fault in self.faults])
         return evolve(
             self,
@@ -133,16 +145,16 @@ class Plan:
         )
 
     def expect(self, number: int) -> int:
-        """For how many others like it a blank server waits.
+        """Return the number of servers that an uninitialized server waits for.
 
-        Those that are there at first wait for exactly one another, so that there is one birth; who
-        comes late waits for more than will ever come with it: it joins.
+        The initial servers wait for exactly each other, so that only one cluster is bootstrapped. A
+        late server waits for more servers than will ever arrive with it, so it joins instead.
         """
         alone = self.born or not self.late or number in self.late
         return self.servers if alone else self.servers - len(self.late)
 
     def describe(self) -> list[str]:
-        """Lines for people: the settings, then the faults with their numbers."""
+        """Return a readable description: one line of settings, then the numbered faults."""
         settings = [
             f"{name}={_text(value)}"
             for name, value in attrs.asdict(self, recurse=False).items()
@@ -155,13 +167,13 @@ class Plan:
         return [" ".join(settings), *faults]
 
     def only(self, numbers: Iterable[int]) -> Plan:
-        """With these of its faults, by their numbers in `describe`."""
+        """Return a copy that keeps only the faults with these numbers, as shown by `describe`."""
         wanted = set(numbers)
         kept = tuple(fault for number, fault in enumerate(self.faults) if number in wanted)
         return evolve(self, faults=kept)
 
     def options_from(self, whole: Plan) -> list[str]:
-        """What to add to `distinv simulate --seed N`, whose plan is `whole`, to run this one."""
+        """Return the command-line options that turn the seed's plan, `whole`, into this one."""
         options = [
             f"--set {name}={getattr(self, name)}"
             for name in SETTINGS
@@ -173,18 +185,20 @@ class Plan:
         return options
 
     def changed(self, settings: Iterable[str]) -> Plan:
-        """With `name=value` settings changed. Raises ConfigError for one that does not fit."""
+        """Return a copy with `name=value` settings applied. Raise ConfigError if one is invalid."""
         changes: dict[str, Any] = {}
         for setting in settings:
             name, _, text = setting.partition("=")
             if name not in SETTINGS:
                 raise ConfigError(
-                    f"the plan has no setting {name!r}; choose from {', '.join(SETTINGS)}"
+                    f"unknown plan setting {name!r}; choose from {', '.join(SETTINGS)}"
                 )
             try:
                 changes[name] = _value(name, text, getattr(self, name))
             except ValueError as problem:
-                raise ConfigError(f"{setting!r}: {name} is {problem}") from None
+                raise ConfigError(
+                    f"invalid setting {setting!r}: {name} must be {problem}"
+                ) from None
         return evolve(self, **changes)
 
 
@@ -193,7 +207,7 @@ SETTINGS = tuple(
     for field in attrs.fields(Plan)
     if field.name not in ("faults", "quorum", "leftovers", "late")
 )
-"""What `Plan.changed` can change."""
+"""Names of the settings that `Plan.changed` accepts."""
 
 
 def _text(value: object) -> str:
@@ -223,11 +237,11 @@ BOUNDS: dict[str, tuple[float, float]] = {
     "evict_us": (1, 600_000 * MS),
     "stream": (0, 1_000_000_000),
 }
-"""From the least to the greatest that `Plan.changed` takes, for every setting that is a number."""
+"""Inclusive range that `Plan.changed` accepts for each numeric setting."""
 
 
 def _value(name: str, text: str, like: object) -> object:
-    """Raises ValueError with what the setting's value may be."""
+    """Parse a setting's value. Raise ValueError with a description of the allowed values."""
     if name == "election":
         elections = (*ELECTIONS, *HOSTILE)
         if text not in elections:
@@ -246,14 +260,14 @@ def _value(name: str, text: str, like: object) -> object:
     try:
         value = float(text) if isinstance(like, float) else int(text)
     except ValueError:
-        value = float("nan")  # which is in no range
+        value = float("nan")  # NaN fails the range check below.
     if not low <= value <= high:
         raise ValueError(f"a {kind} from {low} to {high}")
     return value
 
 
 def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
-    """Draw one. `hostile` forces or forbids a hostile election; None leaves it to chance."""
+    """Generate a seed's plan. `hostile` forces or forbids a hostile election; None is random."""
     random = Random(f"plan {seed}")
     servers = random.choice((1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7))
     clients, callers = random.choice((1, 2, 3, 4)), random.choice((1, 1, 3, 10))
@@ -281,7 +295,7 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
         rate_ppm=random.choice((0, 0, 200, 50_000)),
         payload_bytes=random.choice((600, 1_200, 32_000)),
         callers=callers,
-        think_us=2 * clients * callers * call_us,  # the mean is half of it
+        think_us=2 * clients * callers * call_us,  # The mean think time is half of this.
         tight=random.random() < 0.3,
         duration_us=duration_us,
         events=EVENTS_FACTOR * events,
@@ -301,6 +315,6 @@ def draw_plan(seed: int, *, hostile: bool | None = None) -> Plan:
         later = (*later, *draw_keys(Random(f"keys {seed}"), clients, duration_us))
     faults = sorted((*plan.faults, *later), key=lambda each: each.at_us)
     plan = evolve(plan, faults=tuple(faults))
-    if random.random() < 0.03:  # they take as long as five others
+    if random.random() < 0.03:  # These runs are rare because each costs as much as five others.
         plan = plan.with_slow_disks(random.choice((SLOW_SYNC_US, 400 * MS, 1_000 * MS)))
     return plan

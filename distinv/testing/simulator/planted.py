@@ -1,7 +1,7 @@
-"""Bugs planted on purpose, to show that the simulator would notice.
+"""Bugs that can be injected to prove that the simulator detects them.
 
-Each is a function of the core or of the store replaced for the time of a run. The switch is this
-test kit's (`distinv simulate --plant NAME`); the product has none.
+Each bug patches a function of the core, the store or the server for the duration of a run. Only the
+test tools can enable them (`distinv simulate --plant NAME`); production code has no such switch.
 """
 
 from __future__ import annotations
@@ -39,26 +39,26 @@ Bug = Callable[[], AbstractContextManager[None]]
 
 @contextmanager
 def _replaced(owner: Any, name: str, replacement: Any) -> Iterator[None]:
-    right = getattr(owner, name)
+    original = getattr(owner, name)
     setattr(owner, name, replacement)
     try:
         yield
     finally:
-        setattr(owner, name, right)
+        setattr(owner, name, original)
 
 
 def minority_decides() -> AbstractContextManager[None]:
-    """One vote less than a majority counts as a quorum."""
+    """One vote fewer than a majority counts as a quorum."""
     return _replaced(quorum, "majority", lambda count: max(1, count // 2))
 
 
 def commit_before_sync() -> AbstractContextManager[None]:
-    """Followers acknowledge what they have received, synced or not."""
+    """Followers acknowledge entries before syncing them."""
     return _replaced(Follower, "_acknowledged", lambda follower: follower.verified)
 
 
 def truncate_matching() -> AbstractContextManager[None]:
-    """An Append replaces everything behind its previous entry, also what is equal already."""
+    """An Append truncates the log after its previous entry, even if the entries match."""
 
     def adopt(node: Node, entries: tuple[Entry, ...]) -> None:
         if entries and node.log.last_index >= entries[0].index:
@@ -70,7 +70,7 @@ def truncate_matching() -> AbstractContextManager[None]:
 
 
 def read_unconfirmed() -> AbstractContextManager[None]:
-    """A leader answers reads at once, whether or not it still leads."""
+    """A leader serves reads without confirming that it is still the leader."""
 
     def read(leader: Leader, ticket: int) -> None:
         leader._node.emit(ReadReady((ticket,), leader._node.commit))
@@ -80,21 +80,21 @@ def read_unconfirmed() -> AbstractContextManager[None]:
 
 def promise_before_sync() -> AbstractContextManager[None]:
     """A promise is sent before it is durable."""
-    right = Node.hold
+    original = Node.hold
 
     def hold(node: Node, effect: Effect) -> None:
         if isinstance(effect, Send) and isinstance(effect.message, Promise):
             node.emit(effect)
         else:
-            right(node, effect)
+            original(node, effect)
 
     return _replaced(Node, "hold", hold)
 
 
 @contextmanager
 def retry_applied_twice() -> Iterator[None]:
-    """A retried command enters the log again, and takes effect again."""
-    right = SessionTable.admit
+    """A retried command is appended and applied a second time."""
+    original = SessionTable.admit
 
     def admit(
         table: SessionTable, session: int, number: int, lowest: int, stamp: int, now_us: int
@@ -103,7 +103,7 @@ def retry_applied_twice() -> Iterator[None]:
         if state is not None and number == state.last and number in state.results:
             state.last -= 1
             state.results_bytes -= len(state.results.pop(number))
-        return right(table, session, number, lowest, stamp, now_us)
+        return original(table, session, number, lowest, stamp, now_us)
 
     with ExitStack() as stack:
         stack.enter_context(_replaced(SessionTable, "admit", admit))
@@ -112,11 +112,11 @@ def retry_applied_twice() -> Iterator[None]:
 
 
 def ballot_forgotten() -> AbstractContextManager[None]:
-    """A restarted server remembers its entries, but not what it promised."""
-    right = MemoryStorage.recover
+    """A restarted server remembers its entries but forgets its promise."""
+    original = MemoryStorage.recover
 
     def recover(storage: MemoryStorage) -> Recovered:
-        recovered = right(storage)
+        recovered = original(storage)
         last = recovered.entries[-1].ballot if len(recovered.entries) else NO_BALLOT
         return evolve(recovered, promised=last)
 
@@ -124,7 +124,7 @@ def ballot_forgotten() -> AbstractContextManager[None]:
 
 
 def old_set_forgotten() -> AbstractContextManager[None]:
-    """Only the new voters of a change count, from the moment it is appended."""
+    """The old voters stop counting as soon as a voter change is appended."""
 
     def indexes(membership: Membership, commit: int) -> list[int]:
         return list(membership._log.voter_indexes[-1:])
@@ -132,8 +132,8 @@ def old_set_forgotten() -> AbstractContextManager[None]:
     return _replaced(Membership, "_indexes_in_play", indexes)
 
 
-def dismissed_too_early() -> AbstractContextManager[None]:
-    """Who leaves is let go as soon as the leader knows that the change is committed."""
+def released_too_early() -> AbstractContextManager[None]:
+    """A leaving server is released while only the leader knows that its removal is committed."""
 
     def is_known(changes: Changes) -> bool:
         return changes._node.commit >= changes._node.log.voter_indexes[-1]
@@ -143,7 +143,7 @@ def dismissed_too_early() -> AbstractContextManager[None]:
 
 @contextmanager
 def learner_promises_nothing() -> Iterator[None]:
-    """A server that has no vote by its own log answers no candidate."""
+    """A server that is not a voter according to its own log never responds to candidates."""
 
     def unless_learner(send: Callable[[Node, Effect], None]) -> Callable[[Node, Effect], None]:
         def hold(node: Node, effect: Effect) -> None:
@@ -160,7 +160,7 @@ def learner_promises_nothing() -> Iterator[None]:
 
 
 def silent_keeps_its_seat() -> AbstractContextManager[None]:
-    """When fewer shall vote the lowest ids stay, whether or not they work."""
+    """When the voter set shrinks, the lowest ids keep their votes, even if they are down."""
 
     def by_seat(members: Sequence[Member], leader: NodeId) -> list[Member]:
         return sorted(members, key=lambda each: (each.node != leader, each.node))
@@ -169,20 +169,20 @@ def silent_keeps_its_seat() -> AbstractContextManager[None]:
 
 
 def clock_believed() -> AbstractContextManager[None]:
-    """A leader stamps with its own clock, whatever time the others have."""
+    """A leader timestamps entries with its own clock, even if the other clocks disagree."""
     return _replaced(Clocks, "trusted", lambda clocks, sets: True)
 
 
-def twin_believed_alone() -> AbstractContextManager[None]:
-    """A server asks whether another process has its identity, and ignores the answer."""
+def identity_check_ignored() -> AbstractContextManager[None]:
+    """A server ignores the reply when it checks whether another process has its id."""
     return _replaced(
         DuplicateIdentity, "on_claimed", lambda duplicates, claimed, address, now: None
     )
 
 
 def expired_by_own_clock() -> AbstractContextManager[None]:
-    """A reservation expires on a server when that server's clock says so, not when the log does."""
-    right = Engine.apply_more
+    """Each server expires reservations by its own clock instead of by the log's time."""
+    original = Engine.apply_more
 
     def apply_more(engine: Engine, now: int) -> None:
         assert isinstance(engine.machine, StateMachine)
@@ -192,17 +192,17 @@ def expired_by_own_clock() -> AbstractContextManager[None]:
             execution.time_us = max(time_us, now + engine.node.clocks.own_offset_us)
             execution.expire()
             execution.time_us = time_us
-        right(engine, now)
+        original(engine, now)
 
     return _replaced(Engine, "apply_more", apply_more)
 
 
-def passed_on_and_denied() -> AbstractContextManager[None]:
-    """A follower passes a command on to the leader, and says that it was not taken."""
-    right = Front._passes_on
+def forwarded_but_rejected() -> AbstractContextManager[None]:
+    """A follower forwards a command to the leader, but reports it as not appended."""
+    original = Front._passes_on
 
     def passes_on(front: Front, client: NodeId, message: Passed) -> bool:
-        right(front, client, message)
+        original(front, client, message)
         return False
 
     return _replaced(Front, "_passes_on", passes_on)
@@ -212,17 +212,17 @@ CANARY = "minority-decides"
 
 
 def terms_ignored() -> AbstractContextManager[None]:
-    """On a shared log a batch takes effect in any term."""
-    right = records.entry_of
+    """On a shared log, a batch takes effect regardless of its term."""
+    original = records.entry_of
 
     def entry_of(record: Any, envelope: Any, previous: Any, time_us: int, term: int) -> Entry:
-        return right(record, replace(envelope, term=term), previous, time_us, term)
+        return original(record, replace(envelope, term=term), previous, time_us, term)
 
     return _replaced(records, "entry_of", entry_of)
 
 
 def read_without_barrier() -> AbstractContextManager[None]:
-    """A server on a shared log answers reads from what it has applied."""
+    """On a shared log, a server serves reads from its applied state without a read barrier."""
 
     def on_read(node: relay.Relay, event: Read) -> None:
         node.emit(ReadReady((event.ticket,), node.applied))
@@ -231,16 +231,16 @@ def read_without_barrier() -> AbstractContextManager[None]:
 
 
 def loss_unnoticed() -> AbstractContextManager[None]:
-    """A server goes on with a shared log that has lost records."""
+    """A server keeps running on a shared log that has lost records."""
     return _replaced(relay.Relay, "_on_lost", lambda node, how: None)
 
 
-OF_SHARED_LOGS: dict[str, Bug] = {
+SHARED_LOG_BUGS: dict[str, Bug] = {
     "terms-ignored": terms_ignored,
     "read-without-barrier": read_without_barrier,
     "loss-unnoticed": loss_unnoticed,
 }
-"""They show only with `--set shared_log=True`."""
+"""Bugs that have an effect only with `--set shared_log=True`."""
 
 PLANTED: dict[str, Bug] = {
     CANARY: minority_decides,
@@ -252,13 +252,13 @@ PLANTED: dict[str, Bug] = {
     "expired-by-own-clock": expired_by_own_clock,
     "ballot-forgotten": ballot_forgotten,
     "old-set-forgotten": old_set_forgotten,
-    "dismissed-too-early": dismissed_too_early,
+    "dismissed-too-early": released_too_early,
     "learner-promises-nothing": learner_promises_nothing,
     "silent-keeps-its-seat": silent_keeps_its_seat,
     "clock-believed": clock_believed,
-    "twin-believed-alone": twin_believed_alone,
-    "passed-on-and-denied": passed_on_and_denied,
-    **OF_SHARED_LOGS,
+    "twin-believed-alone": identity_check_ignored,
+    "passed-on-and-denied": forwarded_but_rejected,
+    **SHARED_LOG_BUGS,
 }
 
 TOLD_BY = {
@@ -271,4 +271,4 @@ TOLD_BY = {
     "twin-believed-alone": "copied-directory",
     "passed-on-and-denied": "leader-hidden-from-clients",
 }
-"""The schedule that shows the bug: chance needs long to bring its situation about."""
+"""The schedule that exposes each bug that random faults rarely trigger."""

@@ -1,7 +1,7 @@
-"""The last fault of some runs: the whole cluster goes back to a backup while its clients run on.
+"""The final fault of some runs: restoring the cluster from a backup while clients keep running.
 
-Invariant: every confirmation given after the restore is in the restored ledger. The checkers see to
-that once their history has been rewound. In addition, a watch that resumes from a lost token must
+Every command acknowledged after the restore must be in the restored ledger, which the checkers
+verify once their history has been rewound. In addition, a watch that resumes from a lost token must
 fail, and new clients must be served.
 """
 
@@ -12,45 +12,46 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from distinv.testing.simulator.clients import SimClient
-from distinv.testing.simulator.drawing import MS
+from distinv.testing.simulator.fault_generator import MS
 
-if TYPE_CHECKING:  # the simulation calls this module
+if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
     from distinv.testing.simulator.simulation import Simulation
 
 Restore = Callable[[], None]
-"""Replaces the data of the stopped cluster by the backup, and starts servers."""
+"""A function that replaces the stopped cluster's data with the backup and starts the servers."""
 
 
-def lose_history(run: Simulation, random: Random, patience_us: int) -> str:
-    """Back up, trade, restore, and trade again. Returns what failed; empty when all went well."""
+def lose_history(run: Simulation, random: Random, timeout_us: int) -> str:
+    """Back up, run commands, restore, and run more commands. Return the failure, or "" if none."""
     world, history = run.world, run.world.history
 
-    def trade(clients: list[SimClient]) -> bool:
+    def run_commands(clients: list[SimClient]) -> bool:
         for client in clients:
             client.write_and_read()
         return world.run_until(
-            world.now + patience_us, lambda: all(client.final_done for client in clients)
+            world.now + timeout_us, lambda: all(client.final_done for client in clients)
         )
 
     def some(clients: list[SimClient]) -> list[SimClient]:
         return random.sample(clients, random.randint(1, len(clients)))
 
-    if not world.run_until(world.now + patience_us, run.can_back_up):
-        return "liveness: the servers never come to rest"
+    if not world.run_until(world.now + timeout_us, run.can_back_up):
+        return "liveness: the servers never become idle"
     index, restore = run.back_up(random)
-    world.note("world", f"takes a backup of entry {index}")
+    world.note("world", f"takes a backup at entry {index}")
     for _ in range(random.choice((1, 1, 4))):
         for client in run.clients:
-            if random.random() < 0.4:  # its new session exists only in the lost history
+            # The client's new session will exist only in the lost history.
+            if random.random() < 0.4:
                 client.crash()
-        if not trade(some(run.clients)):
+        if not run_commands(some(run.clients)):
             return "liveness: the clients are not served after the backup"
     for client in some(run.clients):
-        client.write_and_read()  # these calls are under way when the servers stop
+        client.write_and_read()  # These calls are in flight when the servers stop.
     world.run_until(world.now + random.randrange(5 * MS), lambda: False)
     for server in run.servers:
         server.crash()
-    # An answer that is still in the network was given before the restore.
+    # Let responses that were sent before the restore drain from the network.
     in_flight_us = run.plan.latency_us + run.plan.reaction_us + 30 * run.plan.delay_us
     world.run_until(world.now + in_flight_us + 10 * MS, lambda: False)
 
@@ -61,18 +62,18 @@ def lose_history(run: Simulation, random: Random, patience_us: int) -> str:
         client.on_restore()
     newcomer = SimClient(world, len(run.clients))
     world.add(newcomer)
-    newcomer.skip_opening()
-    # The indexes, seqs and session ids of the lost history may be used again.
+    newcomer.skip_setup()
+    # New sessions may reuse the indexes, seqs and session ids of the lost history.
     for _ in range(random.choice((0, 2, 6))):
         newcomer.crash()
-        if not trade([newcomer]):
+        if not run_commands([newcomer]):
             return "liveness: a new client is not served after the restore"
-    if not trade(run.clients):
-        return "liveness: a call of a client from before the restore never ends"
+    if not run_commands(run.clients):
+        return "liveness: a client from before the restore has a call that never completes"
     for client in run.clients:
         client.crash()
-    if not trade(run.clients) or not world.run_until(
-        world.now + patience_us, lambda: all(client.idle for client in run.clients)
+    if not run_commands(run.clients) or not world.run_until(
+        world.now + timeout_us, lambda: all(client.idle for client in run.clients)
     ):
         return "liveness: the restarted clients are not served after the restore"
     return next((f"liveness: {each}" for c in (*run.clients, newcomer) for each in c.problems), "")

@@ -1,4 +1,4 @@
-"""A simulated server: the real engine, a disk and a clock of its own, and many ways to die."""
+"""A simulated server, which runs the real engine on a simulated disk and clock."""
 
 from __future__ import annotations
 
@@ -42,16 +42,16 @@ from distinv.wire.seal import KeySeal
 
 APPLY_PER_TURN = 8
 STALL_GRACE_US = 150_000
-"""A leader looks at its disk at every heartbeat."""
+"""Grace period for a leader to notice a stalled disk, which it checks at every heartbeat."""
 
 
 class WatchedMachine(StateMachine):
-    """The real store; the checkers see every entry it applies."""
+    """The real state machine, instrumented to report every applied entry to the checkers."""
 
     world: World
     who: str
     keep: Callable[[Snapshot], None]
-    """Called with a copy of what its file holds durably from then on."""
+    """Callback that receives a copy of the store whenever a checkpoint makes it durable."""
 
     def checkpointer(self) -> Callable[[], Position]:
         copy, position = self.snapshot_writer(Path()), self.position
@@ -69,7 +69,7 @@ class WatchedMachine(StateMachine):
         if first and self.world.lines is not None:
             what = f"{len(applied)} commands" if applied else EntryKind(entry.kind).name.lower()
             text = f"is the first to apply entry {entry.index} of term {entry.ballot.term}: {what}"
-            self.world.tell(self.who, text)
+            self.world.trace(self.who, text)
         return applied
 
 
@@ -80,102 +80,102 @@ class SimServer(Process):
         number: int,
         election: ElectionFactory,
         multicast: MulticastFactory,
-        spring: Callable[[SimServer, Sequence[Record]], Trap | None],
+        trigger: Callable[[SimServer, Sequence[Record]], Trap | None],
     ) -> None:
         super().__init__(world, f"server-{number}", (f"10.0.0.{number + 1}", 4747))
         self.number = number
         self._election = election
         self._multicast = multicast
-        self._spring = spring
-        """Asked at every write: the trap that it sets off, if any."""
+        self._trigger = trigger
+        """Callback that returns the trap that a write triggers, if any."""
         plan = world.plan
         self.skew_us = self.random.randrange(-plan.skew_us, plan.skew_us + 1)
         slow = 100 if plan.slow_disk == number else 1
         self.disk = Disk(world, self.name, plan.sync_us * slow)
         self._store: Snapshot | None = None
-        """What the store's file holds after a crash."""
+        """The durable contents of the store, which survive a crash."""
         self._snapshots = MemorySnapshots(world.config.limits, self._open_copy)
         self._installing = False
         self._last_log: Log | None = None
-        """Of the engine that ran last."""
+        """The log of the most recent engine."""
         self.node_id = NodeId(0)
         self.boot = 0
-        self._life = 0
+        self._incarnation = 0
         self._persisted = 0
         self._due = 0
-        """The engine's deadline, as it was after the turn before."""
+        """The engine's deadline as of the previous turn."""
         self._applied_at = 0
-        self._falls_at: tuple[int, int] | None = None
-        """The write soon after which it crashes, and for how long."""
+        self._crash_after: tuple[int, int] | None = None
+        """The write ticket after whose sync the server will crash, and the downtime."""
         self.broken = ""
-        """Why it will never run again."""
-        self._put_back = False
-        """Its disk is a copy, and may lack what was acknowledged since."""
-        self._roll: RollCall | None = None
-        """While it asks whether another process has its identity, and does nothing else."""
-        self._entrance: Callable[[], None] = lambda: None
-        """Take part, with what was opened at the start."""
-        self.took_part = False
-        """It has run, and not only asked."""
+        """The reason why the server can never run again, or ""."""
+        self._rolled_back = False
+        """Whether the disk is a copy, which may lack entries that were acknowledged later."""
+        self._identity_check: RollCall | None = None
+        """The identity check in progress, during which the server does nothing else."""
+        self._pending_start: Callable[[], None] = lambda: None
+        """Callback that starts the engine with the state recovered by `start`."""
+        self.engine_started = False
+        """Whether the server has passed its identity check and started its engine."""
         self.displaced: IdentityInUse | None = None
-        """Why it stopped, if another process has its identity."""
+        """The error that stopped the server because another process has its id, or None."""
         self.keys: list[bytes] = []
-        """The cluster keys on its disk."""
+        """The cluster keys stored on the server's disk."""
         self._keyring: Keyring | None = None
         self.engine: Engine | None = None
 
     @property
     def now(self) -> int:
-        """By its own monotonic clock."""
+        """The current time on this server's monotonic clock."""
         return self.clock.read(self.world.now)
 
     @property
     def wall_offset_us(self) -> int:
-        """Of its wall clock, from that one."""
+        """Offset of the server's wall clock from its monotonic clock."""
         return EPOCH_US + self.skew_us - self.clock.base_us
 
-    # --- life and death -----------------------------------------------------------------------
+    # --- lifecycle ----------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Run, unless its disk is damaged: then it says so and stays down."""
+        """Start the server. If its disk is corrupted, log the error and stay down."""
         world = self.world
         try:
             recovered = self.disk.recover(self._synced)
         except CorruptLog as problem:
             self.broken = str(problem)
-            world.note(self.name, f"does not start: {problem}")
+            world.note(self.name, f"cannot start: {problem}")
             return
         machine = self._open_store()
         recovered, begun = reconcile(machine, recovered, self._snapshots.installed(), self.name)
         if begun is not None:
-            world.note(self.name, f"begins its journal anew after {begun.position.index}")
+            world.note(self.name, f"resets its journal to start after entry {begun.position.index}")
             self.disk.commit([begun])
         if world.plan.sealed:
             self._keyring = Keyring(self.keys or world.keys, self._keep_keys)
         self.boot = world.random_id()
-        self._life += 1
+        self._incarnation += 1
         self._persisted = 0
-        self._falls_at = None
+        self._crash_after = None
         self.displaced = None
         self._installing = False
-        # A blank disk means a new server: an id is used once.
+        # A server with an empty disk gets a new id, because ids are never reused.
         self.node_id = recovered.node if recovered.node is not None else world.random_id()
-        random = Random(f"{self.name} {self._life} {world.seed} {world.plan.stream}")
+        random = Random(f"{self.name} {self._incarnation} {world.seed} {world.plan.stream}")
         self.alive = True
-        self._entrance = partial(self._take_part, recovered, machine, random)
+        self._pending_start = partial(self._start_engine, recovered, machine, random)
         self._opened = machine
         if recovered.node is None:
             self._enter()
         else:
-            self._roll = self._roll_call(random)
-            world.note(self.name, "asks whether another process has its identity")
+            self._identity_check = self._make_identity_check(random)
+            world.note(self.name, "checks whether another process has its id")
             self.wake(world.now + 10)
 
     def _endpoint(self, node: NodeId, boot: int, random: Random) -> Endpoint:
         config, payload_bytes = self.world.config, self.world.plan.payload_bytes
         return make_endpoint(node, boot, self._keyring, config, random, payload_bytes)
 
-    def _roll_call(self, random: Random) -> RollCall:
+    def _make_identity_check(self, random: Random) -> RollCall:
         stranger, boot = self.world.random_id(), self.world.random_id()
         return RollCall(
             node=self.node_id,
@@ -190,12 +190,12 @@ class SimServer(Process):
         )
 
     def _enter(self) -> None:
-        self._roll = None
-        self._entrance()
+        self._identity_check = None
+        self._pending_start()
 
-    def _take_part(self, recovered: Recovered, machine: StateMachine, random: Random) -> None:
+    def _start_engine(self, recovered: Recovered, machine: StateMachine, random: Random) -> None:
         world = self.world
-        self.took_part, self._due = True, 0
+        self.engine_started, self._due = True, 0
         self.engine = Engine(
             self_id=self.node_id,
             settings=Settings(
@@ -225,21 +225,22 @@ class SimServer(Process):
         return None
 
     def crash(self, kept: int | None = None) -> None:
-        """Power off: what was not synced is lost, but for `kept` writes (a random number)."""
-        if self._roll is not None:
-            self.world.note(self.name, "crashes before it takes part")
-            self._roll = None
+        """Cut the power, losing all unsynced writes but the first `kept` (random by default)."""
+        if self._identity_check is not None:
+            self.world.note(self.name, "crashes during its identity check")
+            self._identity_check = None
             self._opened.abandon()
             self.stop()
             self.disk.crash(0)
         if self.engine is None:
             return
         writing = self.disk.writing
-        self.world.note(self.name, f"crashes with {writing} writes under way")
+        self.world.note(self.name, f"crashes with {writing} unsynced writes")
         machine = self.engine.machine
         assert isinstance(machine, StateMachine)
         if machine.position.index and self.random.random() < 0.5:
-            self._store = machine.snapshot_writer(Path())()  # all of it had reached the disk
+            # The whole store happened to reach the disk.
+            self._store = machine.snapshot_writer(Path())()
         machine.abandon()
         self._last_log = self.engine.node.log
         self.engine = None
@@ -249,56 +250,58 @@ class SimServer(Process):
             self._snapshots.discard()
 
     def lose_disk(self) -> None:
-        """What starts here from now on is a new server under an old address."""
+        """Crash and wipe the disk. The next start creates a new server at the same address."""
         self.crash(0)
         self.disk.wipe()
         self._snapshots.discard()
         self._store, self._last_log, self.broken, self.keys = None, None, "", []
-        self._put_back = False
+        self._rolled_back = False
         self.node_id = NodeId(0)
 
-    def _begin_anew(self) -> None:
-        """As the driver does, when the disk was put back to an earlier state: and only then, or a
-        sound voter would be lost."""
-        if not self._put_back:
-            raise SafetyViolation(f"{self.name} takes its own disk for an earlier state of it")
-        self.world.note(self.name, "sets aside what it has, and begins anew")
+    def _restart_empty(self) -> None:
+        """Restart with an empty disk after detecting a rollback, as the real driver does.
+
+        A false detection is a safety violation, because it would cost the cluster a healthy voter.
+        """
+        if not self._rolled_back:
+            raise SafetyViolation(f"{self.name} wrongly concludes that its disk was rolled back")
+        self.world.note(self.name, "archives its data and restarts as a new server")
         self.lose_disk()
         self.start()
 
     def voter_sets(self) -> list[tuple[NodeId, ...]]:
-        """Every set that this server may believe to be in play, now or after a restart."""
+        """Return the voter sets that this server may consider active, now or after a restart."""
         log = self._last_log if self.engine is None else self.engine.node.log
         if log is None:
             return []
         floor = 0 if self._store is None else self._store.head.voters_index
         return [log.voters_at(index).ids for index in log.voter_indexes if index >= floor]
 
-    def be_born(self, node_id: NodeId, entry: Entry) -> None:
-        """As a birth leaves a voter; it has not run since."""
+    def format_as_voter(self, node_id: NodeId, entry: Entry) -> None:
+        """Format the disk as that of a voter that was just bootstrapped."""
         self.node_id = node_id
         self._last_log = Log([entry], cache_bytes=0)
         self.disk.format([IdentityRecord(node_id, "shop"), EntryRecord(entry)])
 
-    def beside(self, number: int, name: str) -> SimServer:
-        """Another machine with the same settings."""
-        other = SimServer(self.world, number, self._election, self._multicast, self._spring)
+    def new_machine(self, number: int, name: str) -> SimServer:
+        """Create another machine with the same settings."""
+        other = SimServer(self.world, number, self._election, self._multicast, self._trigger)
         other.name, other.name_bytes = name, name.encode()
         return other
 
     def take_copy(self, of: SimServer) -> None:
-        """Its directory is a copy of the other's, as that stands on the disk now."""
-        self.node_id, self._put_back = of.node_id, True
+        """Replace this server's data with a copy of the other server's durable data."""
+        self.node_id, self._rolled_back = of.node_id, True
         self.disk.copy(of.disk)
         self._store, self.keys = of._store, of.keys
 
-    def put_back(self, copy: SimServer) -> None:
-        """Replace the directory of this stopped server by an earlier copy of it."""
+    def roll_back(self, copy: SimServer) -> None:
+        """Roll this stopped server's data back to an earlier copy."""
         self._snapshots.discard()
         self.take_copy(copy)
 
     def restore(self, backup: Snapshot) -> Skip:
-        """As `distinv restore` does, on an empty disk. Returns the numbers that it skips."""
+        """Run the equivalent of `distinv restore`, and return the skipped numbers."""
         world, head = self.world, backup.head
         self.node_id = node = world.random_id()
         voters = VoterSet("shop", world.random_id(), (Voter(node, self.name),))
@@ -311,7 +314,7 @@ class SimServer(Process):
         self.disk.format(first_records(node, voters, head.position, head.time_us))
         return machine.skips[-1]
 
-    # --- its store ----------------------------------------------------------------------------
+    # --- store --------------------------------------------------------------------------------
 
     def _watch(self, machine: WatchedMachine) -> WatchedMachine:
         machine.world, machine.who, machine.keep = self.world, self.name, self._keep
@@ -330,34 +333,34 @@ class SimServer(Process):
             return self._watch(WatchedMachine(":memory:", self.world.config.limits))
         return self._open_copy(store.read(0, store.head.size_bytes), store.head)
 
-    def _install(self, life: int, head: SnapshotHead) -> None:
+    def _install(self, incarnation: int, head: SnapshotHead) -> None:
         engine, snapshots = self.engine, self._snapshots
-        if life != self._life or engine is None:
+        if incarnation != self._incarnation or engine is None:
             return
         self._installing = False
         try:
             snapshots.look(head)
         except StorageError as problem:
-            self.world.note(self.name, f"drops a snapshot: {problem}")
+            self.world.note(self.name, f"discards a snapshot: {problem}")
             snapshots.discard()
             engine.refused_snapshot(self.now)
         else:
             from_log = self.world.plan.shared_log
             if replace_store(engine, snapshots, head, self.now, from_log=from_log):
                 self.world.history.on_installed(self.name, head.position)
-                self.world.note(self.name, f"installs a snapshot of entry {head.position.index}")
+                self.world.note(self.name, f"installs a snapshot at entry {head.position.index}")
                 assert isinstance(engine.machine, StateMachine)
                 self._store = engine.machine.snapshot_writer(Path())()
         self.wake(self.world.now)
 
     def change_vote(self, server: NodeId, *, votes: bool) -> None:
-        """Somebody wants `server` to vote, or not to."""
+        """Request that `server` be added to or removed from the voters."""
         if self.engine is not None:
             self.engine.change_vote(server, self.now, votes=votes)
             self.wake(self.world.now)
 
     def revoke(self, name: str) -> None:
-        """Refuse whoever has this name, if this server leads."""
+        """Revoke the client with this name, if this server is the leader."""
         if self.engine is not None:
             self.engine.on_own_request(AdminRequest(0, "revoke", 0, name=name), self.now)
             self.wake(self.world.now)
@@ -370,29 +373,29 @@ class SimServer(Process):
         return self.engine is not None and keyring is not None and key in keyring.keys
 
     def change_key(self, step: str, key: bytes) -> None:
-        """One step of a change, as `distinv key` asks for it."""
+        """Perform one step of a key rotation, as `distinv key` would request it."""
         engine, keyring = self.engine, self._keyring
         if engine is not None and keyring is not None:
             add = step == "add"
             what = make_box(keyring.offer(), key) if add else KeySeal(key).key_print
             refusal = engine.control.keys.change(step, what)
-            self.world.note(self.name, f"is to {step} a key: {refusal or 'done'}")
+            self.world.note(self.name, f"is asked to {step} a key: {refusal or 'done'}")
             self.wake(self.world.now)
 
     def record_key_drop(self, key: bytes) -> None:
-        """Put the drop into the log, if this server leads."""
+        """Append the removal of a key to the log, if this server is the leader."""
         if self.engine is not None:
             request = AdminRequest(0, "drop_key", 0, name=KeySeal(key).key_print.hex())
             self.engine.on_own_request(request, self.now)
 
-    def hand_over(self, target: NodeId | None = None) -> None:
-        """To `target`, or to whoever is best, if this one leads."""
+    def transfer_leadership(self, target: NodeId | None = None) -> None:
+        """If this server leads, transfer leadership to `target` or to the best successor."""
         if self.engine is not None:
             self.engine.transfer(target, self.now)
             self.wake(self.world.now)
 
     def leave(self) -> None:
-        """Give its vote up for good; `left` says when it may stop."""
+        """Start leaving the cluster permanently. `left` becomes true once the server may stop."""
         if self.engine is not None:
             self.engine.leaving.begin(self.now)
             self.wake(self.world.now)
@@ -403,7 +406,7 @@ class SimServer(Process):
 
     @property
     def alarms(self) -> int:
-        """How often it has said that another process has its identity, in this life."""
+        """Number of duplicate-id alarms that the server has raised since its last start."""
         return 0 if self.engine is None else self.engine.neighbours.duplicates.alarms
 
     @property
@@ -423,31 +426,31 @@ class SimServer(Process):
     def turn(self) -> None:
         engine, now = self.engine, self.now
         try:
-            if self._roll is not None:
-                self._call_the_roll(self._roll, now)
+            if self._identity_check is not None:
+                self._run_identity_check(self._identity_check, now)
                 return
             assert engine is not None
             self._take_turn(engine, now)
         except StorageError as problem:
             if isinstance(problem, IdentityInUse):
                 self.displaced = problem
-            # As the driver does: the disk failed, the server stops and says why.
+            # Like the real driver, log the storage error and stop.
             self.world.note(self.name, f"stops: {problem}")
             self.crash(0)
 
-    def _call_the_roll(self, roll: RollCall, now: int) -> None:
+    def _run_identity_check(self, check: RollCall, now: int) -> None:
         arrived, self.inbox = self.inbox, []
         for data, source in arrived:
-            roll.receive(data, source, now)
-        roll.on_deadline(now)
-        for target, data in roll.flush(now):
+            check.receive(data, source, now)
+        check.on_deadline(now)
+        for target, data in check.flush(now):
             self.world.send(self.address, target, data)
-        if roll.refusal is not None:
-            raise roll.refusal
-        if roll.over(now):
+        if check.refusal is not None:
+            raise check.refusal
+        if check.over(now):
             self._enter()
         else:
-            self.wake(self.clock.when(roll.deadline()) + 20)
+            self.wake(self.clock.when(check.deadline()) + 20)
 
     def _take_turn(self, engine: Engine, now: int) -> None:
         engine.node.read_clock(now + self.wall_offset_us, now)
@@ -459,7 +462,7 @@ class SimServer(Process):
             engine.persisted(ticket, now)
         if self._due <= now:
             engine.on_deadline(now)
-        # As in the runtime, messages and the write leave before anything is applied.
+        # As in the real runtime, send messages and start the write before applying entries.
         defers = engine.applier.defers(now)
         if defers and engine.apply_waiting:
             self._check_deferral(engine, now)
@@ -478,7 +481,7 @@ class SimServer(Process):
         if engine.neighbours.duplicates.displaced is not None:
             raise engine.neighbours.duplicates.displaced
         if engine.node.outdated:
-            self._begin_anew()
+            self._restart_empty()
             return
         self._check(engine, now)
         self._due = engine.deadline()
@@ -495,17 +498,17 @@ class SimServer(Process):
         trap = None
         if turn.write is not None:
             self.disk.write(turn.write.ticket, turn.write.records)
-            trap = self._spring(self, turn.write.records)
+            trap = self._trigger(self, turn.write.records)
         if trap is not None and trap.how == "mid-turn":
             datagrams = datagrams[: self.random.randrange(len(datagrams) + 1)]
         for target, data in datagrams:
             world.send(self.address, target, data)
         if trap is not None:
             if trap.how != "after-sync":
-                self._fall(self._life, trap.down_us)
+                self._crash_in_trap(self._incarnation, trap.down_us)
                 return
             assert turn.write is not None
-            self._falls_at = turn.write.ticket, trap.down_us
+            self._crash_after = turn.write.ticket, trap.down_us
         for job in turn.jobs:
             try:
                 result = job.run()
@@ -513,59 +516,60 @@ class SimServer(Process):
                 job.fail()
             else:
                 lasts = self.random.randrange(10, 2_000)
-                world.after(lasts, self._finish, self._life, job, result)
+                world.after(lasts, self._finish, self._incarnation, job, result)
         if turn.snapshot is not None and not self._installing:
             self._installing = True
             lasts = self.random.randrange(10, 5_000)
-            world.after(lasts, self._install, self._life, turn.snapshot)
+            world.after(lasts, self._install, self._incarnation, turn.snapshot)
         for peer, address in turn.probes:
-            if world.nobody_at(address):
-                world.after(400, self._refused, self._life, peer)
+            if world.refuses_connection(address):
+                world.after(400, self._refused, self._incarnation, peer)
 
-    def _finish(self, life: int, job: BackgroundJob, result: Any) -> None:
-        if life == self._life and self.engine is not None:
+    def _finish(self, incarnation: int, job: BackgroundJob, result: Any) -> None:
+        if incarnation == self._incarnation and self.engine is not None:
             job.finish(result, self.now)
             self.wake(self.world.now)
 
-    def _fall(self, life: int, down_us: int) -> None:
-        """Crash in a trap, losing what is not synced, and return soon."""
-        if life == self._life and not self.world.healed:
+    def _crash_in_trap(self, incarnation: int, down_us: int) -> None:
+        """Crash in a trap, losing all unsynced writes, and restart after `down_us`."""
+        if incarnation == self._incarnation and not self.world.healed:
             self.crash(0)
-            self.world.after(down_us, self._return)
+            self.world.after(down_us, self._restart_after_trap)
 
-    def _return(self) -> None:
+    def _restart_after_trap(self) -> None:
         if not self.alive and not self.world.healed:
             self.start()
 
-    def _refused(self, life: int, peer: NodeId) -> None:
-        if life == self._life and self.engine is not None:
+    def _refused(self, incarnation: int, peer: NodeId) -> None:
+        if incarnation == self._incarnation and self.engine is not None:
             self.engine.refused(peer, self.now)
             self.wake(self.world.now)
 
     def _synced(self, ticket: int) -> None:
         self._persisted = ticket
-        if self._falls_at is not None and ticket >= self._falls_at[0]:
+        if self._crash_after is not None and ticket >= self._crash_after[0]:
             soon = self.random.randrange(100, 2_000)
-            self.world.after(soon, self._fall, self._life, self._falls_at[1])
-            self._falls_at = None
+            self.world.after(soon, self._crash_in_trap, self._incarnation, self._crash_after[1])
+            self._crash_after = None
         self.wake(self.world.now)
 
     def _check_deferral(self, engine: Engine, now: int) -> None:
-        """Check invariants 2 and 3 of `server/applier.py`. Clients' histories check the first."""
+        """Check invariants 2 and 3 of `server/applier.py`. Client histories cover the first."""
         node, queues = engine.node, engine.queues()
         if node.standing is not ServerState.FOLLOWER or node.leader is None:
             raise SafetyViolation(f"{self.name} defers applying although it follows no leader")
         if queues["commands"] or queues["reads"] or queues["watchers"]:
-            raise SafetyViolation(f"{self.name} defers applying although a client waits")
+            raise SafetyViolation(f"{self.name} defers applying although a client is waiting")
         if max(now, engine.deadline()) > self._applied_at + self.world.timing.heartbeat_us:
             raise SafetyViolation(f"{self.name} defers applying for more than a heartbeat")
 
     def _check(self, engine: Engine, now: int) -> None:
         node = engine.consensus
         node.check()
-        if node.contradicting:  # it goes on without them; but nothing here has made disks forget
+        # A real server tolerates such peers, but here no disk has lost committed entries.
+        if node.contradicting:
             others = ", ".join(sorted(node.name_of(each) for each in node.contradicting))
-            raise SafetyViolation(f"{self.name} has committed what {others} has not")
+            raise SafetyViolation(f"{self.name} has committed entries that conflict with {others}")
         strategy = engine.multicaster.strategy
         if isinstance(strategy, GroupMulticast):
             strategy.check()
@@ -575,5 +579,6 @@ class SimServer(Process):
             stalled_us = node.durability.oldest_write_us(now)
             if stalled_us > node.dead_disk_us + STALL_GRACE_US:
                 raise SafetyViolation(
-                    f"{self.name} leads on although its disk has been writing for {stalled_us} us"
+                    f"{self.name} still leads although its disk has been stalled for "
+                    f"{stalled_us} us"
                 )

@@ -1,10 +1,12 @@
-"""A run whose servers share a log (`--set shared_log=True`): the real relay, worker and memory log.
+"""Simulation on a shared log (`--set shared_log=True`), with the real relay and log worker.
 
-The plan's faults strike as always, and "the leader" is a server that clients use. The way to the
-log service is as bad as the plan's network: calls fail before or after they took effect, and
-records arrive late, or twice. Some faults strike the service as well: see `LogSimulation._strike`.
-At the end of every fourth run the service forgets records, and all servers have to stop.
-Others end with a restore of the service and the loss of all disks, which only clients can notice.
+The plan's faults are injected as usual, and "the leader" means a server that clients are using. The
+connection to the in-memory log service is as unreliable as the plan's network: calls fail before or
+after taking effect, and records arrive late or twice. Some faults also affect the service (see
+`LogSimulation._inject`).
+
+At the end of every fourth run the service loses records, and all servers must stop. Some other runs
+end with a restore of the service and the loss of all disks, which only the clients can detect.
 """
 
 from __future__ import annotations
@@ -29,10 +31,10 @@ from distinv.sharedlog.memory import MemoryLog, MemoryLogService
 from distinv.sharedlog.relay import LogSettings
 from distinv.sharedlog.worker import LogWorker
 from distinv.testing.simulator import faults
-from distinv.testing.simulator.at_stake import AtStake
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.clients import SimClient
-from distinv.testing.simulator.drawing import MS
+from distinv.testing.simulator.fault_budget import FaultBudget
+from distinv.testing.simulator.fault_generator import MS
 from distinv.testing.simulator.restore import Restore
 from distinv.testing.simulator.servers import SimServer
 from distinv.testing.simulator.simulation import PROGRESS_US, Simulation
@@ -47,7 +49,7 @@ _Register = Callable[[Callable[[], None]], None]
 
 @coroutine
 def _suspend(register: _Register) -> Generator[_Register, None, None]:
-    """`register` gets the function that lets the task go on."""
+    """Suspend the current task, and pass `register` a function that resumes it."""
     yield register
 
 
@@ -72,14 +74,14 @@ class SimService(MemoryLogService):
         self.world.after(for_us, self.start)
 
     def add(self, payload: bytes) -> None:
-        """Whatever has become of its sender."""
+        """Append a delayed record, even if its sender has crashed in the meantime."""
         log = self.logs[_NAME]
         log.records.append(LogRecord(log.last_index + 1, self.clock_us(), payload))
         self.notify()
 
 
 class SimLog(MemoryLog):
-    """One server's connection."""
+    """One server's unreliable connection to the log service."""
 
     def __init__(self, server: RelayServer) -> None:
         super().__init__(server.service, _NAME)
@@ -91,7 +93,7 @@ class SimLog(MemoryLog):
         await server.sleep(delay_us + max(0, server.clogged_until - world.now))
         if world.is_blocked(server.host, _HOST):
             await server.sleep(server.random.choice((1, 100, 1_500)) * MS)
-            raise LogUnavailable("no answer")
+            raise LogUnavailable("no response")
         if not world.healed and server.random.random() < plan.loss / 20:
             raise LogUnavailable("the connection was reset")
 
@@ -104,7 +106,7 @@ class SimLog(MemoryLog):
 
 
 class RelayServer(SimServer):
-    """The `WorkerHost` of its worker, too."""
+    """A simulated relay, which also acts as the `WorkerHost` of its log worker."""
 
     service: SimService
     clogged_until = 0
@@ -118,17 +120,17 @@ class RelayServer(SimServer):
     def _carry_out(self, engine: Engine, turn: Turn) -> None:
         while engine.log_requests:
             worker = LogWorker(SimLog(self), engine.node, self._snapshots, self)
-            self._go_on(engine, worker.run(engine.log_requests.pop(0)))
+            self._step(engine, worker.run(engine.log_requests.pop(0)))
         super()._carry_out(engine, turn)
 
-    def _go_on(self, engine: Engine, task: Coroutine[Any, None, None]) -> None:
+    def _step(self, engine: Engine, task: Coroutine[Any, None, None]) -> None:
         if engine is not self.engine:
             return
         if self.world.now < self.paused_until:
-            self.world.after(20 * MS, self._go_on, engine, task)
+            self.world.after(20 * MS, self._step, engine, task)
             return
         try:
-            task.send(None)(partial(self._go_on, engine, task))
+            task.send(None)(partial(self._step, engine, task))
         except StopIteration:
             pass
         except LogLost as problem:
@@ -142,7 +144,7 @@ class RelayServer(SimServer):
 
     def _on_lost(self, problem: LogLost) -> None:
         if not self.service.has_forgotten:
-            raise SafetyViolation(f"{self.name} has a false alarm: {problem}")
+            raise SafetyViolation(f"{self.name} wrongly reports lost records: {problem}")
         self.world.note(self.name, f"stops: {problem}")
         self.crash(0)
 
@@ -161,16 +163,16 @@ class RelayServer(SimServer):
 
     async def install(self, head: SnapshotHead) -> None:
         await self.sleep(self.random.randrange(5_000))
-        self._install(self._life, head)
+        self._install(self._incarnation, head)
 
 
-class _AnyDisk(AtStake):
-    """No server's disk is needed, and one server is enough to go on."""
+class _SharedLogBudget(FaultBudget):
+    """The fault budget on a shared log: any disk may be lost, and one healthy server is enough."""
 
     def may_lose(self, server: SimServer, *, rots: bool = False) -> bool:
         return True
 
-    def might_begin_anew(self, server: SimServer) -> bool:
+    def might_form_second_cluster(self, server: SimServer) -> bool:
         return False
 
     def choose_quorum(self) -> list[SimServer]:
@@ -183,7 +185,7 @@ class _AnyDisk(AtStake):
 
 class LogSimulation(Simulation):
     server_class = RelayServer
-    stake_class = _AnyDisk
+    budget_class = _SharedLogBudget
 
     def _prepare(self) -> None:
         self.service = SimService(self.world)
@@ -199,11 +201,12 @@ class LogSimulation(Simulation):
         return sorted(super().servers_at(target), key=lambda each: each.node_id not in homes)[:1]
 
     def start_client(self, client: SimClient) -> None:
-        if not self.world.healed:  # healing starts them all, and `_forget` ends them for good
+        # Healing starts all clients, and they must stay down after `_forget`.
+        if not self.world.healed:
             super().start_client(client)
 
-    def _strike(self, number: int, fault: faults.Fault, until: int) -> None:
-        super()._strike(number, fault, until)
+    def _inject(self, number: int, fault: faults.Fault, until: int) -> None:
+        super()._inject(number, fault, until)
         if number not in self._struck:
             return
         world = self.world
@@ -226,7 +229,7 @@ class LogSimulation(Simulation):
                     server.clogged_until = world.now + 3 * fault.for_us
             case faults.ChangeVote():
                 for server in self._relays(fault.target):
-                    world.note(server.name, "is told to stop")
+                    world.note(server.name, "is asked to stop")
                     server.on_log_event(SignOff())
                     world.after(20 * MS, self._restart, server)
 
@@ -241,12 +244,12 @@ class LogSimulation(Simulation):
         super()._leave_broken(server, fault)
 
     def _behind(self) -> list[SimServer]:
-        """Records keep coming, and a slow disk is always a few behind: only commands count."""
+        """Compare only seqs, because empty records keep arriving and a slow disk always lags."""
         seq = self.world.history.model.seq
         return [each for each in self._quorum if not each.engine or each.engine.machine.seq < seq]
 
-    def _demand_progress(self) -> str:
-        failure = super()._demand_progress()
+    def _run_liveness_phase(self) -> str:
+        failure = super()._run_liveness_phase()
         if failure or self.world.seed % 4:
             return failure
         return self._forget(Random(f"forgetting {self.world.seed}"))
@@ -255,7 +258,7 @@ class LogSimulation(Simulation):
         return True
 
     def back_up(self, random: Random) -> tuple[int, Restore]:
-        """A copy of the service's data. Record 1 is entry 2."""
+        """Back up the log service's data. Record n corresponds to entry n + 1."""
         backup = self.service.logs[_NAME].copy()
 
         def restore() -> None:
@@ -267,33 +270,37 @@ class LogSimulation(Simulation):
 
         return backup.last_index + 1, restore
 
-    def _write_once_more(self, witness: RelayServer, patience_us: int) -> bool:
-        """A command has to be lost: behind a snapshot nobody misses an empty record."""
+    def _write_once_more(self, witness: RelayServer, timeout_us: int) -> bool:
+        """Write a real command, because losing an empty record after a snapshot is undetectable."""
         world, client = self.world, self.clients[0]
         client.final_done = False
         client.wind_up()
         done = world.run_until(
-            world.now + patience_us,
+            world.now + timeout_us,
             lambda: client.final_done and witness.leads and witness not in self._behind(),
         )
         client.crash()
         return done and not client.problems
 
     def _forget(self, random: Random) -> str:
-        """One server is down while records are written and lost: it cannot notice by itself."""
+        """Roll the log back, and check that all servers stop.
+
+        One server is down while the records are written and lost, so it must learn of the loss from
+        its peers.
+        """
         world, service, witness = self.world, self.service, self._relays(self._quorum[0].name)[0]
         for client in self.clients:
             client.crash()
         for server in self.servers:
             if server not in self._quorum:
-                server.broken = "it is not needed any more"
+                server.broken = "no longer needed"
             if server.broken or server in self._quorum[1:2]:
                 server.crash()
-        earlier, patience_us = service.logs[_NAME].copy(), self.plan.patience * PROGRESS_US
+        earlier, timeout_us = service.logs[_NAME].copy(), self.plan.timeout_factor * PROGRESS_US
         self._restart(witness)
-        if not self._write_once_more(witness, patience_us):
+        if not self._write_once_more(witness, timeout_us):
             return f"liveness: {witness.name} applies no new command after its restart"
-        world.note(_HOST, f"goes back to record {earlier.last_index}")
+        world.note(_HOST, f"is rolled back to record {earlier.last_index}")
         service.fail_over(random.randrange(200 * MS))
         service.logs[_NAME], service.has_forgotten, world.history.has_forked = earlier, True, True
         if random.random() < 0.5:
@@ -305,6 +312,6 @@ class LogSimulation(Simulation):
         def running() -> list[str]:
             return [server.name for server in self._quorum if server.alive]
 
-        if not world.run_until(world.now + patience_us, lambda: not running()):
-            return f"safety: {running()} go on though the log has lost records"
+        if not world.run_until(world.now + timeout_us, lambda: not running()):
+            return f"safety: {running()} kept running although the log lost records"
         return ""

@@ -1,9 +1,9 @@
-"""From a failing run to a small one that fails in the same way.
+"""Shrinking of a failing run to a small run with the same class of failure.
 
-First the run is cut off where it failed, then faults are left out in ever smaller groups
-(delta debugging: Zeller and Hildebrandt 2002), then every setting is tried in its simplest
-form. A change of the plan changes the times of everything that follows, so each smaller plan
-is tried with a few streams of chance before it is given up.
+The run is first truncated at the failure. Faults are then removed in ever smaller groups (delta
+debugging; Zeller and Hildebrandt, 2002), and each setting is tried at its simplest value. Any
+change to the plan shifts the timing of all later events, so each candidate plan is tried with
+several random streams before it is discarded.
 """
 
 from __future__ import annotations
@@ -43,14 +43,15 @@ _SIMPLEST: dict[str, tuple[object, ...]] = {
 
 
 def failure_class(outcome: Outcome) -> str:
-    """safety, liveness, crash, or "" for a run that passed."""
+    """Return "safety", "liveness", "crash" or "situation", or "" if the run passed."""
     return outcome.failure.partition(":")[0]
 
 
 class Shrinker:
-    """`run` runs a plan; `failed` is how the plan to shrink went.
+    """Shrinks the plan of the outcome `failed`, using `run` to execute candidate plans.
 
-    `found` is told of each smaller run, and how many were tried. `best` is the smallest so far.
+    `found` is called with each smaller failing run and the number of runs so far. `best` is the
+    smallest failing run so far.
     """
 
     def __init__(
@@ -68,11 +69,11 @@ class Shrinker:
         self._whole = failed.plan
         self.best = failed
         self.numbers = tuple(range(len(failed.plan.faults)))
-        """Of the faults that are left, as the whole plan counts them."""
+        """Numbers of the remaining faults in the original plan."""
         self.runs = 0
 
     def shrink(self) -> Outcome:
-        """The smallest run found that fails like the first one."""
+        """Return the smallest run found that has the same class of failure as the original."""
         self._cut_off()
         while self.runs < self._runs_max:
             before = self.best
@@ -86,7 +87,7 @@ class Shrinker:
     # --- steps --------------------------------------------------------------------------------
 
     def _accept(self, plan: Plan, numbers: tuple[int, ...], streams: int = STREAMS) -> bool:
-        """Keep this plan if it fails in the same way, with one stream of chance or another."""
+        """Keep this plan if any of the random streams reproduces the failure."""
         for stream in (plan.stream, *(each for each in range(streams) if each != plan.stream)):
             if self.runs >= self._runs_max:
                 return False
@@ -99,7 +100,7 @@ class Shrinker:
         return False
 
     def _cut_off(self) -> None:
-        """What was to come after the failure did not cause it."""
+        """Remove everything after the failure, since it cannot be the cause."""
         best = self.best
         end_us = best.healed_us or best.ended_us + 1_000
         numbers = tuple(each for each in self.numbers if self._whole.faults[each].at_us < end_us)
@@ -133,5 +134,5 @@ class Shrinker:
         for name, values in _SIMPLEST.items():
             for number, value in enumerate(values):
                 if getattr(self.best.plan, name) in values[: number + 1]:
-                    break  # as simple already, or simpler
+                    break  # The setting is already at least this simple.
                 yield name, value

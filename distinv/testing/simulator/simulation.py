@@ -1,4 +1,4 @@
-"""One seed, one run: first things go wrong, then a quorum heals and progress is demanded."""
+"""A simulated run: a fault phase, then a liveness phase in which a healed quorum must progress."""
 
 from __future__ import annotations
 
@@ -31,29 +31,29 @@ from distinv.multicast.api import MulticastFactory
 from distinv.multicast.fanout import fanout
 from distinv.multicast.group import group
 from distinv.storage.api import Record
-from distinv.testing.simulator.at_stake import AtStake
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.clients import SimClient
-from distinv.testing.simulator.drawing import LATER_SEEDS
+from distinv.testing.simulator.fault_budget import FaultBudget
+from distinv.testing.simulator.fault_generator import LATER_SEEDS
 from distinv.testing.simulator.faults import LEADER, Fault, Trap
 from distinv.testing.simulator.hostile import HOSTILE
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
 from distinv.testing.simulator.restore import Restore, lose_history
+from distinv.testing.simulator.scenario import Overdue, Scenario, Schedule, SituationMissed
 from distinv.testing.simulator.servers import SimServer
-from distinv.testing.simulator.stage import Overdue, Schedule, SituationMissed, Stage
 from distinv.testing.simulator.world import FOREVER_US, Process, World
 
 PROGRESS_US = 20_000_000
-"""Virtual time from healing to the end of all work; calls of before may take their 10 s."""
+"""Virtual time allowed for all work to finish after healing. Earlier calls may take 10 s of it."""
 
 EVENTS_MAX = 200_000
 FLAP_US = 700_000
 COPIES_FROM = 100
-"""Above the numbers of servers."""
-PATIENCE_US = 600_000
-"""So long a fault waits for its target to be there: about an election."""
-LOOKS_EVERY_US = 50_000
+"""First number given to copies of servers, above all regular server numbers."""
+TARGET_TIMEOUT_US = 600_000
+"""Time that a fault waits for its target to exist, roughly the length of an election."""
+TARGET_POLL_US = 50_000
 
 TIGHT = {
     "append_window_entries": 3,
@@ -62,11 +62,11 @@ TIGHT = {
     "batch_commands": 3,
     "link_window_bytes": 4_000,
     "link_queue_bytes": 20_000,
-    "page_bytes": 5_000,  # an answer fits into a queue, as always
+    "page_bytes": 5_000,  # As in production, a page must fit into a link's queue.
     "reservations_expired": 1,
 }
 
-BRISK = {
+FAST_TIMING = {
     "discovery_window_us": 100_000,
     "autopilot_us": 40_000,
     "promote_after_us": 150_000,
@@ -75,27 +75,42 @@ BRISK = {
     "snapshot_pace_us": 500,
     "roll_call_us": 30_000,
 }
-"""What takes seconds or minutes outside has to happen in a short run."""
+"""Shortened timers, so that a short run covers events that normally take seconds or minutes."""
 
 ELECTIONS: dict[str, ElectionFactory] = {"bully": Bully, "ring": Ring, **HOSTILE}
 MULTICASTS: dict[str, MulticastFactory] = {"fanout": fanout, "group": group}
 
 
 class Spinning(Exception):
-    """Events without end, and no progress."""
+    """The run exceeded its event limit without finishing, which indicates a livelock."""
 
 
 @frozen
 class Outcome:
-    """How one seed went."""
+    """The result of one simulated run.
+
+    Attributes:
+        seed: The run's seed.
+        plan: The run's settings and faults.
+        events: Number of datagrams delivered plus turns taken.
+        commands: Number of command responses checked.
+        reads: Number of reads checked.
+        ballots: Number of ballots that had a leader.
+        entries: Number of committed log entries.
+        ended_us: Virtual time at which the run ended.
+        lines: The trace, if one was requested.
+    """
 
     seed: int
     plan: Plan
     failure: str
-    """"" when it passed; else "safety: …", "liveness: …" or "crash: …"; of a schedule whose
-    situation did not come about, "situation: …"."""
+    """Description of the failure, or an empty string if the run passed.
+
+    It starts with "safety:", "liveness:" or "crash:", or with "situation:" if a schedule did not
+    reach the state that it is meant to test.
+    """
     digest: str
-    """Of every event of the run."""
+    """Digest of all events. Identical runs have the same digest."""
     events: int
     commands: int
     reads: int
@@ -103,35 +118,46 @@ class Outcome:
     entries: int
     ended_us: int
     healed_us: int
-    """When healing began; 0 when the run ended before."""
+    """Virtual time at which the liveness phase began, or 0 if the run ended earlier."""
     lines: tuple[str, ...]
     struck: tuple[int, ...]
-    """The faults that began, by their numbers in the plan."""
+    """Plan numbers of the faults that were injected."""
     missed: tuple[int, ...]
-    """Those whose target was not there; those in neither were dated after the end."""
+    """Plan numbers of the faults that found no target.
+
+    Faults that are in neither `struck` nor `missed` were scheduled after the fault phase ended.
+    """
 
     def describe_plan(self) -> list[str]:
-        """`Plan.describe`, and which of the faults did not happen, and why."""
+        """Return the lines of `Plan.describe`, noting why any fault was not injected."""
         settings, *faults = self.plan.describe()
-        return [settings, *(line + self._fate(number) for number, line in enumerate(faults))]
+        return [
+            settings,
+            *(line + self._why_not_injected(number) for number, line in enumerate(faults)),
+        ]
 
-    def _fate(self, number: int) -> str:
+    def _why_not_injected(self, number: int) -> str:
         if number in self.struck:
             return ""
         if number in self.missed:
-            return "  (found nobody to strike)"
-        return "  (never came: the run failed first)" if not self.healed_us else NEVER_CAME
+            return "  (not injected: no target)"
+        return (
+            "  (not injected: the run failed first)" if not self.healed_us else _AFTER_FAULT_PHASE
+        )
 
 
-NEVER_CAME = "  (never came: phase one ended first)"
+_AFTER_FAULT_PHASE = "  (not injected: the fault phase ended first)"
 
 
 class Simulation:
-    """`election` and `multicast` override the plan's: that is how a plugin's author tries one.
-    With a `schedule`, its story takes the place of the plan's faults."""
+    """One run of a plan.
+
+    `election` and `multicast` override the plan's choices, so that plugin authors can test their
+    own. A `schedule` replaces the plan's faults.
+    """
 
     server_class = SimServer
-    stake_class = AtStake
+    budget_class = FaultBudget
 
     def __init__(
         self,
@@ -146,7 +172,7 @@ class Simulation:
     ) -> None:
         self.plan = plan
         settings = config.test()
-        timing = evolve(settings.timing, **BRISK, evict_after_us=plan.evict_us)
+        timing = evolve(settings.timing, **FAST_TIMING, evict_after_us=plan.evict_us)
         limits = evolve(settings.limits, log_keep_entries=plan.keep, snapshot_piece_bytes=8_000)
         if plan.shared_log:
             limits = evolve(limits, snapshot_piece_bytes=40_000, log_growth_percent=0)
@@ -158,14 +184,14 @@ class Simulation:
         factory = election or ELECTIONS[plan.election]
         strategy = multicast or MULTICASTS[plan.multicast]
         self.servers = [
-            self.server_class(self.world, number, factory, strategy, self.spring)
+            self.server_class(self.world, number, factory, strategy, self.trigger)
             for number in range(plan.servers)
         ]
         self.clients = [SimClient(self.world, number) for number in range(plan.clients)]
         self.old_key: bytes | None = None
-        """The cluster key of before, once it was changed."""
+        """The previous cluster key, after a rotation."""
         self.copies: list[SimServer] = []
-        """Of servers, started from a copy of their disks."""
+        """Additional servers that run on a copy of another server's disk."""
         self.world.history.leaders_protocols = lambda: [
             server.engine.machine.agreement.protocol
             for server in (*self.servers, *self.copies)
@@ -178,15 +204,15 @@ class Simulation:
         for process in self.processes:
             self.world.add(process)
         self._prepare()
-        self.stake = self.stake_class(plan, self.servers, limits, evicts=self._evicts)
+        self.budget = self.budget_class(plan, self.servers, limits, evicts=self._evicts)
         self._quorum: list[SimServer] = []
         self._healed_us = 0
         self._struck: list[int] = []
         self._random = Random(f"healing {seed} {plan.stream}")
-        self._stage = None if schedule is None else Stage(schedule, self)
+        self._scenario = None if schedule is None else Scenario(schedule, self)
 
     def _acquainted(self) -> object:
-        """See `History.acquainted`. A server has heard another once a beacon has arrived."""
+        """Implement `History.acquainted`. A server has heard from a peer once it has its beacon."""
         servers = (*self.servers, *self.copies)
         engines = [server.engine for server in servers if server.engine is not None]
         members = {server.node_id for server in servers if server.node_id}
@@ -199,7 +225,7 @@ class Simulation:
         return [(server.boot, server.engine is None) for server in servers]
 
     def _prepare(self) -> None:
-        """What a birth leaves behind, if the plan has one; servers beyond the voters are blank."""
+        """Bootstrap the voters' disks if the plan requires it. Other servers stay uninitialized."""
         if not self.plan.born:
             return
         world = self.world
@@ -210,15 +236,15 @@ class Simulation:
         payload = encode_voters(VoterSet("shop", world.random_id(), voters))
         entry = make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, payload)
         for server, voter in zip(present, voters):
-            server.be_born(NodeId(voter.node), entry)
+            server.format_as_voter(NodeId(voter.node), entry)
 
     def run(self) -> Outcome:
         failure = ""
         try:
-            self._go_wrong()
-            failure = self._demand_progress()
-            if self._stage is not None and not failure:
-                self._stage.play()
+            self._run_fault_phase()
+            failure = self._run_liveness_phase()
+            if self._scenario is not None and not failure:
+                self._scenario.play()
             elif self.restores and not failure:
                 failure = self._restore()
         except SituationMissed as problem:
@@ -232,7 +258,7 @@ class Simulation:
         except AssertionError as problem:
             where = traceback.extract_tb(problem.__traceback__)[-1]
             failure = f"safety: {str(problem) or f'{where.line}, in {where.name}'}"
-        except Exception as problem:  # the run must be reported, whatever broke
+        except Exception as problem:  # Any failure must be reported as an outcome.
             failure = f"crash: {type(problem).__name__}: {problem}"
         world, history = self.world, self.world.history
         return Outcome(
@@ -252,39 +278,39 @@ class Simulation:
             missed=tuple(self._missed()),
         )
 
-    # --- what faults use ----------------------------------------------------------------------
+    # --- interface for faults -----------------------------------------------------------------
 
     def servers_at(self, target: str) -> list[SimServer]:
-        """The server of that name, or whoever leads; nobody, if there is none."""
+        """Return the servers that match `target`, which is a server name or `LEADER`."""
         if target == LEADER:
             return [server for server in self.servers if server.leads]
         return [server for server in self.servers if server.name == target]
 
     def targets(self, target: str) -> Sequence[Process]:
-        """The same, or a client."""
+        """Return the clients or servers that match `target`."""
         clients = [client for client in self.clients if client.name == target]
         return clients or self.servers_at(target)
 
     def start(self, server: SimServer) -> None:
-        """Start a server that is down and can run."""
+        """Start a server, unless it is running, permanently broken or out of disk space."""
         full = self.world.now < server.disk.full_until
         if not server.alive and not server.broken and not full:
             server.start()
 
     def copy_of(self, server: SimServer) -> SimServer:
-        """A machine beside the others, with a copy of that one's disk; it does not run yet.
+        """Create an additional, stopped machine with a copy of the server's disk.
 
-        Nothing is demanded of it, neither now nor when all heals.
+        The copy is exempt from the liveness check.
         """
-        copy = server.beside(COPIES_FROM + len(self.copies), f"copy-of-{server.number}")
+        copy = server.new_machine(COPIES_FROM + len(self.copies), f"copy-of-{server.number}")
         copy.take_copy(server)
         self.copies.append(copy)
         self.world.add(copy)
-        self.world.note(server.name, f"its disk is copied, for {copy.name}")
+        self.world.note(server.name, f"has its disk copied to {copy.name}")
         return copy
 
     def crash(self, server: SimServer, down_us: int) -> None:
-        """Crash a server; it starts again after that time, whether or not it ran."""
+        """Crash a server, and start it after `down_us` even if it was already down."""
         server.crash()
         self.world.after(down_us, self._start_again, server)
 
@@ -296,19 +322,19 @@ class Simulation:
         if not client.alive:
             client.start()
 
-    def spring(self, server: SimServer, records: Sequence[Record]) -> Trap | None:
-        """The trap that this write sets off, if one is laid for it."""
+    def trigger(self, server: SimServer, records: Sequence[Record]) -> Trap | None:
+        """Trigger and return the first trap that matches this write, if any."""
         if self.traps and not self.world.healed:
             for trap in self.traps:
                 if trap.catches(server, records):
                     self.traps.remove(trap)
-                    trap.spring(self, server, records)
+                    trap.trigger(self, server, records)
                     return trap
         return None
 
-    # --- phase one ----------------------------------------------------------------------------
+    # --- fault phase --------------------------------------------------------------------------
 
-    def _go_wrong(self) -> None:
+    def _run_fault_phase(self) -> None:
         world, plan = self.world, self.plan
         for server in self.servers:
             if server.number not in plan.late:
@@ -316,24 +342,25 @@ class Simulation:
         for client in self.clients:
             world.at(world.random.randrange(2 * plan.starts_us), self.start_client, client)
         for number, fault in enumerate(plan.faults):
-            world.at(fault.at_us, self._strike, number, fault, fault.at_us + PATIENCE_US)
-        if self._stage is not None:
-            self._stage.play()
+            world.at(fault.at_us, self._inject, number, fault, fault.at_us + TARGET_TIMEOUT_US)
+        if self._scenario is not None:
+            self._scenario.play()
         else:
             world.run_until(plan.duration_us, lambda: world.events >= plan.events)
 
-    def _strike(self, number: int, fault: Fault, until: int) -> None:
-        """Strike, or wait a little for the target, such as a leader, to be there."""
+    def _inject(self, number: int, fault: Fault, until: int) -> None:
+        """Inject a fault. If its target does not exist yet, keep retrying until the deadline."""
         world = self.world
         if world.healed:
             return
-        self._struck.append(number)  # before: it may be the one that the run fails with
-        if not fault.strike(self):
+        # Record the fault first, because injecting it may fail the run.
+        self._struck.append(number)
+        if not fault.inject(self):
             self._struck.remove(number)
             if world.now < until:
-                world.after(LOOKS_EVERY_US, self._strike, number, fault, until)
+                world.after(TARGET_POLL_US, self._inject, number, fault, until)
         elif world.recording is not None:
-            world.recording.told(world.now, "fault", str(fault))
+            world.recording.add_line(world.now, "fault", str(fault))
 
     def _missed(self) -> Iterator[int]:
         ended_us = self._healed_us or self.world.now
@@ -341,15 +368,15 @@ class Simulation:
             if number not in self._struck and fault.at_us < ended_us:
                 yield number
 
-    # --- phase two ----------------------------------------------------------------------------
+    # --- liveness phase -----------------------------------------------------------------------
 
-    def _demand_progress(self) -> str:
+    def _run_liveness_phase(self) -> str:
         world = self.world
         world.healed = True
         self._healed_us = world.now
-        world.mend()
-        told = None if self._stage is None else self._stage.healing
-        self._quorum = self.stake.choose_quorum() if told is None else list(told)
+        world.heal_network()
+        scripted = None if self._scenario is None else self._scenario.healing
+        self._quorum = self.budget.choose_quorum() if scripted is None else list(scripted)
         names = " ".join(server.name for server in self._quorum)
         world.note("world", f"heals {names}")
         for process in self.processes:
@@ -363,12 +390,12 @@ class Simulation:
             else:
                 fault = self.plan.leftovers[server.number]
                 if fault == "half" and self._evicts:
-                    fault = "cut"  # as a leader it would replace the well by the broken
+                    fault = "cut"  # As leader it would replace healthy voters with faulty ones.
                 self._leave_broken(server, fault)
         for client in self.clients:
             client.wind_up()
-        if not world.run_until(world.now + self.plan.patience * PROGRESS_US, self._finished):
-            return f"liveness: {self._what_is_missing()}"
+        if not world.run_until(world.now + self.plan.timeout_factor * PROGRESS_US, self._finished):
+            return f"liveness: {self._describe_stall()}"
         for client in self.clients:
             if client.problems:
                 return f"liveness: {client.problems[0]}"
@@ -376,7 +403,7 @@ class Simulation:
         return ""
 
     def _check_end(self) -> None:
-        self.world.history.check_denied()
+        self.world.history.check_reported_failures()
         for server in self.servers:
             if server.engine is not None:
                 machine = server.engine.machine
@@ -385,11 +412,11 @@ class Simulation:
 
     @property
     def _evicts(self) -> bool:
-        """A leader that reaches only a part of the well has time to replace the others."""
+        """Whether a leader has time to evict the healthy voters that it cannot reach."""
         return self.plan.evict_us < PROGRESS_US
 
     def _leave_broken(self, server: SimServer, fault: str) -> None:
-        """`fault`, one of `plan.LEFTOVERS`, stays with a server outside the quorum for good."""
+        """Give a server outside the healed quorum a permanent fault from `plan.LEFTOVERS`."""
         world, random = self.world, self._random
         others = [other for other in self.servers if other is not server]
         half = random.sample(others, len(others) // 2)
@@ -429,32 +456,35 @@ class Simulation:
         self.world.after(self._random.randrange(FLAP_US), self._flap, server)
 
     def check_spinning(self) -> None:
-        most = EVENTS_MAX * self.plan.patience
+        most = EVENTS_MAX * self.plan.timeout_factor
         if self.world.events > most:
-            raise Spinning(f"more than {most} events: something spins")
+            raise Spinning(f"livelock: more than {most} events")
 
     def _finished(self) -> bool:
         self.check_spinning()
         for client in self.clients:
             if not (client.final_done and client.idle):
                 return False
-        return not self._behind() and not self._lasting()
+        return not self._behind() and not self._unexpired()
 
     def _behind(self) -> list[SimServer]:
-        """Servers of the quorum that have not applied everything, but can hear who leads."""
+        """Return the healed servers that can reach the leader but have not applied every entry."""
         last = len(self.world.history.hashes) - 1
         behind = [server for server in self._quorum if server.applied < last]
         if behind and any(server.leads for server in self.servers if server not in self._quorum):
-            return []  # led from outside, by one that reaches only a part of them
+            return []  # A leader outside the quorum may reach only some of its servers.
         return behind
 
-    def _lasting(self) -> list[int]:
-        """Reservations that must still expire: nobody writes any more, and the clocks may say
-        what they like. But somebody's must have been believed once."""
+    def _unexpired(self) -> list[int]:
+        """Return the ids of the reservations that have yet to expire.
+
+        They must expire without further writes and however wrong the clocks are, provided that the
+        log has a timestamp at all.
+        """
         model = self.world.history.model
         return [row["id"] for row in model.state.held()] if model.state.time_us else []
 
-    def _what_is_missing(self) -> str:
+    def _describe_stall(self) -> str:
         busy = [client.name for client in self.clients if not (client.idle and client.final_done)]
         last = len(self.world.history.hashes) - 1
         behind = [
@@ -463,25 +493,25 @@ class Simulation:
         ]
         leaders = [server.name for server in self.servers if server.leads]
         return (
-            f"leaders {leaders}, unanswered {busy}, behind entry {last}: {behind}, "
-            f"held for too long: {self._lasting()}"
+            f"leaders: {leaders}, waiting clients: {busy}, missing entry {last}: {behind}, "
+            f"unexpired reservations: {self._unexpired()}"
         )
 
-    # --- phase three, in some runs --------------------------------------------------------------
+    # --- restore phase, in some runs ------------------------------------------------------------
 
     @property
     def restores(self) -> bool:
-        """Half of the runs in which everything heals end with a restore."""
+        """Whether the run ends with a restore, as half of the fully healed runs do."""
         seed = self.world.seed
         return self.plan.heal_all and seed % 2 == 1 and seed >= LATER_SEEDS
 
     def _restore(self) -> str:
         for server in self.servers:
             if server not in self._quorum:
-                server.broken = "its disk is damaged"
+                server.broken = "its disk is corrupted"
                 server.crash()
         random = Random(f"restore {self.world.seed} {self.plan.stream}")
-        failure = lose_history(self, random, self.plan.patience * PROGRESS_US)
+        failure = lose_history(self, random, self.plan.timeout_factor * PROGRESS_US)
         if not failure:
             self._check_end()
         return failure
@@ -490,19 +520,22 @@ class Simulation:
         return not self._behind() and not any(server.disk.writing for server in self._quorum)
 
     def back_up(self, random: Random) -> tuple[int, Restore]:
-        """By a copy of every disk, or by `distinv backup`. Returns the last entry in it, too."""
+        """Back up by copying every disk or like `distinv backup`.
+
+        Return the index of the last entry in the backup, and a function that restores it.
+        """
         index, first = len(self.world.history.hashes) - 1, self._quorum[0]
         if random.random() < 0.6:
-            copies = [server.beside(COPIES_FROM, "backup") for server in self._quorum]
+            copies = [server.new_machine(COPIES_FROM, "backup") for server in self._quorum]
             for copy, server in zip(copies, self._quorum):
                 copy.take_copy(server)
 
-            def put_back() -> None:
+            def roll_back() -> None:
                 for copy, server in zip(copies, self._quorum):
-                    server.put_back(copy)
+                    server.roll_back(copy)
                     self.start(server)
 
-            return index, put_back
+            return index, roll_back
         assert first.engine is not None
         assert isinstance(first.engine.machine, StateMachine)
         backup = first.engine.machine.snapshot_writer(Path())()
@@ -527,19 +560,32 @@ def simulate(
     schedule: Schedule | None = None,
     recording: Recording | None = None,
 ) -> Outcome:
-    """Run one seed: the plan drawn from it (or `plan`), with plugins of one's own if given.
+    """Run one deterministic simulation of a cluster and its clients.
 
-    A `schedule` is told instead of the plan's faults, against the world of that seed. What happens
-    is written down in `recording`, which changes nothing of it.
+    Args:
+        seed: Seed for all random choices. With the same code, a seed always produces the same run.
+        plan: The settings and faults to use. By default they are generated from the seed.
+        trace: Whether to collect the trace in `Outcome.lines`.
+        hostile: Whether the generated plan uses a misbehaving election. None lets the seed decide.
+        election: An election plugin to use instead of the plan's.
+        multicast: A multicast plugin to use instead of the plan's.
+        schedule: A scripted scenario from `SCHEDULES` that replaces the plan's faults.
+        recording: Collects the data for a diagram, without affecting the run.
+
+    Returns:
+        The outcome. A failed check is reported in `Outcome.failure` instead of being raised.
+
+    Raises:
+        ConfigError: `schedule` or `recording` is combined with a plan that uses a shared log.
     """
     if plan is None:
         plan = draw_plan(seed, hostile=hostile) if schedule is None else schedule.draw(seed)
     kind = Simulation
     if plan.shared_log:
-        from distinv.testing.simulator.shared_log import LogSimulation  # it builds on this module
+        from distinv.testing.simulator.shared_log import LogSimulation  # Avoid an import cycle.
 
         if schedule is not None or recording is not None:
-            raise ConfigError("schedules and diagrams are about consensus: leave shared_log out")
+            raise ConfigError("schedules and diagrams require the built-in log; remove shared_log")
         kind = LogSimulation
     return kind(
         seed,

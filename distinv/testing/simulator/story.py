@@ -1,4 +1,4 @@
-"""One seed: its plan, its story, and, when it fails, a smaller story that fails as well."""
+"""Runs a single seed and prints its plan and trace, optionally after shrinking a failure."""
 
 from __future__ import annotations
 
@@ -33,18 +33,19 @@ def tell(
     window: Window | None = None,
     json: bool = False,
 ) -> int:
-    """Run one seed and print its digest and plan; with `trace`, its story. 1 when it fails.
+    """Run one seed, print its digest and plan, and return the exit status (1 if it fails).
 
-    `settings` are changes of the plan, such as "loss=0", `faults` the numbers of those to keep.
-    `shrink` looks for a smaller run that fails in the same way, and tells of that one.
-    `schedule` names a story that takes the place of the plan's faults. `diagram` is the file for a
-    picture of the run, or of the part of it in `window`.
-    Raises ConfigError for an unknown bug, schedule or setting, and for a picture that cannot be.
+    `trace` also prints the trace. `settings`, such as "loss=0", change the plan, and `faults` lists
+    the numbers of the faults to keep. `shrink` searches for a smaller run with the same class of
+    failure and prints that run instead. `schedule` names a scenario that replaces the plan's
+    faults. `diagram` is the output file for a diagram of the run, or of the part within `window`.
+
+    Raises ConfigError for an unknown bug, schedule or setting, or if the diagram cannot be drawn.
     """
     check_plant(plant)
     check_schedule(schedule)
-    told = SCHEDULES[schedule] if schedule else None
-    whole = told.draw(seed) if told else draw_plan(seed)
+    scripted = SCHEDULES[schedule] if schedule else None
+    whole = scripted.draw(seed) if scripted else draw_plan(seed)
     plan = whole.changed(settings)
     if faults is not None:
         plan = plan.only(check_faults(faults, plan))
@@ -53,19 +54,22 @@ def tell(
 
     def run(plan: Plan, trace: bool = False, recording: Recording | None = None) -> Outcome:
         with PLANTED[plant]() if plant else nullcontext():
-            return simulate(seed, plan=plan, trace=trace, schedule=told, recording=recording)
+            return simulate(seed, plan=plan, trace=trace, schedule=scripted, recording=recording)
 
     outcome = run(plan, trace and not shrink, None if shrink else recording)
     if shrink:
         if not outcome.failure:
-            raise ConfigError(f"seed {seed} passes: there is nothing to shrink")
+            raise ConfigError(f"seed {seed} passes, so there is nothing to shrink")
         shrinker = Shrinker(outcome, run, found=partial(_print_found, whole))
         try:
             smallest = shrinker.shrink()
             print(f"shrunk in {shrinker.runs} runs", file=sys.stderr)
         except KeyboardInterrupt:
             smallest = shrinker.best
-            print(f"stopped after {shrinker.runs} runs: the smallest so far", file=sys.stderr)
+            print(
+                f"interrupted after {shrinker.runs} runs; showing the smallest so far",
+                file=sys.stderr,
+            )
         outcome = run(smallest.plan, trace=True, recording=recording)
     again = replay_command(seed, plant, *outcome.plan.options_from(whole), schedule=schedule)
     picture = None
@@ -84,8 +88,8 @@ def tell(
 def _title(outcome: Outcome, schedule: str | None) -> str:
     plan = outcome.plan
     servers = "1 server" if plan.servers == 1 else f"{plan.servers} servers"
-    told = f", schedule {schedule}" if schedule else ""
-    return f"Seed {outcome.seed}{told}: {servers}, election {plan.election}"
+    suffix = f", schedule {schedule}" if schedule else ""
+    return f"Seed {outcome.seed}{suffix}: {servers}, election {plan.election}"
 
 
 def _write(path: Path, picture: Picture) -> None:
@@ -96,17 +100,17 @@ def _write(path: Path, picture: Picture) -> None:
 
 
 def check_faults(faults: Iterable[int], plan: Plan) -> list[int]:
-    """The same numbers. Raises ConfigError for one that the plan has no fault of."""
+    """Return the fault numbers as a list. Raise ConfigError if one is not in the plan."""
     wanted = list(faults)
     for number in wanted:
         if not 0 <= number < len(plan.faults):
-            numbers = f"0..{len(plan.faults) - 1}" if plan.faults else "none: it has no fault"
-            raise ConfigError(f"there is no fault {number}; the numbers of this plan are {numbers}")
+            numbers = f"0..{len(plan.faults) - 1}" if plan.faults else "none"
+            raise ConfigError(f"unknown fault {number}; valid numbers for this plan: {numbers}")
     return wanted
 
 
 def _print_found(whole: Plan, outcome: Outcome, runs: int) -> None:
-    """One line for a smaller run; how it was changed is how far the search has come."""
+    """Print a progress line with the options that reproduce a smaller failing run."""
     plan = outcome.plan
     options = " ".join(plan.options_from(whole))
     print(
@@ -125,12 +129,12 @@ def _print(outcome: Outcome, again: str) -> None:
         print(line)
     print(
         f"{outcome.events} events, {outcome.entries} entries, {outcome.commands} commands and "
-        f"{outcome.reads} reads answered, {outcome.ballots} leaderships, "
-        f"{len(outcome.struck)} of {len(outcome.plan.faults)} faults began"
+        f"{outcome.reads} reads checked, {outcome.ballots} leader terms, {len(outcome.struck)} "
+        f"of {len(outcome.plan.faults)} faults injected"
     )
     if outcome.failure:
         print(f"seed {outcome.seed} fails: {outcome.failure}")
-        print(f"  again: {again}")
+        print(f"  reproduce with: {again}")
     else:
         print(f"seed {outcome.seed} passes")
 

@@ -1,7 +1,7 @@
-"""A simulated client's watch: it must be told every change that was committed, in order and once.
+"""A simulated watch, which must receive every committed change exactly once and in order.
 
-Whatever happens to the client and to its servers. One that dies goes on from a place that it had
-noted down, the last one or one a little before.
+This must hold whatever happens to the client and the servers. After a crash, the client resumes
+from one of its most recently saved tokens.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from distinv.model import Change
 from distinv.testing.reference.model import plain
 from distinv.testing.reference.operations import Row
 from distinv.testing.simulator.checkers import History, SafetyViolation
-from distinv.testing.simulator.model import Place
+from distinv.testing.simulator.model import HistoryPosition
 
-_NOTED_MAX = 10
+_SAVED_MAX = 10
 
 
 class SimWatch:
@@ -27,31 +27,31 @@ class SimWatch:
         self._random = random
         self._watch = Watch()
         self._next = 0
-        """Which of the model's changes it is to be told next."""
-        self._noted: list[tuple[str, int]] = []
-        """Tokens, and which change comes after each."""
+        """Index in the model's changes of the next change that the watch must receive."""
+        self._saved: list[tuple[str, int]] = []
+        """Saved tokens, each with the index of the change that follows it."""
         self._lost: list[str] = []
         """Tokens of changes that a restore has undone."""
         self._restored = False
-        self._doomed = False
-        """The watch is at such a token, so it must fail."""
+        self._must_fail = False
+        """Whether the watch's current token was lost in a restore, so that the watch must fail."""
 
     def on_restore(self) -> None:
-        """The history has been rewound."""
+        """Mark the tokens that a restore has invalidated."""
         kept = len(self._history.model.changes)
-        self._lost = [token for token, told in self._noted if told > kept]
-        self._restored, self._doomed = True, self._next > kept
+        self._lost = [token for token, end_index in self._saved if end_index > kept]
+        self._restored, self._must_fail = True, self._next > kept
 
     def resume(self) -> None:
-        """In another life."""
-        if self._noted:
-            token, self._next = noted = self._random.choice(self._noted)
-            self._watch, self._noted = Watch(after=token), [noted]
-            self._doomed = token in self._lost
+        """Resume from a random saved token after the client restarts."""
+        if self._saved:
+            token, self._next = saved = self._random.choice(self._saved)
+            self._watch, self._saved = Watch(after=token), [saved]
+            self._must_fail = token in self._lost
 
     @property
     def answered(self) -> bool:
-        """The next question may wait for something to happen."""
+        """Whether the watch has had a response, so that its next query can long-poll."""
         return self._watch.answered
 
     @property
@@ -62,44 +62,44 @@ class SimWatch:
         return self._watch.ask().encode()
 
     def on_answer(self, answer: bytes) -> None:
-        begins = not self._noted
+        begins = not self._saved
         try:
             history = self._watch.ask().value(answer)
             if self._restored and self.answered and history.end_checksum is None:
-                return  # the server has not come as far as the token, so it cannot judge it
-            for news in self._watch.read(history):
-                if self._doomed:
-                    self._fail("continues from a history that is lost")
-                token = parse_token(news.token)
-                place = token.seq, token.number
-                if isinstance(news, Change):
-                    self._check(place, news)
+                return  # The server has not reached the token yet, so it cannot validate it.
+            for event in self._watch.read(history):
+                if self._must_fail:
+                    self._fail("continued from a lost history")
+                token = parse_token(event.token)
+                position = token.seq, token.number
+                if isinstance(event, Change):
+                    self._check(position, event)
                     self._next += 1
                 elif begins:
-                    self._next = self._behind(place)
-                elif self._next != self._behind(place):
-                    self._fail(f"is at {place} and was not told {self._untold}")
-                self._noted = [*self._noted[1 - _NOTED_MAX :], (news.token, self._next)]
-                self._history.told = max(self._history.told, place)
+                    self._next = self._changes_up_to(position)
+                elif self._next != self._changes_up_to(position):
+                    self._fail(f"reached {position} without receiving {self._expected}")
+                self._saved = [*self._saved[1 - _SAVED_MAX :], (event.token, self._next)]
+                self._history.observed = max(self._history.observed, position)
         except DistinvError as problem:
             if self._restored and isinstance(problem, WatchCompacted):
-                self._watch, self._noted, self._doomed = Watch(), [], False
+                self._watch, self._saved, self._must_fail = Watch(), [], False
                 return
-            self._fail(f"cannot go on: {problem!r}")
+            self._fail(f"failed: {problem!r}")
 
-    def _behind(self, place: Place) -> int:
-        """How many changes there are up to that place."""
-        return bisect(self._history.model.places, place)
+    def _changes_up_to(self, position: HistoryPosition) -> int:
+        """Return the number of changes up to and including this position."""
+        return bisect(self._history.model.positions, position)
 
     @property
-    def _untold(self) -> tuple[Place, Row] | None:
+    def _expected(self) -> tuple[HistoryPosition, Row] | None:
         model, at = self._history.model, self._next
-        return (model.places[at], model.changes[at]) if at < len(model.changes) else None
+        return (model.positions[at], model.changes[at]) if at < len(model.changes) else None
 
-    def _check(self, place: Place, change: Change) -> None:
-        told = place, plain(change)
-        if told != self._untold:
-            self._fail(f"was told {told}, and not {self._untold}")
+    def _check(self, position: HistoryPosition, change: Change) -> None:
+        received = position, plain(change)
+        if received != self._expected:
+            self._fail(f"received {received} instead of {self._expected}")
 
     def _fail(self, what: str) -> None:
-        raise SafetyViolation(f"{self._who} watches, and {what}")
+        raise SafetyViolation(f"the watch of {self._who} {what}")

@@ -1,8 +1,8 @@
-"""A small world in virtual time: an event heap, a bad network, and processes that die.
+"""The simulated environment: virtual time, an unreliable network, and processes that can crash.
 
-Servers run the real `Engine` (core, links, sealing, encoding, store in memory), clients the
-real `ClientSession`. Everything random comes from one seed, nothing depends on the process, so
-a seed is a run, bit for bit.
+Servers run the real `Engine` (core, links, encryption, encoding and an in-memory store), and
+clients run the real `ClientSession`. All randomness comes from one seed and nothing depends on the
+host process, so a seed reproduces its run bit for bit.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ _PPM = 1_000_000
 
 @frozen
 class Clock:
-    """A host's own time, in microseconds: it began at another moment, and runs too fast or slow."""
+    """A host's monotonic clock in microseconds, with its own origin and drift."""
 
     base_us: int
     rate_ppm: int
@@ -43,21 +43,21 @@ class Clock:
         return self.base_us + world_now + world_now * self.rate_ppm // _PPM
 
     def when(self, local: int) -> int:
-        """When, in the world's time, this clock shows `local` (at the latest)."""
+        """Return the world time by which this clock shows `local`."""
         return (local - self.base_us) * _PPM // (_PPM + self.rate_ppm) + 1
 
 
 class Process(ABC):
-    """Something with an address that takes turns."""
+    """A simulated process, which has an address and runs in turns."""
 
     def __init__(self, world: World, name: str, address: Address) -> None:
         self.world = world
         self.name = name
         self.name_bytes = name.encode()
         self.address = address
-        """Where it is reached; `World.move` gives it another one."""
+        """The current address, which `World.move` can change."""
         self.host = address[0]
-        """Its machine, whatever addresses that gets."""
+        """Identifier of the machine, which stays the same when the address changes."""
         self.random = Random(f"{name} {world.seed} {world.plan.stream}")
         rate = world.plan.rate_ppm
         self.clock = Clock(self.random.randrange(1 << 40), self.random.randint(-rate, rate))
@@ -65,11 +65,11 @@ class Process(ABC):
         self.paused_until = 0
         self.inbox: list[tuple[bytes, Address]] = []
         self._turn_at = FOREVER_US
-        """When it wants its next turn."""
+        """Time at which the process wants its next turn."""
         self._called_at = FOREVER_US
-        """When the world will look at that next; not later."""
+        """Time of the next queued `_maybe_turn` call, which is never later than `_turn_at`."""
         self._called_then = FOREVER_US
-        """And after that, because it was called for that time before an earlier one came up."""
+        """Time of a later queued `_maybe_turn` call, which an earlier call has superseded."""
 
     def deliver(self, data: bytes, source: Address) -> None:
         if self.alive:
@@ -78,7 +78,7 @@ class Process(ABC):
             self.wake(self.world.now + 5 + int(self.random.random() * reaction_us))
 
     def wake(self, at: int) -> None:
-        """Take a turn at `at`, in the world's time, unless one comes earlier."""
+        """Schedule a turn at the world time `at`, unless an earlier turn is scheduled."""
         if at < self.world.now:
             at = self.world.now
         if at < self.paused_until:
@@ -101,7 +101,7 @@ class Process(ABC):
 
     def _maybe_turn(self, at: int) -> None:
         if at != self._called_at:
-            return  # two calls came between
+            return  # Two earlier calls have superseded this one.
         self._called_at, self._called_then = self._called_then, FOREVER_US
         due = max(self._turn_at, self.paused_until)
         self._turn_at = FOREVER_US
@@ -115,7 +115,7 @@ class Process(ABC):
 
     @abstractmethod
     def turn(self) -> None:
-        """Take what has arrived, and do what is due."""
+        """Handle the datagrams in the inbox and any expired timers."""
 
     def stop(self) -> None:
         self.alive = False
@@ -136,26 +136,26 @@ class World(EventQueue):
         self.healed = False
         self._processes: dict[Address, Process] = {}
         self._moved: dict[str, str] = {}
-        """The machine that has an address now, of those that were given since the beginning."""
+        """Current host of each IP address that was reassigned during the run."""
         self._given = 0
         self._blocked: dict[tuple[str, str], int] = {}
         self._clogged: dict[tuple[str, str], int] = {}
         self.lossy: dict[tuple[str, str], float] = {}
-        """Loss from host to host that stays when the rest of the network has healed."""
+        """Loss rates by (source, target) host, which persist after the network has healed."""
         self._network = Random(f"network {seed} {plan.stream}")
         self._digest = hashlib.blake2b(digest_size=8)
         self.lines: list[str] | None = [] if trace else None
         self.recording: Recording | None = None
         self.key = self.first_key = self.random.randbytes(32)
-        """What clients that start are given, when the run is `sealed`."""
+        """The cluster key that starting clients get in an encrypted run."""
         self.keys = [self.key]
-        """What a server with an empty disk is given."""
+        """The cluster keys that a server with an empty disk gets."""
         self.next_key = Random(f"key {seed}").randbytes(32)
-        """What the key may be changed to."""
+        """The key that a rotation switches to."""
 
     @property
     def seals(self) -> list[Seal]:
-        """Of all keys that this run may use."""
+        """Seals for all keys that this run may use."""
         keys = [self.first_key, self.next_key]
         return (
             [seal_for(key, server=True) for key in keys] if self.plan.sealed else [seal_for(None)]
@@ -167,7 +167,7 @@ class World(EventQueue):
 
     @property
     def events(self) -> int:
-        """Datagrams that arrived, and turns taken."""
+        """Number of datagrams delivered plus turns taken."""
         return self.arrivals + self.turns
 
     @property
@@ -175,22 +175,22 @@ class World(EventQueue):
         return self._digest.hexdigest()
 
     def note(self, who: str, what: str, *, text: bool = True) -> None:
-        """One event of the run: it goes into the digest, and (as text) into the trace."""
+        """Add an event to the run's digest and, if `text` is true, to the trace."""
         self._digest.update(f"{self.now} {who} {what}\n".encode())
         if text:
-            self.tell(who, what)
+            self.trace(who, what)
 
-    def tell(self, who: str, what: str) -> None:
-        """A line of the trace."""
+    def trace(self, who: str, what: str) -> None:
+        """Add a line to the trace without changing the digest."""
         if self.lines is not None:
             self.lines.append(f"{self.now / 1000:10.3f} ms  {who:<10} {what}")
         if self.recording is not None:
-            self.recording.told(self.now, who, what)
+            self.recording.add_line(self.now, who, what)
 
     # --- time ---------------------------------------------------------------------------------
 
     def run_until(self, time: int, done: Callable[[], bool]) -> bool:
-        """Run events up to `time`, or until `done` after some turn; True when done."""
+        """Run events until `time` or until `done()` is true after a turn, and return `done()`."""
         heap, turns, recording = self._heap, self.turns, self.recording
         while heap and heap[0][0] <= time:
             at, _, call, arguments = heappop(heap)
@@ -198,7 +198,7 @@ class World(EventQueue):
                 self.now = at
             call(*arguments)
             if recording is not None:
-                recording.look()
+                recording.observe()
             if self.turns != turns:
                 turns = self.turns
                 if done():
@@ -212,7 +212,7 @@ class World(EventQueue):
         self._processes[process.address] = process
 
     def move(self, process: Process, address: Address) -> None:
-        """Its machine has this address from now on, as when a router gives out others."""
+        """Give a process a new address, as a router does when it reassigns addresses."""
         if self._processes.get(process.address) is process:
             del self._processes[process.address]
         process.address = address
@@ -220,12 +220,12 @@ class World(EventQueue):
         self._moved[address[0]] = process.host
 
     def free_address(self) -> Address:
-        """One that nobody has had, in the network of the servers."""
+        """Return an address in the servers' subnet that has never been used."""
         self._given += 1
         return (f"10.0.0.{200 + self._given}", SERVER_PORT)
 
     def block(self, source: str, target: str, until: int) -> None:
-        """Nothing passes from host to host until then."""
+        """Drop all datagrams from host `source` to host `target` until the given time."""
         pair = (source, target)
         self._blocked[pair] = max(self._blocked.get(pair, 0), until)
 
@@ -233,20 +233,20 @@ class World(EventQueue):
         self._blocked.pop((source, target), None)
 
     def clog(self, source: str, target: str, until: int) -> None:
-        """What is sent from host to host arrives after that, in any order."""
+        """Hold back datagrams from `source` to `target` until the given time, and reorder them."""
         self._clogged[source, target] = until
 
     @property
     def has_blocks(self) -> bool:
-        """Whether anything was cut since all was mended."""
+        """Whether any link has been blocked since the network last healed."""
         return bool(self._blocked)
 
     def is_blocked(self, source: str, target: str) -> bool:
-        """Whether nothing passes from host to host now."""
+        """Return whether datagrams from host `source` to host `target` are currently dropped."""
         return self._blocked.get((source, target), 0) > self.now
 
-    def mend(self) -> None:
-        """No link is cut or clogged any more."""
+    def heal_network(self) -> None:
+        """Unblock and unclog all links."""
         self._blocked.clear()
         self._clogged.clear()
 
@@ -277,7 +277,8 @@ class World(EventQueue):
             copies = 2
         held = self._clogged.get(pair, 0) - self.now if self._clogged else 0
         for _ in range(copies):
-            # As random.expovariate(1.0): most are fast, a few are overtaken by many.
+            # This inlines random.expovariate(1.0). Most datagrams are fast, and a few are very
+            # late.
             delay = plan.latency_us - int(log(1.0 - random.random()) * plan.delay_us)
             if held > 0:
                 delay += held + random.randrange(3_000)
@@ -297,8 +298,8 @@ class World(EventQueue):
     def _machine_at(self, address: Address) -> str:
         return self._moved.get(address[0], address[0]) if self._moved else address[0]
 
-    def nobody_at(self, address: Address) -> bool:
-        """What the kernel of that host would say to a connected socket."""
+    def refuses_connection(self, address: Address) -> bool:
+        """Return whether the host at `address` would respond with "connection refused"."""
         process = self._processes.get(address)
         return process is not None and not process.alive
 

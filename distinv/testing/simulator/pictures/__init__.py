@@ -1,1 +1,1 @@
-"""`distinv simulate --diagram`: a run as a space-time diagram."""
+"""Space-time diagrams of simulated runs, for `distinv simulate --diagram`."""

@@ -1,8 +1,8 @@
-"""Which of a run's messages are drawn, and what is written on them.
+"""Selection and labeling of the messages that a diagram shows.
 
-Elections, votes and births are drawn whole. Of the entries of the log the first that a leader sends
-to each server stands for all, with its acknowledgement, unless there is room for all; of the
-heartbeats the last one before a server suspects its leader.
+All election, voting and bootstrap messages are drawn. Unless there is room for every log entry, the
+diagram shows only the first entries that a leader sends to each server, with their acknowledgement.
+A heartbeat is drawn only if it is the last one before a server suspects its leader.
 """
 
 from __future__ import annotations
@@ -21,17 +21,17 @@ from distinv.wire import messages
 from distinv.wire.messages import Append, AppendAck, Heartbeat, HeartbeatAck, Message
 
 ELECTION, VOTE, LOG, HEARTBEAT = KINDS = ("election", "vote", "log", "heartbeat")
-"""Of several messages in a datagram the first kind of these counts."""
+"""Arrow kinds by priority. A datagram with several messages gets the first kind that applies."""
 
 
 ENTRIES = "entries and their acknowledgements"
-HEARTBEATS = "heartbeats and their answers"
-"""What is left out most."""
+HEARTBEATS = "heartbeats and their replies"
+"""Footnote labels for the most commonly omitted messages."""
 
 
 @define(eq=False)
 class Arrow:
-    """A datagram, with those of its messages that are drawn."""
+    """A datagram and the labels of the messages in it that are drawn."""
 
     datagram: Datagram
     kind: str = HEARTBEAT
@@ -56,17 +56,17 @@ class LeftOut(NamedTuple):
 @define
 class Choice:
     arrows: list[Arrow] = field(factory=list)
-    """In the order in which they were sent."""
+    """The arrows to draw, in sending order."""
     left_out: list[LeftOut] = field(factory=list)
     entries: dict[int, int] = field(factory=dict)
-    """Of the log: those whose way to the others is drawn, and from when on."""
+    """Time of first transmission for each log index whose replication is drawn."""
 
 
-Heard: TypeAlias = list[tuple[Datagram, list[Message]]]
+Decoded: TypeAlias = list[tuple[Datagram, list[Message]]]
 
 
-def decode_all(recording: Recording, decoder: Decoder) -> Heard:
-    """What servers sent to one another, in that order."""
+def decode_all(recording: Recording, decoder: Decoder) -> Decoded:
+    """Decode the datagrams exchanged between servers, in sending order."""
     names = recording.names
     return [
         (datagram, decoder.messages_in(datagram.data))
@@ -75,25 +75,25 @@ def decode_all(recording: Recording, decoder: Decoder) -> Heard:
     ]
 
 
-def choose(heard: Heard, recording: Recording, *, every_entry: bool) -> Choice:
-    """What is drawn of a run; with `every_entry` also what a leader sends later."""
-    return _Chooser(recording, _last_signs(heard, recording), every_entry).choose(heard)
+def choose(decoded: Decoded, recording: Recording, *, every_entry: bool) -> Choice:
+    """Select the messages to draw. `every_entry` includes all log entries, not only the first."""
+    return _Chooser(recording, _last_heartbeats(decoded, recording), every_entry).choose(decoded)
 
 
 class _Chooser:
-    def __init__(self, recording: Recording, signs: set[int], every_entry: bool) -> None:
+    def __init__(self, recording: Recording, heartbeats: set[int], every_entry: bool) -> None:
         self._names = recording.names
         self._owners = recording.owners
-        self._signs = signs
+        self._heartbeats = heartbeats
         self._every_entry = every_entry
         self._shown: set[tuple[str, str, Ballot, bool]] = set()
-        """From which host to which, in which leadership, and whether lost, entries were drawn."""
+        """The (source, target, ballot, lost) combinations for which entries were already drawn."""
         self._awaited: dict[tuple[str, Ballot], int] = {}
-        """The entry whose acknowledgement by that host is still to be drawn."""
+        """Index of the entry whose acknowledgement is yet to be drawn, by host and ballot."""
         self._choice = Choice()
 
-    def choose(self, heard: Heard) -> Choice:
-        for datagram, found in heard:
+    def choose(self, decoded: Decoded) -> Choice:
+        for datagram, found in decoded:
             arrow = Arrow(datagram)
             for message in found:
                 if not self._add(arrow, message):
@@ -104,13 +104,13 @@ class _Chooser:
         return self._choice
 
     def _add(self, arrow: Arrow, message: Any) -> bool:
-        """Whether the message is drawn."""
+        """Add the message to the arrow if it should be drawn, and return whether it was added."""
         kind = type(message)
         if kind is Append and message.entries:
             return self._add_entries(arrow, message)
         if kind is AppendAck or kind is HeartbeatAck:
             return self._add_acknowledgement(arrow, message)
-        if kind is Heartbeat and id(arrow.datagram) in self._signs:
+        if kind is Heartbeat and id(arrow.datagram) in self._heartbeats:
             arrow.add(HEARTBEAT, "last heartbeat")
             return True
         words = _WORDS.get(kind)
@@ -141,15 +141,15 @@ class _Chooser:
             return False
         if arrow.datagram.arrived_us is not None:
             del self._awaited[key]
-        arrow.add(LOG, f"has {ack.verified}")
+        arrow.add(LOG, f"ack {ack.verified}")
         return True
 
     def _name_of(self, node: int) -> str:
         return self._names.get(self._owners.get(node, ""), "?")
 
 
-def _last_signs(heard: Heard, recording: Recording) -> set[int]:
-    """The last heartbeats that servers got before they suspected their leader, by `id`."""
+def _last_heartbeats(decoded: Decoded, recording: Recording) -> set[int]:
+    """Return the `id` of each server's last heartbeat before it suspected its leader."""
     suspicions = {
         (line.who, line.at_us) for line in recording.lines if line.text.startswith("suspecting")
     }
@@ -160,22 +160,22 @@ def _last_signs(heard: Heard, recording: Recording) -> set[int]:
         if leader is not None and (recording.names[change.host], change.at_us) in suspicions:
             missed.append((change.at_us, leader, change.host))
         leaders[change.host] = recording.owners.get(change.state.leader, "")
-    signs: set[int] = set()
+    heartbeats: set[int] = set()
     for at_us, leader, host in missed:
         before = [
             datagram
-            for datagram, found in heard
+            for datagram, found in decoded
             if datagram.source == leader
             and datagram.target == host
             and datagram.arrived_us is not None
             and datagram.arrived_us <= at_us
             and any(type(message) is Heartbeat for message in found)
         ]
-        signs.update(id(datagram) for datagram in before[-1:])
-    return signs
+        heartbeats.update(id(datagram) for datagram in before[-1:])
+    return heartbeats
 
 
-# --- what is written on an arrow ------------------------------------------------------------------
+# --- arrow labels ---------------------------------------------------------------------------------
 
 
 def _range_of(entries: Sequence[Any]) -> str:
@@ -184,7 +184,10 @@ def _range_of(entries: Sequence[Any]) -> str:
 
 
 def _election_words(message: messages.ElectionMessage, name_of: Callable[[int], str]) -> str:
-    """Those of the built-in elections in the words of their papers; "" for a mere receipt."""
+    """Return an election message's label, or "" for a plain acknowledgement.
+
+    The built-in elections use the message names from their original papers.
+    """
     try:
         if message.label == "bully":
             return _BULLY[type(bully.decode_untrusted(message.body))]
@@ -212,20 +215,20 @@ def _fixed(label: str) -> Callable[[Any, Any], str]:
 
 _WORDS: dict[type, tuple[str, Callable[[Any, Callable[[int], str]], str]]] = {
     messages.ElectionMessage: (ELECTION, _election_words),
-    messages.NominateHint: (ELECTION, _fixed("you should lead")),
+    messages.NominateHint: (ELECTION, _fixed("nominate")),
     messages.PreVote: (VOTE, _fixed("pre-vote?")),
     messages.PreVoteReply: (VOTE, lambda reply, _: "yes" if reply.granted else "no"),
     messages.Prepare: (VOTE, lambda prepare, _: f"prepare term {prepare.ballot.term}"),
     messages.Promise: (VOTE, lambda promise, _: f"promise term {promise.ballot.term}"),
-    messages.PrepareRefused: (VOTE, _fixed("refused")),
-    messages.BallotRefused: (VOTE, lambda refusal, _: f"term {refusal.ballot.term} is over"),
+    messages.PrepareRefused: (VOTE, _fixed("rejected")),
+    messages.BallotRefused: (VOTE, lambda refusal, _: f"stale term {refusal.ballot.term}"),
     messages.TransferOrder: (VOTE, _fixed("take over")),
-    messages.BirthOffer: (VOTE, _fixed("a cluster of us?")),
-    messages.BirthAnswer: (VOTE, lambda answer, _: "accepted" if answer.accepted else "refused"),
-    messages.Pull: (LOG, _fixed("what do I lack?")),
+    messages.BirthOffer: (VOTE, _fixed("bootstrap offer")),
+    messages.BirthAnswer: (VOTE, lambda answer, _: "accepted" if answer.accepted else "rejected"),
+    messages.Pull: (LOG, _fixed("pull entries")),
     messages.PullReply: (
         LOG,
-        lambda reply, _: _range_of(reply.entries) if reply.entries else "not here",
+        lambda reply, _: _range_of(reply.entries) if reply.entries else "no entries",
     ),
 }
 

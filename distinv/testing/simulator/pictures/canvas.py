@@ -1,8 +1,8 @@
-"""How a picture of a run looks: SVG 1.1, without scripts, fonts or links.
+"""Rendering of a diagram as SVG 1.1, without scripts, embedded fonts or links.
 
-Every state has a colour and a shape of its own, every kind of message a colour and a line of its
-own, so that the picture can be read in black and white, and a background, so that it can be read
-on any page.
+Each server state has its own color and shape, and each kind of message has its own color and line
+style, so the diagram is readable in black and white. An opaque background keeps it readable on any
+page.
 """
 
 from __future__ import annotations
@@ -28,13 +28,13 @@ from distinv.testing.simulator.pictures.marks import Mark
 from distinv.testing.simulator.pictures.recording import Recording, State
 from distinv.testing.simulator.pictures.shapes import GREY, INK, RED
 
-if TYPE_CHECKING:  # the diagram imports this to draw
+if TYPE_CHECKING:  # Avoid an import cycle with `diagram`.
     from distinv.testing.simulator.pictures.diagram import Window
 
 BAR = 6
-"""Half of the width of a server's line."""
+"""Half the width of a server's timeline."""
 LATE_US = 15_000
-"""An arrow that arrives so long after the end of the window is not followed to its end."""
+"""Arrows that arrive more than this long after the end of the window are cut short."""
 
 
 ARROWS = {
@@ -44,24 +44,24 @@ ARROWS = {
     HEARTBEAT: shapes.Stroke(GREY, 1.2, "2 3"),
 }
 ARROW_MEANINGS = {
-    ELECTION: "election: who should lead",
-    VOTE: "votes: who does lead",
-    LOG: "entries of the log",
+    ELECTION: "election (nomination)",
+    VOTE: "voting",
+    LOG: "log entries",
     HEARTBEAT: "heartbeat",
 }
 STATES = {
     "follower": "follows",
-    "candidate": "wants to lead",
+    "candidate": "is a candidate",
     "leader": "leads",
     "down": "is down",
-    "paused": "stands still",
-    "cut off": "is cut off",
+    "paused": "is paused",
+    "cut off": "is partitioned",
 }
 TONES = {"leader": "#00579c", "candidate": "#b34700", "down": RED, "commit": "#1b6e3c"}
 
 
-def look_of(state: State) -> tuple[str, bool]:
-    """Which of `STATES` its line has, and whether it is cut off besides."""
+def style_of(state: State) -> tuple[str, bool]:
+    """Return the `STATES` key for a server's timeline, and whether the server is partitioned."""
     if state.is_paused:
         return "paused", state.is_cut_off
     role = "follower" if state.role in ("blank", "starting") else state.role
@@ -81,12 +81,12 @@ class Canvas:
         names = recording.names
         self._layout = Layout(sorted(names, key=lambda host: (len(names[host]), names[host])))
         self._labels = Labels()
-        self._told: set[tuple[str, int, bool, str]] = set()
-        """Labels of arrows that leave a server at one time, to one side: they need it once."""
+        self._drawn_labels: set[tuple[str, int, bool, str]] = set()
+        """Labels already drawn. Arrows with the same source, time and direction share a label."""
         self._root = ET.Element("svg")
 
     def paint(self, title: str, footnote: str) -> str:
-        """The whole file."""
+        """Return the complete SVG document."""
         layout = self._layout
         layout.place(self._instants(), self._marks, self._paint_heading(title) + 12)
         self._paint_gaps()
@@ -107,7 +107,7 @@ class Canvas:
         return self._finish(title, bottom + MARGIN)
 
     def _instants(self) -> list[int]:
-        """All times at which something is drawn."""
+        """Return all times at which something is drawn."""
         window = self._window
         found = [window.since_us, window.until_us, *self._marks]
         for arrow in self._arrows:
@@ -116,15 +116,15 @@ class Canvas:
             if arrived_us is not None and arrived_us <= window.until_us + LATE_US:
                 found.append(arrived_us)
         for host in self._layout.hosts:
-            found += [at_us for at_us, _ in self._looks(host) if window.holds(at_us)]
+            found += [at_us for at_us, _ in self._styles(host) if window.holds(at_us)]
         return found
 
-    def _looks(self, host: str) -> list[tuple[int, tuple[str, bool]]]:
-        """From when on that server's line looks how."""
-        found = [(0, look_of(State()))]
+    def _styles(self, host: str) -> list[tuple[int, tuple[str, bool]]]:
+        """Return the (start time, style) segments of a server's timeline."""
+        found = [(0, style_of(State()))]
         for change in self._recording.changes:
-            if change.host == host and look_of(change.state) != found[-1][1]:
-                found.append((change.at_us, look_of(change.state)))
+            if change.host == host and style_of(change.state) != found[-1][1]:
+                found.append((change.at_us, style_of(change.state)))
         return found
 
     def _finish(self, title: str, height: float) -> str:
@@ -140,25 +140,25 @@ class Canvas:
         root.set("font-family", "Helvetica, Arial, sans-serif")
         head = ET.Element("title")
         head.text = shapes.printable(title)
-        story = ET.Element("desc")
-        story.text = self._story()
+        description = ET.Element("desc")
+        description.text = self._description()
         ground = ET.Element(
             "rect", width="100%", height="100%", fill="#ffffff", stroke="#c8c8c8", rx="6"
         )
-        root[:0] = [head, story, ground]
+        root[:0] = [head, description, ground]
         ET.indent(root, " ")
         return ET.tostring(root, "unicode") + "\n"
 
-    def _story(self) -> str:
-        """The marks as sentences, for who cannot see the picture."""
-        told = []
+    def _description(self) -> str:
+        """Return the marks as text, for readers who cannot see the diagram."""
+        sentences = []
         for at_us, marks in sorted(self._marks.items()):
             for mark in marks:
                 who = f"{self._recording.names[mark.host]} " if mark.host else ""
-                told.append(f"{at_us / 1e6:.4f} s: {who}{mark.text}.")
-        return shapes.printable(" ".join(told))
+                sentences.append(f"{at_us / 1e6:.4f} s: {who}{mark.text}.")
+        return shapes.printable(" ".join(sentences))
 
-    # --- around the lines ---------------------------------------------------------------------
+    # --- heading, legend and axis -------------------------------------------------------------
 
     def _paint_heading(self, title: str) -> float:
         width, y = self._layout.width - 2 * MARGIN, 8.0
@@ -166,12 +166,12 @@ class Canvas:
             y += 17
             shapes.text(self._root, MARGIN, y, line, size=13, weight="bold")
         y += 16
-        shapes.text(self._root, MARGIN, y, "Time runs down, and is not to scale.", size=11)
+        shapes.text(self._root, MARGIN, y, "Time runs downwards and is not to scale.", size=11)
         x = float(MARGIN)
         y += 18
-        looks = self._looks_shown()
+        styles = self._styles_shown()
         for state, meaning in STATES.items():
-            if state in looks:
+            if state in styles:
                 x, y = self._legend(x, y, meaning, state=state)
         x, y = float(MARGIN), y + 17
         kinds = {arrow.kind for arrow in self._arrows}
@@ -182,21 +182,21 @@ class Canvas:
             x, y = self._legend(x, y, "lost")
         return y
 
-    def _looks_shown(self) -> set[str]:
-        """Those of `STATES` that are in the picture."""
+    def _styles_shown(self) -> set[str]:
+        """Return the `STATES` keys that appear in the diagram."""
         shown: set[str] = set()
         for host in self._layout.hosts:
-            looks = self._looks(host)
-            begins = max(at_us for at_us, _ in looks if at_us <= self._window.since_us)
-            for at_us, (look, is_cut_off) in looks:
+            styles = self._styles(host)
+            begins = max(at_us for at_us, _ in styles if at_us <= self._window.since_us)
+            for at_us, (style, is_cut_off) in styles:
                 if begins <= at_us <= self._window.until_us:
-                    shown |= {look, "cut off"} if is_cut_off else {look}
+                    shown |= {style, "cut off"} if is_cut_off else {style}
         return shown
 
     def _legend(
         self, x: float, y: float, meaning: str, *, state: str = "", kind: str = ""
     ) -> tuple[float, float]:
-        """One sample and its meaning, on the next line if this one is full."""
+        """Draw one legend entry, wrapping to the next line if necessary."""
         sample = 14 if state else 30
         width = sample + 5 + width_of(meaning)
         if x > MARGIN and x + width > self._layout.width - MARGIN:
@@ -239,7 +239,7 @@ class Canvas:
             shapes.add(self._root, "rect", x=AXIS, y=top, width=width, height=GAP, fill="#ececec")
             middle = AXIS + layout.spacing * (1 if len(layout.hosts) > 1 else 0.8)
             passed_ms = (gap.until_us - gap.since_us) / 1_000
-            texts = [f"{passed_ms:,.0f} ms pass"]
+            texts = [f"{passed_ms:,.0f} ms later"]
             committed = self._committed(gap.until_us - 1) - self._committed(gap.since_us)
             if committed:
                 texts.append(f"{committed} commit{'s' if committed > 1 else ''}")
@@ -249,24 +249,25 @@ class Canvas:
                 y += 12
 
     def _committed(self, at_us: int) -> int:
-        """The last entry that anybody knew to be committed then."""
+        """Return the highest index that any server knew to be committed at `at_us`."""
         return max((index for at, _, index in self._recording.commits if at <= at_us), default=0)
 
-    # --- the line of a server -----------------------------------------------------------------
+    # --- server timelines ---------------------------------------------------------------------
 
     def _paint_line(self, host: str) -> None:
         layout, window = self._layout, self._window
         x, y = layout.x(host), layout.names[0] + LINE / 2
-        before = look_of(State())
-        for at_us, look in self._looks(host):
+        before = style_of(State())
+        for at_us, style in self._styles(host):
             if at_us > window.until_us:
                 break
             if at_us >= window.since_us:
                 row = layout.rows[at_us]
-                until = min(row.top + LINE / 2, row.bottom)  # behind the mark, if there is one
+                # The style changes underneath the mark, if there is one.
+                until = min(row.top + LINE / 2, row.bottom)
                 self._bar(self._root, x, y, until, *before)
                 y = until
-            before = look
+            before = style
         self._bar(self._root, x, y, layout.bottom, *before)
 
     def _bar(
@@ -275,16 +276,16 @@ class Canvas:
         x: float,
         top: float,
         bottom: float,
-        look: str,
+        style: str,
         is_cut_off: bool = False,
     ) -> None:
-        """The line of a server in one state."""
+        """Draw a segment of a server's timeline in one style."""
         if bottom <= top:
             return
-        if look == "down":
+        if style == "down":
             shapes.line(parent, (x, top), (x, bottom), shapes.Stroke("#9a9a9a", 1, "1 4"))
             return
-        fill = {"leader": "#00579c", "paused": "#d0d0d0"}.get(look, "#ffffff")
+        fill = {"leader": "#00579c", "paused": "#d0d0d0"}.get(style, "#ffffff")
         shapes.add(
             parent,
             "rect",
@@ -295,9 +296,9 @@ class Canvas:
             fill=fill,
             stroke=INK,
         )
-        if look == "candidate":
+        if style == "candidate":
             shapes.line(parent, (x, top), (x, bottom), shapes.Stroke("#e08a3c", 2 * BAR - 1, "3 3"))
-        if look == "paused":
+        if style == "paused":
             shapes.line(parent, (x, top), (x, bottom), shapes.Stroke(INK, 2, "2 6"))
         if is_cut_off:
             for side in (x - BAR - 4, x + BAR + 4):
@@ -358,7 +359,7 @@ class Canvas:
         if row is not None:
             end = (right - side, row.top)
             shapes.arrow(group, start, end, stroke)
-        else:  # lost, or later than the picture
+        else:  # The datagram is lost, or arrives after the end of the diagram.
             short = self._layout.spacing * 0.35
             end = (right - short if right > left else right + short, start[1] + 9)
             shapes.line(group, start, end, stroke)
@@ -369,11 +370,11 @@ class Canvas:
     def _paint_label(
         self, parent: ET.Element, arrow: Arrow, start: tuple[float, float], end: tuple[float, float]
     ) -> None:
-        """Beside the arrow, between two lines, where there is room; else its tooltip must do."""
+        """Draw an arrow's label between two timelines, if there is room for it."""
         spacing, datagram = self._layout.spacing, arrow.datagram
         text, width = arrow.label, width_of(arrow.label) * 0.95
-        told = datagram.source, datagram.sent_us, end[0] > start[0], text
-        if told in self._told:
+        key = datagram.source, datagram.sent_us, end[0] > start[0], text
+        if key in self._drawn_labels:
             return
         (x, y), length = start, abs(end[0] - start[0])
         places = max(1, round(length / spacing))
@@ -382,11 +383,11 @@ class Canvas:
                 min((place + 0.5) * spacing - BAR, length * 0.55 if places == 1 else length)
                 / length
             )
-            middle, beside = x + (end[0] - x) * part, y + (end[1] - y) * part
+            middle, new_machine = x + (end[0] - x) * part, y + (end[1] - y) * part
             for offset in (-7, 8):
-                if self._labels.take(middle, beside + offset, width, 10):
-                    self._told.add(told)
-                    at, fill = (middle, beside + offset + 3.5), ARROWS[arrow.kind].colour
+                if self._labels.take(middle, new_machine + offset, width, 10):
+                    self._drawn_labels.add(key)
+                    at, fill = (middle, new_machine + offset + 3.5), ARROWS[arrow.kind].colour
                     halo = shapes.text(parent, *at, text, size=10, anchor="middle", fill="#ffffff")
                     halo.set("stroke", "#ffffff")
                     halo.set("stroke-width", "3")

@@ -1,8 +1,8 @@
-"""From recorded datagrams back to the messages in them.
+"""Decoding of recorded datagrams into messages.
 
-The servers' own code opens the seal and decodes. What travels on a link is cut into segments, which
-are put together again in the order in which they were first sent: a message counts as part of the
-datagram that has its last byte, and of each repetition of that.
+Decryption and decoding use the servers' own code. Link traffic is split into segments, which are
+reassembled in the order of their first transmission. A message is attributed to the datagram that
+contains its last byte, and to every retransmission of that segment.
 """
 
 from __future__ import annotations
@@ -31,23 +31,23 @@ from distinv.wire.stream import StreamReader
 class _Stream:
     reader: StreamReader
     messages: list[list[Message]] = field(factory=list)
-    """By segment."""
+    """The messages that end in each segment."""
 
 
 class Decoder:
-    """Of all datagrams of a run, which are given in the order in which they were sent."""
+    """Decodes the datagrams of a run, which must be passed in sending order."""
 
     def __init__(self, seals: Sequence[Seal], message_bytes_max: int) -> None:
-        """`seals`: of all cluster keys that were used."""
+        """Create a decoder. `seals` must cover every cluster key that the run used."""
         self._keys = seals
         self._seals = {seal.fingerprint: seal for seal in seals}
-        """By fingerprint, with those of the credentials that have spoken."""
+        """Seals by fingerprint, including those of the credentials seen so far."""
         self._message_bytes_max = message_bytes_max
         self._streams: dict[tuple[int, int], _Stream] = {}
-        """By the sender's boot and the epoch."""
+        """Link streams by the sender's boot id and the epoch."""
 
     def messages_in(self, data: bytes) -> list[Message]:
-        """Nothing for a datagram that only serves the links."""
+        """Return the messages in a datagram. Link control datagrams contain none."""
         header = parse_header_untrusted(data)
         if header.flags:
             return []
@@ -57,7 +57,7 @@ class Decoder:
             if opener is not None:
                 seal, starts = opener.seal, HEADER_BYTES + opener.starts
                 self._seals[seal.fingerprint] = seal
-        assert seal is not None, "sealed with a key of nobody"
+        assert seal is not None, "the datagram is encrypted with an unknown key"
         body = seal.open_untrusted(header.sender_boot, header.counter, data[:starts], data[starts:])
         found: list[Message] = []
         for chunk in parse_chunks_untrusted(body):
@@ -92,7 +92,7 @@ def _decode(bodies: list[bytes]) -> list[Message]:
 
 
 def _multicast(body: bytes) -> list[Message]:
-    """The message that a multicast wrapped; none for its own frames, and for parts of one."""
+    """Unwrap the message in a multicast frame. Control frames and fragments contain none."""
     if body[:1] == MARK:
         frame = parse_frame_untrusted(body)
         if frame is None or frame.kind not in (LAST, PLAIN):
@@ -100,5 +100,5 @@ def _multicast(body: bytes) -> list[Message]:
         body = frame.content
     try:
         return [decode_untrusted(body)]
-    except BadDatagram:  # the last part of a long one
+    except BadDatagram:  # This is the last fragment of a long message.
         return []

@@ -1,7 +1,7 @@
-"""A recorded run as a picture: which part of it, and how much of that.
+"""Choice of the time window and level of detail for `distinv simulate --diagram`.
 
-`distinv simulate --seed N --diagram FILE.svg`. What is drawn is chosen in `arrows.py` and
-`marks.py`, where it stands in `layout.py`, and how it looks in `canvas.py`.
+`arrows.py` and `marks.py` select what to draw, `layout.py` positions it, and `canvas.py` renders
+it.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from distinv.testing.simulator.pictures.marks import Mark, marks_of
 from distinv.testing.simulator.pictures.recording import Recording
 
 ARROWS_MAX = 300
-PLEASANT = 90
-"""So many arrows and marks are drawn when nobody has chosen a window."""
+DEFAULT_ITEMS_MAX = 90
+"""Number of arrows and marks to draw if the user has not chosen a window."""
 BEFORE_US = 10_000
-"""The picture begins so long before what it is about."""
+"""Lead time between the start of the diagram and the event of interest."""
 
 
 class Window(NamedTuple):
-    """A part of the run, in microseconds of virtual time."""
+    """A time range of the run, in microseconds of virtual time."""
 
     since_us: int
     until_us: int
@@ -50,22 +50,23 @@ class Picture(NamedTuple):
 
 
 def draw(recording: Recording, title: str, window: Window | None, *, failed: bool) -> Picture:
-    """The part of the run in `window`; else all of it, if that is little, or a part in which a
-    leader is lost or found; of a run that failed, its end.
+    """Draw the part of the run within `window`.
 
-    Raises ConfigError for a window in which nothing or too much happens.
+    Without a window, draw all of a short run, the end of a failed run, or otherwise the first loss
+    or election of a leader. Raise ConfigError if the window starts after the run or contains too
+    many messages.
     """
     world = recording.world
-    heard = decode_all(recording, Decoder(world.seals, world.config.limits.message_bytes))
-    choice = choose(heard, recording, every_entry=False)
+    decoded = decode_all(recording, Decoder(world.seals, world.config.limits.message_bytes))
+    choice = choose(decoded, recording, every_entry=False)
     marks = marks_of(recording, choice.entries)
     if window is None:
         window = _choose_window(recording, choice, marks, failed=failed)
     else:
         window = Window(window.since_us, min(window.until_us, recording.ended_us))
         _check(window, recording, choice)
-    whole = choose(heard, recording, every_entry=True)
-    if len(_sent_in(window, whole)) <= PLEASANT // 2:
+    whole = choose(decoded, recording, every_entry=True)
+    if len(_sent_in(window, whole)) <= DEFAULT_ITEMS_MAX // 2:
         choice, marks = whole, marks_of(recording, whole.entries)
     arrows = [each for each in choice.arrows if window.holds(each.datagram.sent_us)]
     canvas = Canvas(recording, window, arrows, [mark for mark in marks if window.holds(mark.at_us)])
@@ -83,19 +84,19 @@ def _choose_window(
     ended_us = recording.ended_us
     drawn = [arrow.datagram.sent_us for arrow in choice.arrows] + [mark.at_us for mark in marks]
     drawn.sort()
-    if len(drawn) <= PLEASANT:
+    if len(drawn) <= DEFAULT_ITEMS_MAX:
         return Window(0, ended_us)
     if failed:
-        return Window(drawn[-PLEASANT], ended_us)
+        return Window(drawn[-DEFAULT_ITEMS_MAX], ended_us)
     begins = _loss_of_a_leader(recording)
     since_us = 0 if begins is None else max(0, begins - BEFORE_US)
     following = [at_us for at_us in drawn if at_us >= since_us]
-    until_us = ended_us if len(following) <= PLEASANT else following[PLEASANT] - 1
+    until_us = ended_us if len(following) <= DEFAULT_ITEMS_MAX else following[DEFAULT_ITEMS_MAX] - 1
     return Window(since_us, until_us)
 
 
 def _loss_of_a_leader(recording: Recording) -> int | None:
-    """When the first one that led stopped: it crashed, stood still, was cut off or gave up."""
+    """Return when a leader first crashed, paused, was partitioned or stepped down, or None."""
     leading: set[str] = set()
     for at_us, host, state in recording.changes:
         if state.role == "leader" and not state.is_paused and not state.is_cut_off:
@@ -108,14 +109,14 @@ def _loss_of_a_leader(recording: Recording) -> int | None:
 def _check(window: Window, recording: Recording, choice: Choice) -> None:
     ended_us = recording.ended_us
     if window.since_us >= ended_us:
-        raise ConfigError(f"the run ends after {ended_us / 1e6:.3f} s: choose an earlier window")
+        raise ConfigError(f"the run ends after {ended_us / 1e6:.3f} s; choose an earlier window")
     sent = _sent_in(window, choice)
     if len(sent) > ARROWS_MAX:
         until_us = sent[ARROWS_MAX] - 1
         raise ConfigError(
-            f"from {window} there are {len(sent)} messages to draw, and {ARROWS_MAX} can be read: "
-            f"choose a shorter window, such as "
-            f"--window {window.since_us / 1e6:g}:{until_us // 1_000 / 1_000:g}"
+            f"the window {window} contains {len(sent)} messages, but at most {ARROWS_MAX} can be "
+            "drawn; choose a shorter window, such as --window "
+            f"{window.since_us / 1e6:g}:{until_us // 1_000 / 1_000:g}"
         )
 
 

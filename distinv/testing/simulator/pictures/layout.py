@@ -1,8 +1,8 @@
-"""Where things stand in a picture of a run: time runs down, each server has a line.
+"""Diagram layout, in which time runs downwards and each server has a vertical timeline.
 
-Time is not to scale: an election takes two milliseconds, and the silence before it three hundred.
-What happens one after the other stands one under the other, and where nothing happens for long the
-picture has a gap that says for how long.
+Time is not to scale, because an election takes 2 ms while the silence before it takes 300 ms.
+Consecutive events are drawn one below the other, and a long idle period becomes a gap labeled with
+its duration.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from attrs import define, field, frozen
 from distinv.testing.simulator.pictures.marks import Mark
 
 AXIS = 58
-"""The width of the column with the times."""
+"""Width of the time axis column."""
 MARGIN = 14
 LINE = 17
-"""The height of a line of text, with its frame."""
+"""Height of a line of text, including its frame."""
 GAP = 30
-"""The height of a stretch in which nothing is drawn."""
+"""Height of the gap that represents an idle period."""
 GAP_FROM_US = 15_000
 NAMES = 32
 NAMES_EVERY = 900
 _CHARACTER = 6.1
-"""The mean width of a character of 11 pixels; a little more than most fonts need."""
+"""Mean character width at a font size of 11 pixels, slightly more than most fonts need."""
 
 
 def width_of(text: str) -> float:
@@ -35,7 +35,7 @@ def width_of(text: str) -> float:
 
 @frozen
 class Row:
-    """An instant: what arrives stands above its marks, what is sent below them."""
+    """The vertical extent of one instant. Arrows arrive at the top and leave from the bottom."""
 
     top: float
     bottom: float
@@ -43,7 +43,7 @@ class Row:
 
 @frozen
 class Gap:
-    """Nothing that is drawn happened for so long."""
+    """A period in which nothing is drawn."""
 
     y: float
     since_us: int
@@ -52,14 +52,14 @@ class Gap:
 
 @define
 class Layout:
-    """Pixels from the left and from the top."""
+    """Positions of the diagram's elements, in pixels from the top left corner."""
 
     hosts: Sequence[str]
     spacing: float = 0
     rows: dict[int, Row] = field(factory=dict)
     gaps: list[Gap] = field(factory=list)
     names: list[float] = field(factory=list)
-    """Where the servers' names stand: above, below, and in between after every screen or so."""
+    """Y coordinates of the rows of server names: at the top, at the bottom and once per screen."""
     bottom: float = 0
 
     def __attrs_post_init__(self) -> None:
@@ -73,11 +73,11 @@ class Layout:
         return AXIS + self.spacing * (self.hosts.index(host) + 0.5)
 
     def lines_of(self, text: str) -> list[str]:
-        """As they fit across all servers."""
+        """Wrap the text to the width of all timelines."""
         return wrap(text, int((self.width - AXIS - 2 * MARGIN) / _CHARACTER))
 
     def place(self, instants: Iterable[int], marks: Mapping[int, Sequence[Mark]], y: float) -> None:
-        """Give each instant its row, below the names at `y`."""
+        """Assign a row to each instant, starting below the server names at `y`."""
         self.names = [y]
         y += NAMES
         before: int | None = None
@@ -107,12 +107,12 @@ class Layout:
 
 @define
 class Labels:
-    """Keeps texts from covering one another."""
+    """Tracks the space taken by labels, to prevent overlaps."""
 
     _taken: list[tuple[float, float, float, float]] = field(factory=list)
 
     def take(self, x: float, y: float, width: float, height: float) -> bool:
-        """The frame around that centre, if it is free."""
+        """Reserve a box centered at (x, y) if it is free, and return whether it was."""
         frame = x - width / 2, y - height / 2, x + width / 2, y + height / 2
         for left, top, right, bottom in self._taken:
             if frame[0] < right and left < frame[2] and frame[1] < bottom and top < frame[3]:

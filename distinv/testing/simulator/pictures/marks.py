@@ -1,4 +1,4 @@
-"""What a picture of a run says beside the arrows: what becomes of each server, and why."""
+"""Diagram annotations for faults, commits and server state changes."""
 
 from __future__ import annotations
 
@@ -9,35 +9,38 @@ from typing import NamedTuple
 from distinv.testing.simulator.pictures.recording import Change, Recording, State
 
 _OF_CLIENTS = re.compile("^client-|to client-")
-"""What happens to clients only, who are not in the picture."""
+"""Pattern of faults that affect only clients, which the diagram does not show."""
 
 
 class Mark(NamedTuple):
-    """At that time, on the line of that server; on all lines when `host` is empty."""
+    """An annotation on one server's timeline, or across all timelines if `host` is empty."""
 
     at_us: int
     host: str
     text: str
     tone: str = ""
-    """leader, candidate or down, when it is one of these from now on; commit; else nothing."""
+    """Style of the mark: "leader", "candidate", "down", "commit", or empty for the default."""
 
 
 def marks_of(recording: Recording, entries: Mapping[int, int]) -> list[Mark]:
-    """All marks of a run in the order of time; of the commits those of `entries`, if they come
-    after the time that is given with each."""
+    """Return all marks of a run in time order.
+
+    A commit is marked only if its index is in `entries` and it happens no earlier than the time
+    given there.
+    """
     found = [*_reasons(recording), *_changes(recording), *_commits(recording, entries)]
     return sorted(found, key=lambda mark: mark.at_us)
 
 
 def _reasons(recording: Recording) -> Iterator[Mark]:
-    """What was done to the servers, by the plan or by a schedule."""
+    """Yield marks for the faults and actions of the plan or schedule."""
     for line in recording.lines:
-        if line.who in ("fault", "story") and not _OF_CLIENTS.search(line.text):
+        if line.who in ("fault", "schedule") and not _OF_CLIENTS.search(line.text):
             yield Mark(line.at_us, "", line.text)
         elif line.who == "world" and line.text.startswith("heals "):
             healed = line.text.split()[1:]
-            whom = "" if len(healed) == len(recording.names) else f" with {', '.join(healed)}"
-            yield Mark(line.at_us, "", f"from now on all is well{whom}")
+            whom = "" if len(healed) == len(recording.names) else f" for {', '.join(healed)}"
+            yield Mark(line.at_us, "", f"all faults end{whom}")
 
 
 def _commits(recording: Recording, entries: Mapping[int, int]) -> Iterator[Mark]:
@@ -57,11 +60,11 @@ def _changes(recording: Recording) -> Iterator[Mark]:
         before = states.get(change.host, State())
         states[change.host] = change.state
         suspects = (recording.names[change.host], change.at_us) in suspicions
-        for text, tone in _told(before, change, recording, suspects):
+        for text, tone in _describe_change(before, change, recording, suspects):
             yield Mark(change.at_us, change.host, text, tone)
 
 
-def _told(
+def _describe_change(
     before: State, change: Change, recording: Recording, suspects: bool
 ) -> Iterator[tuple[str, str]]:
     state = change.state
@@ -74,18 +77,18 @@ def _told(
     elif state.role == "starting" and before.role != "starting":
         yield "crashes, restarts", "down"
     if state.is_cut_off != before.is_cut_off:
-        yield ("is cut off", "down") if state.is_cut_off else ("is reached again", "")
+        yield ("is partitioned", "down") if state.is_cut_off else ("is reconnected", "")
     if state.is_paused != before.is_paused:
-        yield ("stands still", "down") if state.is_paused else ("goes on", "")
+        yield ("is paused", "down") if state.is_paused else ("resumes", "")
     if suspects:
-        yield f"misses {_name(recording, before.leader)}", ""
+        yield f"suspects {_name(recording, before.leader)}", ""
     if state.role != before.role:
         if state.role == "leader":
             yield f"leads in term {state.term}", "leader"
         elif state.role == "candidate":
-            yield "wants to lead", "candidate"
+            yield "is a candidate", "candidate"
         elif before.role == "leader":
-            yield "leads no more", ""
+            yield "steps down", ""
         elif before.role == "candidate" and not state.leader:
             yield "gives up", ""
         elif before.role == "blank":

@@ -1,7 +1,7 @@
-"""What a run looked like from outside: every datagram between servers, and how each server was.
+"""A recording of a run's datagrams and server states, from which diagrams are drawn.
 
-The world reports to a `Recording` if it has one. Nothing here draws a random number or adds to the
-run's digest, so a recorded run is the same run.
+The world reports to its `Recording`, if it has one. This module never consumes random numbers or
+updates the run's digest, so recording does not change the run.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from attrs import define
 
 from distinv.entry import NodeId
 
-if TYPE_CHECKING:  # the world imports this to record itself
+if TYPE_CHECKING:  # Avoid an import cycle with `world`.
     from distinv.testing.simulator.servers import SimServer
     from distinv.testing.simulator.world import World
 
 
 @define(eq=False)
 class Datagram:
-    """One copy of what was sent: a broadcast is one for each server."""
+    """A datagram to one recipient. A broadcast is recorded once per server."""
 
     sent_us: int
     source: str
@@ -28,24 +28,24 @@ class Datagram:
     target: str
     data: bytes
     arrived_us: int | None = None
-    """When a process that ran first got it; None: it was lost."""
+    """Time of the first delivery to a running process, or None if the datagram was lost."""
 
 
 class State(NamedTuple):
-    """How a server is."""
+    """The externally visible state of a server."""
 
     role: str = "down"
-    """down, starting, blank, follower, candidate, leader"""
+    """One of "down", "starting", "blank", "follower", "candidate" or "leader"."""
     term: int = 0
     leader: NodeId = NodeId(0)
-    """Whom it follows, 0 for nobody."""
+    """Id of the leader that the server follows, or 0."""
     is_paused: bool = False
     is_cut_off: bool = False
-    """It is in touch with fewer than a majority of the servers, not even by way of others."""
+    """Whether the server cannot reach a majority, even indirectly."""
 
 
 class Change(NamedTuple):
-    """From then on a server was so."""
+    """A server's transition to a new state."""
 
     at_us: int
     host: str
@@ -53,7 +53,7 @@ class Change(NamedTuple):
 
 
 class Line(NamedTuple):
-    """What a server, the network or the story said in the trace."""
+    """A trace line from a server, the network or the schedule."""
 
     at_us: int
     who: str
@@ -67,45 +67,45 @@ class Recording:
         self.datagrams: list[Datagram] = []
         self.changes: list[Change] = []
         self.commits: list[tuple[int, str, int]] = []
-        """When which host was the first to know that index committed."""
+        """The (time, host, index) at which each new commit index was first seen."""
         self.lines: list[Line] = []
         self.names: dict[str, str] = {}
-        """The servers by their hosts, in the order of their numbers."""
+        """Server names by host, in the order of the server numbers."""
         self.owners: dict[int, str] = {}
-        """The host of every id; one that lost its disk has several."""
+        """Host of each server id. A host that has lost its disk has several ids."""
         self.ended_us = 0
         self._servers: tuple[Sequence[SimServer], ...] = ()
-        self._under_way: dict[tuple[int, str], Datagram] = {}
-        """By the identity of the bytes, which the recording keeps alive, and the target."""
+        self._in_flight: dict[tuple[int, str], Datagram] = {}
+        """In-flight datagrams by `id(data)` and target. The recording keeps the bytes alive."""
         self._states: dict[str, State] = {}
         self._commit = 0
 
     def begin(self, world: World, *servers: Sequence[SimServer]) -> None:
-        """Watch these lists of servers, which may grow."""
+        """Start recording these lists of servers, which may grow later."""
         self.world, world.recording = world, self
         self._servers = servers
 
     def name_of(self, node: int) -> str:
-        """Of the server that has or had that id."""
+        """Return the name of the server that has or had this id."""
         return self.names.get(self.owners.get(node, ""), "an unknown server")
 
-    # --- what the world reports ---------------------------------------------------------------
+    # --- callbacks from the world -------------------------------------------------------------
 
     def sent(self, at_us: int, source: str, target: str, data: bytes) -> None:
         datagram = Datagram(at_us, source, target, data)
         self.datagrams.append(datagram)
-        self._under_way[id(data), target] = datagram
+        self._in_flight[id(data), target] = datagram
 
     def arrived(self, at_us: int, target: str, data: bytes) -> None:
-        datagram = self._under_way.pop((id(data), target), None)  # a second copy finds none
+        datagram = self._in_flight.pop((id(data), target), None)  # None for a duplicate
         if datagram is not None:
             datagram.arrived_us = at_us
 
-    def told(self, at_us: int, who: str, text: str) -> None:
+    def add_line(self, at_us: int, who: str, text: str) -> None:
         self.lines.append(Line(at_us, who, text))
 
-    def look(self) -> None:
-        """Something has happened: write down which servers have changed."""
+    def observe(self) -> None:
+        """Record any changes of server state. The world calls this after every event."""
         world = self.world
         self.ended_us = now = world.now
         servers = [server for group in self._servers for server in group]
@@ -125,13 +125,13 @@ class Recording:
 
 
 def _cut_off(world: World, hosts: Sequence[str]) -> set[str]:
-    """The hosts that are; see `State.is_cut_off`."""
+    """Return the hosts that cannot reach a majority, even indirectly."""
     if not world.has_blocks:
         return set()
     found: set[str] = set()
     for host in hosts:
         side = [host]
-        for one in side:  # which grows meanwhile
+        for one in side:  # The list grows during the loop.
             side += [
                 other
                 for other in hosts

@@ -1,4 +1,4 @@
-"""The few shapes that a picture of a run is made of, as elements of SVG."""
+"""SVG primitives for diagrams."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ class Stroke(NamedTuple):
 
 
 def add(parent: ET.Element, tag: str, **attributes: Any) -> ET.Element:
-    """An element; its numbers to a tenth of a pixel."""
+    """Append an element, rounding its numeric attributes to a tenth of a pixel."""
     texts = {
         name: value if isinstance(value, str) else f"{value:.1f}".removesuffix(".0")
         for name, value in attributes.items()
@@ -37,7 +37,11 @@ def line(parent: ET.Element, start: Point, end: Point, stroke: Stroke) -> None:
 
 
 def arrow(parent: ET.Element, start: Point, end: Point, stroke: Stroke) -> None:
-    """Its head is a shape of its own: a marker needs an id, and a page may hold two pictures."""
+    """Draw an arrow.
+
+    The head is a polygon because an SVG marker needs an id, which would collide if a page contained
+    two diagrams.
+    """
     along, down = end[0] - start[0], end[1] - start[1]
     length = hypot(along, down) or 1
     along, down = along / length, down / length
@@ -79,5 +83,5 @@ def text(
 
 
 def printable(words: str) -> str:
-    """An election may have any name, and XML cannot hold every character."""
+    """Replace unprintable characters, which an election's name may contain but XML cannot."""
     return "".join(char if char.isprintable() else "\N{REPLACEMENT CHARACTER}" for char in words)

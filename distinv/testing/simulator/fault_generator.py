@@ -1,4 +1,4 @@
-"""Faults drawn by chance: each run has some kinds and not others, each at a rate of its own."""
+"""Random fault generation. Each run enables a random subset of fault kinds, at random rates."""
 
 from __future__ import annotations
 
@@ -35,23 +35,25 @@ MS = 1_000
 
 
 SERVER_EVENTS = 250
-"""Events (datagrams and turns) that one server has in a second without any work."""
+"""Events (datagrams and turns) per second that an idle server generates."""
 CALL_EVENTS, CALL_SERVER_EVENTS = 6, 4
-"""Events of one call (half of them tell whoever watches), and for each server more. All three were
-measured in runs without faults, of 1 to 7 servers and 8 to 200 calls a second; in most they hold
-within a third."""
+"""Events per call: a fixed part, half of which serves the watch, and a part per server.
+
+These two values and `SERVER_EVENTS` were measured in fault-free runs with 1 to 7 servers and 8 to
+200 calls per second. They are accurate to within a third for most runs.
+"""
 
 
 def draw_pace(random: Random, servers: int) -> tuple[int, int, int]:
-    """How long things go wrong, in us, the mean time between two calls, in us, and events.
+    """Return the fault phase's length (us), the mean call interval (us) and the event budget.
 
-    A run has so many events to spend. An election takes 300 to 600 ms, so most runs last for
-    several; a few are short and busy. Clients call as often as the rest of the events affords.
+    An election takes 300 to 600 ms, so most runs last for several elections, while a few are short
+    and busy. Clients call as often as the remaining event budget allows.
     """
     events = random.randrange(2_000, 5_000)
     low_us, high_us = random.choice(_LENGTHS_US)
     idle = SERVER_EVENTS * servers
-    longest_us = max(800 * MS, events * 700_000 // idle)  # not all is for silence
+    longest_us = max(800 * MS, events * 700_000 // idle)  # Leave some events for client calls.
     duration_us = min(random.randrange(low_us, high_us), longest_us)
     rest = events - idle * duration_us // 1_000_000
     calls = rest // (CALL_EVENTS + CALL_SERVER_EVENTS * servers)
@@ -65,11 +67,11 @@ _LENGTHS_US = (
     (2_200 * MS, 3_500 * MS),
 )
 _KINDS_FIT_US = 2_000 * MS
-"""The times between faults in `_Draw.kinds` are those of runs of this length or longer."""
+"""Run length for which the intervals in `_Draw.kinds` are given. Shorter runs scale them down."""
 
 
 def draw_late(random: Random, servers: int, at_most: int) -> tuple[int, ...]:
-    """Servers that join the others while they run: most often none."""
+    """Choose the servers that join the running cluster later. Most runs have none."""
     if not at_most or random.random() < 0.6:
         return ()
     return tuple(sorted(random.sample(range(servers), random.randint(1, at_most))))
@@ -78,7 +80,7 @@ def draw_late(random: Random, servers: int, at_most: int) -> tuple[int, ...]:
 def draw_faults(
     random: Random, servers: int, clients: int, duration_us: int, late: tuple[int, ...] = ()
 ) -> tuple[Fault, ...]:
-    """In the order of their times, none in the last tenth of `duration_us`."""
+    """Generate faults in time order, leaving the last tenth of `duration_us` free."""
     draw = _Draw(random, servers, clients, duration_us)
     faults: list[Fault] = [
         Arrive(random.randrange(duration_us * 8 // 10), f"server-{number}") for number in late
@@ -96,7 +98,7 @@ def draw_faults(
 
 
 def draw_keys(random: Random, clients: int, duration_us: int) -> tuple[Fault, ...]:
-    """What happens to keys and credentials, in the order of time."""
+    """Generate revocations and key rotation steps, in time order."""
     faults: list[Fault] = []
     if random.random() < 0.5:
         faults += [
@@ -111,13 +113,16 @@ def draw_keys(random: Random, clients: int, duration_us: int) -> tuple[Fault, ..
 
 
 LATER_SEEDS = 10_000_000
-"""From here on, plans also have the faults of `draw_later`, and clients send any command of the
-reference model. All fresh seeds are above. Tests and the manual use those below, whose runs do not
-change when a fault or an operation is added."""
+"""First seed whose runs include the faults of `draw_later` and every command of the reference
+model.
+
+All default seeds are above this value. Tests and the manual use lower seeds, whose runs do not
+change when a fault or an operation is added.
+"""
 
 
 def draw_later(random: Random, servers: int, duration_us: int) -> tuple[Fault, ...]:
-    """Faults that came to be known later. With chance of their own: they move no other draw."""
+    """Generate the newer fault kinds from a separate generator, to keep other choices stable."""
     names = tuple([f"server-{number}" for number in range(servers)])
 
     def some() -> tuple[str, ...]:
@@ -137,11 +142,11 @@ def draw_later(random: Random, servers: int, duration_us: int) -> tuple[Fault, .
 
 
 _Kind = tuple[float, int, int, Callable[[int], Fault]]
-"""How likely a run has it, the range of the mean time between two, and one that strikes then."""
+"""A fault kind: (probability per run, bounds of the mean interval, factory that takes a time)."""
 
 
 class _Draw:
-    """One fault of each kind, in the manner of this run: most are over before it heals."""
+    """Creates faults with this run's random parameters, most of them ending before healing."""
 
     def __init__(self, random: Random, servers: int, clients: int, duration_us: int) -> None:
         self._random = random
@@ -181,7 +186,7 @@ class _Draw:
             (several / 2, 500 * MS, 4_000 * MS, self._rot),
             (0.2, 500 * MS, 3_000 * MS, self._jump),
             (0.2, 300 * MS, 2_000 * MS, self._client_crash),
-            (0.2, 300 * MS, 2_000 * MS, self._order),
+            (0.2, 300 * MS, 2_000 * MS, self._change_vote),
             (several, 500 * MS, 3_000 * MS, self._blank),
         ]
 
@@ -189,7 +194,7 @@ class _Draw:
         return LEADER if self._random.random() < leader else self._random.choice(self._names)
 
     def _down_us(self) -> int:
-        """A machine that reboots, or a process that is restarted at once."""
+        """Return a random downtime, which models either a reboot or an immediate restart."""
         random = self._random
         return random.randrange(1 * MS, 30 * MS) if self._fast else random.randrange(self._long_us)
 
@@ -252,7 +257,7 @@ class _Draw:
     def _jump(self, at_us: int) -> Fault:
         return Jump(at_us, self._server(0.4), self._random.randrange(-30_000 * MS, 30_000 * MS))
 
-    def _order(self, at_us: int) -> Fault:
+    def _change_vote(self, at_us: int) -> Fault:
         return ChangeVote(at_us, self._server(0.2), self._random.random() < 0.4)
 
     def _blank(self, at_us: int) -> Fault:

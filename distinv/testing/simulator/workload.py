@@ -1,4 +1,4 @@
-"""The work of a made-up shop: what a simulated client wants next."""
+"""The random workload of a simulated client, modeled on a shop."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from distinv.testing.simulator.checkers import History
 
 SKUS = ("apple", "Äpfel", "bolt")
 LOCATIONS = ("main", "shelf")
-_LASTS_S = (0.02, 0.1, 0.3, 1.0)
-"""How long something is held: an election takes longer than some, and most of a run less."""
+_TTLS_S = (0.02, 0.1, 0.3, 1.0)
+"""Reservation TTLs. Some are shorter than an election, and all are shorter than most runs."""
 
 
-class Order(NamedTuple):
-    """One command, in the terms of the reference model."""
+class WorkloadCommand(NamedTuple):
+    """A command in the reference model's notation, with an optional idempotency key."""
 
     operations: Sequence[Operation]
     key: str | None = None
@@ -27,41 +27,41 @@ def _one(name: str, /, **arguments: Any) -> list[Operation]:
     return [(name, arguments)]
 
 
-OPENING = (
-    Order(_one("put_location", name="shelf")),
-    *(Order(_one("put_item", sku=sku, name=sku.title())) for sku in SKUS),
-    Order(_one("set_thresholds", sku=SKUS[0], reorder_point=5)),
+SETUP = (
+    WorkloadCommand(_one("put_location", name="shelf")),
+    *(WorkloadCommand(_one("put_item", sku=sku, name=sku.title())) for sku in SKUS),
+    WorkloadCommand(_one("set_thresholds", sku=SKUS[0], reorder_point=5)),
 )
-"""Creates the catalogue."""
+"""Commands that create the catalog."""
 
-CLOSING = Order(
-    _one("receive", lines={SKUS[0]: 1}) + _one("reserve", lines={SKUS[0]: 1}, ttl=_LASTS_S[1])
+FINAL_COMMAND = WorkloadCommand(
+    _one("receive", lines={SKUS[0]: 1}) + _one("reserve", lines={SKUS[0]: 1}, ttl=_TTLS_S[1])
 )
-"""A last command, whose reservation is left to expire."""
+"""The final command, whose reservation is left to expire."""
 
 
-class Shop:
-    """All chance is `random`'s. What others have reserved or counted is known from `history`."""
+class Workload:
+    """Generates commands from `random`, using `history` to find reservations and stocktakes."""
 
     def __init__(self, random: Random, history: History, *, any_command: bool) -> None:
-        """With `any_command`, its runs change whenever the reference model gets an operation."""
-        self._work = (*_WORK, *(Shop._any,) * 5) if any_command else _WORK
+        """Create a workload. With `any_command`, it changes when the model gains an operation."""
+        self._work = (*_WORK, *(Workload._any,) * 5) if any_command else _WORK
         self._random = random
         self._history = history
-        # The spare names can be created and deleted without stopping the trade.
-        self._draw = Draw(random, (*SKUS * 3, "spare"), (*LOCATIONS * 3, "van"), _LASTS_S)
+        # The spare SKU and location can be created and deleted without disrupting other commands.
+        self._draw = Draw(random, (*SKUS * 3, "spare"), (*LOCATIONS * 3, "van"), _TTLS_S)
 
-    def next(self) -> Order:
-        return Order(self._random.choice(self._work)(self))
+    def next(self) -> WorkloadCommand:
+        return WorkloadCommand(self._random.choice(self._work)(self))
 
-    def keyed(self, key: str) -> Order:
-        """What is sent again when the caller has died before it knew."""
+    def keyed(self, key: str) -> WorkloadCommand:
+        """Return a command with an idempotency key, which the client resends after a crash."""
         if self._random.random() < 0.5:
-            return Order(_one("receive", lines=self._lines()), key)
-        return Order(_one("reserve", lines=self._lines(), ttl=self._ttl()), key)
+            return WorkloadCommand(_one("receive", lines=self._lines()), key)
+        return WorkloadCommand(_one("reserve", lines=self._lines(), ttl=self._ttl()), key)
 
     def _any(self) -> list[Operation]:
-        """Any command of the reference model, so that a new one is a part of every campaign."""
+        """Return any command of the reference model, so that new commands are covered too."""
         name = self._draw.one(*COMMANDS)
         return [(name, self._draw.arguments(name, self._history.model.state))]
 
@@ -101,23 +101,23 @@ class Shop:
         return _one("ship", lines={"no-such-sku": 1})
 
     def _reverse(self) -> list[Operation]:
-        return _one("reverse", seq=max(1, self._history.told[0] - self._random.randrange(10)))
+        return _one("reverse", seq=max(1, self._history.observed[0] - self._random.randrange(10)))
 
     def _several(self) -> list[Operation]:
-        """All of it or nothing."""
+        """Return several operations that execute atomically."""
         first, second = self._random.sample((self._receive, self._reserve, self._settle), 2)
         return first() + second() + self._ship()
 
     # --- reservations -------------------------------------------------------------------------
 
     def _ttl(self) -> float:
-        return self._random.choice(_LASTS_S)
+        return self._random.choice(_TTLS_S)
 
     def _reserve(self) -> list[Operation]:
         return _one("reserve", lines=self._lines(), ttl=self._ttl(), location=self._location())
 
     def _settle(self) -> list[Operation]:
-        """Whoever made it."""
+        """Extend, commit, release or fulfill a recent reservation of any client."""
         last = len(self._history.model.state.reservations)
         if not last:
             return self._reserve()
@@ -132,8 +132,8 @@ class Shop:
 
     # --- stocktakes ---------------------------------------------------------------------------
 
-    def _count(self) -> list[Operation]:
-        """Somebody opens it, somebody counts, somebody applies it; much is missing."""
+    def _stocktake(self) -> list[Operation]:
+        """Open, record or apply a stocktake. The counts are low, so shortages are common."""
         last = len(self._history.model.state.counts)
         choice = self._random.randrange(6)
         if choice == 0 or not last:
@@ -145,17 +145,17 @@ class Shop:
         return _one("apply_count", count=self._recent(last), on_shortage=on_shortage)
 
 
-_WORK: tuple[Callable[[Shop], list[Operation]], ...] = (
-    *(Shop._receive,) * 5,
-    *(Shop._ship,) * 4,
-    *(Shop._transfer,) * 2,
-    *(Shop._adjust,) * 2,
-    *(Shop._reserve,) * 4,
-    *(Shop._settle,) * 5,
-    *(Shop._count,) * 3,
-    *(Shop._several,) * 2,
-    Shop._set_on_hand,
-    Shop._reverse,
-    Shop._ship_unknown,
+_WORK: tuple[Callable[[Workload], list[Operation]], ...] = (
+    *(Workload._receive,) * 5,
+    *(Workload._ship,) * 4,
+    *(Workload._transfer,) * 2,
+    *(Workload._adjust,) * 2,
+    *(Workload._reserve,) * 4,
+    *(Workload._settle,) * 5,
+    *(Workload._stocktake,) * 3,
+    *(Workload._several,) * 2,
+    Workload._set_on_hand,
+    Workload._reverse,
+    Workload._ship_unknown,
 )
-"""As often as they stand here."""
+"""Command generators, repeated in proportion to their frequency."""

@@ -1,0 +1,322 @@
+"""Support for scripted scenarios, which replace a plan's random faults.
+
+A script is a generator that waits for a condition, never for a guessed time, and then takes its
+next step. Everything else (delays, losses, clocks, disks, clients and elections) is generated from
+the seed, so one script can run in any number of environments. If an awaited condition never becomes
+true, the run fails, because a script that does not reach its scenario tests nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Generator
+from random import Random
+from typing import TYPE_CHECKING, TypeAlias
+
+from attrs import evolve, frozen
+
+from distinv.core.leader import Leader
+from distinv.core.node import Node
+from distinv.entry import NO_BALLOT, Ballot, NodeId
+from distinv.testing.simulator.checkers import SafetyViolation
+from distinv.testing.simulator.fault_generator import MS
+from distinv.testing.simulator.plan import ELECTIONS, Plan, draw_plan
+from distinv.testing.simulator.world import FOREVER_US
+
+if TYPE_CHECKING:  # Avoid an import cycle with the simulation.
+    from distinv.server.forwarding import Key
+    from distinv.testing.simulator.clients import SimClient
+    from distinv.testing.simulator.servers import SimServer
+    from distinv.testing.simulator.simulation import Simulation
+
+TIMEOUT_US = 10_000 * MS
+"""Virtual timeout for a script's conditions, before multiplication by `Plan.timeout_factor`."""
+TRANSFERS_MAX = 20
+"""Maximum number of leadership transfers to attempt, since packet loss makes some fail."""
+
+
+@frozen
+class Until:
+    """A script step that waits for a condition, which is checked after every turn."""
+
+    what: str
+    holds: Callable[[], object]
+    within_us: int = TIMEOUT_US
+    may_time_out: bool = False
+    """Whether the script continues after the timeout instead of failing."""
+    is_required: bool = False
+    """Whether a timeout is a liveness failure rather than a failure to set up the scenario."""
+
+
+@frozen
+class Heal:
+    """A script step that heals the given servers and leaves the others down.
+
+    The script continues once all client work has finished.
+    """
+
+    servers: tuple[SimServer, ...]
+
+
+Script: TypeAlias = Generator[Until | Heal, None, None]
+
+
+class SituationMissed(Exception):
+    """The script did not reach the state that it is meant to test."""
+
+
+class Overdue(Exception):
+    """The servers did not satisfy a liveness condition in time."""
+
+
+@frozen
+class Schedule:
+    """A named script and the cluster that it runs on."""
+
+    name: str
+    story: Callable[[Scenario], Script]
+    servers: int
+    late: tuple[int, ...]
+    """Servers that the script starts itself. The others begin as a bootstrapped cluster."""
+
+    @property
+    def summary(self) -> str:
+        return (self.story.__doc__ or "").partition("\n")[0]
+
+    def draw(self, seed: int) -> Plan:
+        """Generate the seed's plan for this schedule, without random faults."""
+        plan = draw_plan(seed, hostile=False)
+        random = Random(f"schedule {seed}")
+        return evolve(
+            plan,
+            servers=self.servers,
+            late=self.late,
+            born=True,
+            election=random.choice(ELECTIONS),
+            loss=min(plan.loss, 0.1),
+            slow_disk=-1,
+            tight=False,
+            # Larger skews would trigger leadership transfers.
+            skew_us=min(plan.skew_us, 1_000 * MS),
+            think_us=random.choice((20, 60, 200)) * MS * plan.clients * plan.callers,
+            evict_us=600_000 * MS,
+            heal_all=True,
+            leftovers=("down",) * len(plan.leftovers),
+            faults=(),
+        )
+
+
+class Scenario:
+    """The interface through which a script observes and controls its run."""
+
+    def __init__(self, schedule: Schedule, run: Simulation) -> None:
+        self.run = run
+        self.world = run.world
+        self.servers = run.servers
+        self.clients = run.clients
+        self.random = Random(f"story {run.world.seed} {run.plan.stream}")
+        self._script = schedule.story(self)
+        self._awaited: Until | Heal | None = next(self._script, None)
+        self.healing: tuple[SimServer, ...] | None = None
+        """The servers to heal, once the script has yielded `Heal`."""
+
+    # --- interface for the simulation ---------------------------------------------------------
+
+    def play(self) -> None:
+        """Run the script up to its `Heal` step or, on the second call, to its end.
+
+        Raise SituationMissed or Overdue if a condition times out.
+        """
+        if self.healing is not None:
+            self._awaited = next(self._script, None)
+        while isinstance(awaited := self._awaited, Until):
+            times = 1 if awaited.may_time_out else self.run.plan.timeout_factor
+            if not self.world.run_until(self.world.now + times * awaited.within_us, self._poll):
+                if not awaited.may_time_out:
+                    is_liveness = awaited.is_required or self.world.healed
+                    missed = f"timed out waiting until {awaited.what}"
+                    raise Overdue(missed) if is_liveness else SituationMissed(missed)
+                self._next()
+        if isinstance(awaited, Heal):
+            self.healing = awaited.servers
+
+    def _poll(self) -> bool:
+        self.run.check_spinning()
+        if not isinstance(self._awaited, Until) or not self._awaited.holds():
+            return False
+        self._next()
+        return True
+
+    def _next(self) -> None:
+        assert isinstance(self._awaited, Until)
+        if not self._awaited.may_time_out:
+            self.world.note("schedule", self._awaited.what)
+        self._awaited = next(self._script, None)
+
+    # --- waiting ------------------------------------------------------------------------------
+
+    def until(self, what: str, holds: Callable[[], object], within_us: int = TIMEOUT_US) -> Until:
+        return Until(what, holds, within_us)
+
+    def eventually(self, what: str, holds: Callable[[], object]) -> Until:
+        """Wait for a condition that the servers must satisfy despite the current faults."""
+        return Until(what, holds, is_required=True)
+
+    def sleep(self, us: int, unless: Callable[[], object] = lambda: False) -> Until:
+        """Wait for `us` microseconds, or until `unless` returns true."""
+        return Until("time passes", unless, us, may_time_out=True)
+
+    def wait_for_leader(self) -> Until:
+        return self.until("there is a leader", lambda: self.leader is not None)
+
+    def wait_for_responses(self) -> Until:
+        """Submit a command from every client, and wait for all responses."""
+        issued = [(client, client.submit_keyed()) for client in self.clients]
+        return Until(
+            "every client has received a response",
+            lambda: all(client.answered >= number for client, number in issued),
+            is_required=True,
+        )
+
+    def make_lead(self, server: SimServer) -> Script:
+        """Transfer leadership repeatedly until `server` is the leader."""
+        for _ in range(TRANSFERS_MAX):
+            yield self.wait_for_leader()
+            leader = self.leader
+            if leader is None or leader is server:
+                break
+            self.log(f"{leader.name} is asked to transfer leadership to {server.name}")
+            leader.transfer_leadership(server.node_id)
+            yield self.sleep(self.world.timing.transfer_us, unless=lambda: server.leads)
+        self.assume(server.leads, f"{server.name} leads")
+        self.log(f"{server.name} leads")
+
+    def copy_one(self) -> Generator[Until, None, tuple[SimServer, SimServer]]:
+        """Return a random server and a copy of it, made after the server has applied entries."""
+        original = self.random.choice(self.servers)
+        yield self.until("the original has applied entries", lambda: original.applied > 2)
+        yield self.sleep(self.random.randrange(300 * MS))
+        return original, self.run.copy_of(original)
+
+    # --- observing ----------------------------------------------------------------------------
+
+    @property
+    def leader(self) -> SimServer | None:
+        """The leader with the highest ballot, or None."""
+        leaders = [server for server in self.servers if server.leads]
+        return max(leaders, key=lambda each: self.node(each).promised) if leaders else None
+
+    def node(self, server: SimServer) -> Node:
+        assert server.engine is not None, f"{server.name} is not running"
+        return server.engine.consensus
+
+    def voters(self, server: SimServer) -> list[SimServer]:
+        """Return the voters according to the latest voter set in the server's log."""
+        ids = self.voter_ids(server)
+        return [each for each in self.servers if each.node_id in ids]
+
+    def voter_ids(self, server: SimServer) -> tuple[NodeId, ...]:
+        current = self.node(server).membership.current()
+        return () if current is None else current.ids
+
+    def is_changing(self, server: SimServer) -> bool:
+        """Return whether the server's log has a voter change that is not known to be committed."""
+        node = self.node(server)
+        return node.voters_index > max(1, node.commit)
+
+    def server_of(self, client: SimClient) -> SimServer | None:
+        """Return the server that the client is connected to, or None."""
+        home = None if client.session is None else client.session.home
+        return next((each for each in self.servers if each.alive and each.node_id == home), None)
+
+    def forwarded(self, server: SimServer) -> set[Key]:
+        """Return the undecided commands that the server has forwarded to its leader."""
+        return set() if server.engine is None else set(server.engine.front._forwarder.waiting)
+
+    def durable_promise(self, server: SimServer) -> Ballot:
+        """Return the server's durable promise, or `NO_BALLOT` while a promise is being written."""
+        node = self.node(server)
+        durable = node.promise_ticket <= node.durability.durable_ticket
+        return node.promised if durable else NO_BALLOT
+
+    def holds_durably(self, server: SimServer, index: int, ballot: object) -> bool:
+        """Return whether the voter change with this index and ballot is on the server's disk."""
+        node = self.node(server)
+        return (
+            server.disk.last_index >= index == node.voters_index
+            and node.log.ballot_at(index) == ballot
+        )
+
+    def verified(self, leader: SimServer, server: SimServer) -> int:
+        """Return the highest index that `leader` knows `server` to have acknowledged."""
+        role = self.node(leader).role
+        progress = role.progress_of(server.node_id) if isinstance(role, Leader) else None
+        return 0 if progress is None else progress.verified
+
+    def streams(self, leader: SimServer, server: SimServer) -> bool:
+        """Return whether `leader` is streaming entries to `server`, and `server` has caught up."""
+        role = self.node(leader).role
+        progress = role.progress_of(server.node_id) if isinstance(role, Leader) else None
+        return (
+            progress is not None
+            and progress.streams_for_us(leader.now) >= 0
+            and progress.verified >= self.node(leader).commit
+        )
+
+    def agrees(self, servers: list[SimServer], count: int) -> bool:
+        """Return whether all servers are up and agree on a committed set of `count` voters."""
+        if not all(each.engine for each in servers):
+            return False
+        sets = [self.node(each).sets for each in servers]
+        return all(len(each) == 1 and len(each[0]) == count and each == sets[0] for each in sets)
+
+    # --- actions ------------------------------------------------------------------------------
+
+    def log(self, what: str) -> None:
+        self.world.note("schedule", what)
+
+    def silence(self, source: SimServer, target: SimServer) -> None:
+        """Drop all datagrams from `source` to `target`, including those in flight."""
+        self.world.block(source.host, target.host, FOREVER_US)
+
+    def partition(self, side: list[SimServer]) -> None:
+        """Partition these servers from the others. Clients can still reach every server."""
+        names = ", ".join(server.name for server in side)
+        self.log(f"{names} {'is' if len(side) == 1 else 'are'} partitioned from the others")
+        for one in side:
+            for other in self.servers:
+                if other not in side:
+                    self.silence(one, other)
+                    self.silence(other, one)
+
+    def hide_from_clients(self, server: SimServer) -> None:
+        """Partition the server from all clients, but not from the other servers."""
+        self.log(f"{server.name} is partitioned from the clients")
+        for client in self.clients:
+            self.world.block(client.host, server.host, FOREVER_US)
+            self.world.block(server.host, client.host, FOREVER_US)
+
+    def show_to_clients(self, server: SimServer) -> None:
+        self.log(f"the clients can reach {server.name} again")
+        for client in self.clients:
+            self.world.unblock(client.host, server.host)
+            self.world.unblock(server.host, client.host)
+
+    def disable_loss(self, one: SimServer, other: SimServer) -> None:
+        """Disable packet loss between two servers."""
+        for source, target in ((one, other), (other, one)):
+            self.world.lossy[source.host, target.host] = 0.0
+
+    def join(self) -> None:
+        """Remove all partitions and clogs."""
+        self.log("the network heals")
+        self.world.heal_network()
+
+    def assume(self, condition: object, what: str) -> None:
+        """Raise SituationMissed unless a precondition of the scenario holds."""
+        if not condition:
+            raise SituationMissed(f"expected that {what}")
+
+    def check(self, condition: object, what: str) -> None:
+        """Raise SafetyViolation unless the condition holds."""
+        if not condition:
+            raise SafetyViolation(f"expected that {what}")
