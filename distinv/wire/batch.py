@@ -1,6 +1,7 @@
-"""What the payload of a COMMANDS entry holds: a batch of what clients want, in order.
+"""The payload of a `COMMANDS` log entry: an ordered batch of client commands.
 
-Not a message, but what requests become in the log. Tags are append-only.
+These structs are the form that requests take in the log; they are not network messages. Tags are
+append-only.
 """
 
 from __future__ import annotations
@@ -13,33 +14,33 @@ from distinv.wire.shared_limits import Limit
 
 
 class OpenCommand(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """Opens a session. Its id is `unique_session_id`, or `session_id` before protocol 3."""
+    """Open a session. Its id is `unique_session_id`, or `session_id` before protocol 3."""
 
     nonce: int
     name: str
 
 
 class SessionCommand(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """Command `number` of a session: takes effect once, right after `number - 1`."""
+    """Command `number` of a session. It takes effect once, directly after `number - 1`."""
 
     session: int
     number: int
     lowest: int
     command: bytes
-    """Empty for a void: the number takes no effect."""
+    """The encoded command. Empty if it was cancelled, in which case the number has no effect."""
 
 
 class CloseSession(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """Decides every number of the session that was not applied before: it never will be."""
+    """Close a session. Any of its commands that has not been applied yet never will be."""
 
     session: int
 
 
 class Agreement(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """From here on all servers carry commands out by this protocol, and these limits.
+    """Cluster settings: the protocol version and limits for executing all later commands.
 
-    So a cluster whose servers are upgraded, or configured anew, one after the other changes its
-    ways at one place in the log. Without one it is protocol 1, and each server's own limits.
+    During a rolling upgrade or configuration change, all servers thus switch at the same log
+    position. Until the first such entry, each server uses protocol 1 and its own limits.
     """
 
     protocol: int
@@ -47,23 +48,23 @@ class Agreement(msgspec.Struct, frozen=True, array_like=True, tag=4):
 
 
 class Revocation(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """From here on nothing is signed by a name any more; or, if it is not `revoked`, again."""
+    """Revoke all credentials issued to a name, or reinstate them if `revoked` is false."""
 
     name: str
     revoked: bool
     by: str
-    """Who wanted it."""
+    """Name of the requester."""
 
 
 class Revoked(msgspec.Struct, frozen=True, array_like=True):
-    """What is kept of a name that is revoked."""
+    """Stored record of when and by whom a name was revoked."""
 
     since_us: int
     by: str
 
 
 class KeyDrop(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """From here on no server accepts this cluster key, or the credentials made with it."""
+    """Make all servers reject a cluster key and the credentials issued under it."""
 
     fingerprint: bytes
 
@@ -75,11 +76,11 @@ LogCommand: TypeAlias = (
 )
 
 OFFSET_BITS = 12
-"""Room for the offset of a command in its batch; see `Limits.batch_commands`."""
+"""Bits reserved for a command's offset in its batch; see `Limits.batch_commands`."""
 
 
 def session_id(index: int, offset: int) -> int:
-    """The position of command `offset` of entry `index` as one number."""
+    """Pack an entry's index and a command's offset in that entry into one number."""
     return (index << OFFSET_BITS) | offset
 
 
@@ -89,13 +90,13 @@ _HASH_BITS = 20
 
 
 def unique_session_id(index: int, entry_hash: bytes, offset: int) -> int:
-    """A session id that another history is unlikely to issue, although it reuses the index."""
+    """Return a session id that a forked history is unlikely to issue at the same index."""
     salt = (int.from_bytes(entry_hash[:4], "big") + offset) % (1 << _HASH_BITS)
     return _UNIQUE | (index << _HASH_BITS) % _UNIQUE | salt
 
 
 def opened_at(session: int) -> int:
-    """The index of the entry that opens a session, for either form of id."""
+    """Return the index of the entry that opened a session, for either form of id."""
     return (session - _UNIQUE) >> _HASH_BITS if session >= _UNIQUE else session >> OFFSET_BITS
 
 

@@ -1,5 +1,7 @@
-"""Messages to bytes and back (MessagePack). The types of the fields say how far each may go:
-`distinv._util.field_types`."""
+"""MessagePack encoding and decoding of messages.
+
+The field types in `distinv._util.field_types` define the valid range of each field.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +19,7 @@ encode: Callable[[Message], bytes] = _encoder.encode
 
 
 def decode_untrusted(body: bytes) -> Message:
-    """The message in `body`, every field within its bounds. Raises BadDatagram."""
+    """Decode a message and check the range of every field. Raises BadDatagram."""
     try:
         return _decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):

@@ -1,8 +1,8 @@
-"""One process's end of every link: seal, frame and links composed, without I/O.
+"""A process's end of all its links: encryption, framing and reliable delivery, without I/O.
 
-A driver hands in what was received and the time, and sends what `flush` returns. After every
-`receive_untrusted` and `on_deadline` it takes the events, *before* it looks at the messages
-received: a `LinkReset` belongs before the first message of the new link.
+The driver passes in received datagrams and the time, and sends the datagrams that `flush` returns.
+After each `receive_untrusted` and `on_deadline` it must handle the events *before* the received
+messages, because a `LinkReset` precedes the first message of the new link.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ from distinv.wire.frame import (
     parse_header_untrusted,
     version_untrusted,
 )
-from distinv.wire.handshake import Meeting
+from distinv.wire.handshake import HandshakeResult
 from distinv.wire.link import NEVER, WINDOW_FLOOR_SEGMENTS, LinkContext
 from distinv.wire.path import (
     IP_AND_UDP_BYTES,
@@ -60,15 +60,15 @@ from distinv.wire.peer import Peer
 from distinv.wire.seal import Opener, PlainSeal, Seal
 
 PAYLOAD_BYTES_MIN = 576
-"""The least that a transport must carry; it holds the longest acknowledgement."""
+"""Minimum datagram size that a transport must support; fits the longest acknowledgement."""
 
 
 class Endpoint:
-    """The links of one process (`self_id`, `boot`) to all its peers.
+    """The links from one process to all of its peers.
 
-    `boot` is a random number of this run, never used before: with a key it keeps nonces apart.
-    `payload_bytes` is the largest datagram to make. Times are microseconds of one monotonic
-    clock. Raises ConfigError for a `payload_bytes` that cannot be.
+    `boot` is a random number that identifies this run of the process. It must never be reused,
+    because it keeps encryption nonces unique. `payload_bytes` is the maximum datagram size; an
+    invalid size raises ConfigError. All times are microseconds on one monotonic clock.
     """
 
     def __init__(
@@ -88,14 +88,14 @@ class Endpoint:
         self.cluster_id = cluster_id
         self.stats = Stats()
         self.dropped: dict[str, int] = {}
-        """Datagrams and messages dropped, by reason."""
+        """Number of dropped datagrams and messages, by reason."""
         self._id = self_id
         self._boot = boot
         self._seal = seal
-        """For whoever is not known to speak otherwise."""
+        """The primary seal, used unless a peer is known to use a different one."""
         self._fingerprint = seal.fingerprint
         self._others: Sequence[Seal] = ()
-        """What else is opened."""
+        """Additional seals that are accepted on incoming datagrams."""
         self._timing = timing
         self._limits = limits
         self._room_bytes = payload_bytes - HEADER_BYTES - seal.overhead_bytes
@@ -103,7 +103,7 @@ class Endpoint:
             not PAYLOAD_BYTES_MIN <= payload_bytes <= DATAGRAM_BYTES_MAX
             or self._room_bytes < ACK_BYTES_MAX
         ):
-            raise ConfigError(f"datagrams of {payload_bytes} bytes cannot be used")
+            raise ConfigError(f"invalid datagram size: {payload_bytes} bytes")
         self._payload_bytes = payload_bytes
         self._small_room_bytes = self._room_bytes
         if payload_bytes <= NETWORK_PAYLOAD_BYTES_MAX:
@@ -122,37 +122,40 @@ class Endpoint:
         )
         self._counter = 0
         self._peers: OrderedDict[NodeId, Peer] = OrderedDict()
-        """The one not heard of for the longest time comes first."""
+        """Known peers, least recently seen first."""
         self._touched: dict[NodeId, Peer] = {}
-        """Those whose `wake_at` may have changed since the last flush."""
+        """Peers whose `wake_at` may have changed since the last flush."""
         self._timers: dict[NodeId, int] = {}
         self._soonest = NEVER
-        """The first of the timers."""
+        """Earliest deadline in `_timers`."""
         self._strays: dict[tuple[Address, Seal], list[bytes]] = {}
-        """Unordered chunks for addresses."""
+        """Unordered chunks queued by `send_to`, by destination address and seal."""
         self._answers: list[tuple[Address, bytes]] = []
-        """Whole datagrams in clear for the next flush."""
+        """Complete unencrypted datagrams to send at the next flush."""
         self.events: list[EndpointEvent] = []
-        """What happened since the last `take_events`."""
+        """Events since the last `take_events`."""
         self._noticed: OrderedDict[tuple[str, Address, bool], int] = OrderedDict()
-        """When each warning may be repeated."""
-        self._speaker: tuple[Seal, Claims | None] = seal, None
-        """How to answer who sent the datagram in hand, and what that one may do."""
+        """Earliest time at which each warning may be repeated."""
+        self._sender_auth: tuple[Seal, Claims | None] = seal, None
+        """The seal for replying to the current datagram, and the claims of its sender."""
 
     @property
     def unordered_bytes(self) -> int:
-        """The longest body of an unordered message."""
+        """Maximum body size of an unordered message."""
         return self._room_bytes - CHUNK_BYTES
 
     @property
     def boot(self) -> int:
-        """This run of the process."""
+        """The random id of this run of the process."""
         return self._boot
 
     # --- receiving --------------------------------------------------------------------------
 
     def receive_untrusted(self, data: bytes, address: Address, now: int) -> list[Incoming]:
-        """The messages that became deliverable. Raises nothing; garbage is counted in `dropped`."""
+        """Process a datagram and return the messages that are ready for delivery.
+
+        Never raises; invalid datagrams are counted in `dropped`.
+        """
         stats = self.stats
         stats.received_datagrams += 1
         stats.received_bytes += len(data)
@@ -164,16 +167,16 @@ class Endpoint:
                 return self._take_wrong_key_untrusted(data, header, address, now)
             if header.fingerprint == self._fingerprint:
                 seal, starts = self._seal, HEADER_BYTES
-                self._speaker = seal, None
+                self._sender_auth = seal, None
             else:
                 found = self._find_untrusted(header, data[HEADER_BYTES:])
                 if found is None:
                     if header.receiver_boot not in (0, self._boot):
-                        raise BadDatagram("earlier process")  # which had another key
-                    self._answer_wrong_key(header, address, now)
+                        raise BadDatagram("earlier process")  # Our earlier run had another key.
+                    self._reply_wrong_key(header, address, now)
                     raise BadDatagram("other key")
                 seal, starts = found.seal, HEADER_BYTES + found.starts
-                self._speaker = found.answers, found.claims
+                self._sender_auth = found.reply_seal, found.claims
                 if found.sender != header.sender:
                     header = Header(*header[:3], found.sender, *header[4:])
             body = seal.open_untrusted(
@@ -181,16 +184,16 @@ class Endpoint:
             )
             chunks = parse_chunks_untrusted(body)
             if header.cluster_id != self.cluster_id and self._is_foreign(header):
-                detail = f"it belongs to cluster {header.cluster_id:016x}"
+                detail = f"the peer belongs to cluster {header.cluster_id:016x}"
                 self._notice("foreign_cluster", address, detail, now)
-                return self._unfresh(chunks, header, address)
-            return self._take(header, chunks, address, now)
+                return self._unordered_only(chunks, header, address)
+            return self._handle(header, chunks, address, now)
         except BadDatagram as error:
             self._drop(str(error))
             return []
 
     def _find_untrusted(self, header: Header, sealed: bytes) -> Opener | None:
-        """What opens a datagram that is not sealed with the first key."""
+        """Return the opener for a datagram that is not sealed with the primary key, or None."""
         for other in self._others:
             if header.fingerprint == other.fingerprint:
                 return Opener(other, other, 0, header.sender, None)
@@ -201,9 +204,9 @@ class Endpoint:
         return None
 
     def change_seals(self, seals: Sequence[Seal]) -> None:
-        """Seal with the first from now on, and open with all of them.
+        """Encrypt with the first seal from now on, and accept all of them for decryption.
 
-        Who speaks under another of them is answered under that.
+        A peer that uses one of the other seals gets its replies under that seal.
         """
         before = [self._seal, *self._others]
         self._seal, *self._others = seals
@@ -211,27 +214,26 @@ class Endpoint:
         kept = {seal.key_print: seal for seal in seals}
         for peer in [*self._peers.values()]:
             if peer.seal in before:
-                # Who has no kept key may have another one as well.
+                # If the peer's key was dropped, try the primary key, which it may also have.
                 peer.seal = kept.get(peer.seal.key_print, self._seal)
             elif peer.seal.key_print not in kept:
-                self._lose(peer, "evicted")  # its credential is worth nothing any more
+                self._evict(peer, "evicted")  # Its credential is no longer valid.
 
     @property
     def seals(self) -> tuple[Seal, ...]:
-        """What it opens with; it seals with the first."""
+        """All seals accepted for decryption. The first is used for encryption."""
         return self._seal, *self._others
 
     @property
     def key_prints(self) -> tuple[bytes, ...]:
-        """The fingerprints of the cluster keys that it opens with; none without a key."""
+        """Fingerprints of the accepted cluster keys; empty if there is no key."""
         prints = [seal.key_print for seal in (self._seal, *self._others)]
         return tuple([each for each in prints if any(each)])
 
     def speakers(self) -> list[tuple[NodeId, Address | None, bytes, int]]:
-        """The processes known, where they are, which cluster key each goes back to, and when it
-        was heard."""
+        """Return (id, address, key fingerprint, last-seen time) for each connected peer."""
         return [
-            (peer.id, peer.address, peer.seal.key_print, peer.heard_at)
+            (peer.id, peer.address, peer.seal.key_print, peer.seen_at)
             for peer in self._peers.values()
             if peer.boot
         ]
@@ -245,24 +247,24 @@ class Endpoint:
     def _is_foreign(self, header: Header) -> bool:
         return bool(self.cluster_id and header.cluster_id and header.cluster_id != self.cluster_id)
 
-    def _take(
+    def _handle(
         self, header: Header, chunks: Sequence[Chunk], address: Address, now: int
     ) -> list[Incoming]:
-        """A datagram that somebody of this cluster made, at some time, for somebody."""
+        """Handle an authenticated datagram from this cluster, which may be stale or misdirected."""
         if header.sender == self._id:
-            return self._take_own(header, chunks, address)
+            return self._handle_own_id(header, chunks, address)
         peer = self._peers.get(header.sender)
         if peer is None:
             if not header.receiver_boot and _hello_of(chunks) is None:
-                return self._unfresh(chunks, header, address)
+                return self._unordered_only(chunks, header, address)
             peer = self._add(header.sender, now)
         known = peer.handshake.boot == header.sender_boot
         if known:
             if not peer.handshake.seen.accept(header.counter):
                 raise BadDatagram("replay")
-            peer.heard_at = now
-            if peer.seal is not self._speaker[0]:
-                self._answer_in_kind(peer)
+            peer.seen_at = now
+            if peer.seal is not self._sender_auth[0]:
+                self._match_peer_seal(peer)
             self._peers.move_to_end(peer.id)
         self._touched[peer.id] = peer
         if (
@@ -271,84 +273,89 @@ class Endpoint:
             and address == peer.address
             and not (chunks and type(chunks[0]) is Hello)
         ):
-            peer.heard_here_at = now
+            peer.seen_here_at = now
         else:
-            unfresh = self._take_unusual(peer, header, chunks, address, now)
-            if unfresh is not None:
-                return unfresh
+            unordered = self._handle_slow_path(peer, header, chunks, address, now)
+            if unordered is not None:
+                return unordered
         bodies: list[bytes] = []
         if not peer.take(chunks, now, bodies):
             peer.restart_sender()
             self._reset_event(peer, "refused")
         if not bodies:
             return []
-        cluster_id, sender, (seal, claims) = header.cluster_id, peer.id, self._speaker
+        cluster_id, sender, (seal, claims) = header.cluster_id, peer.id, self._sender_auth
         return [
             Incoming(sender, address, body, True, False, cluster_id, True, seal, claims)
             for body in bodies
         ]
 
-    def _answer_in_kind(self, peer: Peer) -> None:
-        """It is answered under what it speaks under, which it can open; but once it has shown that
-        it has the same key as this process, it is spoken to under that."""
+    def _match_peer_seal(self, peer: Peer) -> None:
+        """Reply with the peer's own seal, until it has shown that it has our primary key."""
         if peer.seal is not self._seal:
-            peer.seal = self._speaker[0]
+            peer.seal = self._sender_auth[0]
 
-    def _take_own(
+    def _handle_own_id(
         self, header: Header, chunks: Sequence[Chunk], address: Address
     ) -> list[Incoming]:
-        """Under this process's own id: there is no link to oneself, nor to who says to be it."""
+        """Handle a datagram that carries our own id. No link is ever opened to its sender."""
         if header.sender_boot == self._boot:
             raise BadDatagram("own")
-        self.events.append(DuplicateHeard(address, self._speaker[0]))
-        return self._unfresh(chunks, header, address)
+        self.events.append(DuplicateHeard(address, self._sender_auth[0]))
+        return self._unordered_only(chunks, header, address)
 
-    def _take_unusual(
+    def _handle_slow_path(
         self, peer: Peer, header: Header, chunks: Sequence[Chunk], address: Address, now: int
     ) -> list[Incoming] | None:
-        """Greetings, another process or address. None: the links' chunks count as well."""
+        """Handle a datagram with a Hello, or with an unexpected boot id or source address.
+
+        Return the messages to deliver, or None if the caller should also process the link chunks.
+        """
         if header.receiver_boot not in (0, self._boot):
-            peer.offer(address, header.sender_boot, self._speaker[0], now)
+            peer.challenge(address, header.sender_boot, self._sender_auth[0], now)
             raise BadDatagram("earlier process")
         hello = _hello_of(chunks)
-        if hello is not None and self._meet(peer, hello, header, address, now) is Meeting.DUPLICATE:
+        if (
+            hello is not None
+            and self._on_hello(peer, hello, header, address, now) is HandshakeResult.DUPLICATE
+        ):
             return []
         if peer.handshake.boot != header.sender_boot:
-            peer.offer(address, header.sender_boot, self._speaker[0], now)
-            return self._unfresh(chunks, header, address)
+            peer.challenge(address, header.sender_boot, self._sender_auth[0], now)
+            return self._unordered_only(chunks, header, address)
         if address == peer.address:
-            peer.heard_here_at = now
+            peer.seen_here_at = now
         else:
             for_us = header.receiver_boot != 0 or hello is not None
-            self._heard_elsewhere(peer, header.counter, address, now, for_us=for_us)
+            self._on_other_address(peer, header.counter, address, now, for_us=for_us)
         if header.receiver_boot == 0:
-            # To whom it may concern, from a process that is known, and not had before.
-            return self._unfresh(chunks, header, address, known=True)
+            # The sender is verified and this is not a replay, but it names no specific receiver.
+            return self._unordered_only(chunks, header, address, known=True)
         return None
 
-    def _heard_elsewhere(
+    def _on_other_address(
         self, peer: Peer, counter: int, address: Address, now: int, *, for_us: bool
     ) -> None:
-        """The known process speaks from another address than the one that it is sent to.
+        """Handle a datagram that a verified peer sent from an address other than its current one.
 
-        The newest datagram that is `for_us` shows the way back, whatever is in it. An announcement
-        does not: it leaves by every address that its sender has. But when nothing comes from the
-        present address any more, the peer is asked to answer from the new one.
+        The newest datagram addressed to this process (`for_us`) sets the return address, whatever
+        it contains. A broadcast does not, because it is sent from all of the peer's addresses. But
+        if the current address has gone silent, the peer is challenged to reply from the new one.
         """
         if not for_us:
             if peer.seems_moved(now):
-                peer.offer(address, 0, peer.seal, now)
+                peer.challenge(address, 0, peer.seal, now)
         elif peer.handshake.is_newest(counter) and peer.may_move(now):
             peer.found(address)
             self.events.append(PeerSeen(peer.id, address))
 
-    def _unfresh(
+    def _unordered_only(
         self, chunks: Sequence[Chunk], header: Header, address: Address, *, known: bool = False
     ) -> list[Incoming]:
-        """The unordered messages of a datagram of which nothing else counts."""
+        """Return only the unordered messages of a datagram, marked as not fresh."""
         foreign = self._is_foreign(header)
         known = known and not foreign
-        cluster_id, (seal, claims) = header.cluster_id, self._speaker
+        cluster_id, (seal, claims) = header.cluster_id, self._sender_auth
         return [
             Incoming(
                 *(header.sender, address, chunk.body, False, foreign, cluster_id, known),
@@ -359,43 +366,45 @@ class Endpoint:
             if isinstance(chunk, Unordered)
         ]
 
-    def _meet(
+    def _on_hello(
         self, peer: Peer, hello: Hello, header: Header, address: Address, now: int
-    ) -> Meeting:
-        names_us = header.receiver_boot == self._boot
+    ) -> HandshakeResult:
+        addressed_to_us = header.receiver_boot == self._boot
         boot = header.sender_boot
         if peer.address is None:
             peer.learn(address, now)
-        silent = now - peer.heard_at > self._timing.suspect_ceiling_us
-        meeting = peer.handshake.on_hello(hello, boot, header.counter, names_us, silent=silent)
-        if meeting is Meeting.DUPLICATE:
+        silent = now - peer.seen_at > self._timing.suspect_ceiling_us
+        result = peer.handshake.on_hello(
+            hello, boot, header.counter, addressed_to_us, silent=silent
+        )
+        if result is HandshakeResult.DUPLICATE:
             self._notice("same_id", address, _SAME_ID, now)
-            return meeting
-        if meeting is Meeting.MISMATCH:
+            return result
+        if result is HandshakeResult.MISMATCH:
             self._notice("version_mismatch", address, mismatch(hello.speaks, self.speaks), now)
-        if meeting is Meeting.RESTARTED:
+        if result is HandshakeResult.RESTARTED:
             self._drop_links(peer, "restarted")
-        elif meeting is Meeting.FORGOTTEN:
+        elif result is HandshakeResult.FORGOTTEN:
             self._drop_links(peer, "forgotten")
-            peer.seal = self._speaker[0]  # it may have another key by now
-        if meeting in (Meeting.ADOPTED, Meeting.RESTARTED):
+            peer.seal = self._sender_auth[0]  # Its key may have changed in the meantime.
+        if result in (HandshakeResult.ADOPTED, HandshakeResult.RESTARTED):
             peer.found(address)
-            peer.seal = self._speaker[0]
-            peer.heard_at = now
+            peer.seal = self._sender_auth[0]
+            peer.seen_at = now
             self._peers.move_to_end(peer.id)
             self.events.append(PeerSeen(peer.id, address))
         if hello.wants_answer:
-            peer.greet(address, boot, self._speaker[0], hello.challenge)
+            peer.send_hello(address, boot, self._sender_auth[0], hello.challenge)
         elif boot == peer.boot:
-            peer.path.on_answer()
-        return meeting
+            peer.path.on_probe_reply()
+        return result
 
-    # --- other keys -------------------------------------------------------------------------
+    # --- key mismatches ---------------------------------------------------------------------
 
-    def _answer_wrong_key(self, header: Header, address: Address, now: int) -> None:
-        """Somebody with another key: name it here, and let the other side name ours."""
+    def _reply_wrong_key(self, header: Header, address: Address, now: int) -> None:
+        """Report a peer that uses a different key, and send it our fingerprint so it can too."""
         theirs = _key_name(header.fingerprint).replace("the key", "the key or credential")
-        detail = f"it has {theirs}, this process has {_key_name(self._seal.key_print)}"
+        detail = f"the peer has {theirs}, but this process has {_key_name(self._seal.key_print)}"
         if not self._notice("wrong_key", address, detail, now):
             return
         answer = encode_header(
@@ -414,45 +423,49 @@ class Endpoint:
     def _take_wrong_key_untrusted(
         self, data: bytes, header: Header, address: Address, now: int
     ) -> list[Incoming]:
-        """Never answered. It repeats our boot, which only those know who received from us."""
+        """Handle a WRONG_KEY datagram, without ever replying to it.
+
+        It must echo our boot id, which only the recipients of our datagrams know.
+        """
         _CLEAR.open_untrusted(0, 0, data[:HEADER_BYTES], data[HEADER_BYTES:])
         asked = header.receiver_boot == self._boot
         if not asked or header.fingerprint == self._fingerprint:
             raise BadDatagram("wrong key unasked")
         if header.fingerprint == self._seal.key_print:
             detail = (
-                "it has the right cluster key, and its release knows no credentials: upgrade it"
+                "the peer has the right cluster key, but its release does not support "
+                "credentials: upgrade it"
             )
             self._notice("version_mismatch", address, detail, now)
         else:
             own = _key_name(self._seal.key_print)
-            detail = f"it has {_key_name(header.fingerprint)}, this process has {own}"
+            detail = f"the peer has {_key_name(header.fingerprint)}, but this process has {own}"
             self._notice("wrong_key", address, detail, now, refused=True)
         return []
 
     # --- sending ----------------------------------------------------------------------------
 
     def connect(self, peer: NodeId, address: Address, now: int, seal: Seal | None = None) -> None:
-        """`peer` may live at `address`: get in touch with it, unless it is there already.
+        """Start a handshake with `peer` at `address`, unless it is already connected there.
 
-        `seal`: what it was heard to speak under.
+        `seal` is the seal that the peer was seen using, if any.
         """
         known = self._peers.get(peer) or self._add(peer, now)
         if not known.handshake.boot:
             known.seal = seal or known.seal
-            known.seek(now, address)
+            known.start_handshake(now, address)
         elif known.address != address:
-            known.offer(address, 0, known.seal, now)
+            known.challenge(address, 0, known.seal, now)
         self._touched[known.id] = known
 
     def send(self, peer: NodeId, body: bytes, now: int) -> bool:
-        """Queue one ordered message, also for a peer that is yet to be found.
+        """Queue an ordered message, even if the peer is not connected yet.
 
-        False: the queue was full. Everything in it is gone, and a LinkReset says so.
-        Raises ValueError for a body of more than `Limits.message_bytes`.
+        Return False if the queue was full; the whole queue is then discarded and a `LinkReset` is
+        emitted. Raises ValueError if the body exceeds `Limits.message_bytes`.
         """
         if len(body) > self._limits.message_bytes:
-            raise ValueError(f"a message of {len(body)} bytes")
+            raise ValueError(f"a message of {len(body)} bytes exceeds the size limit")
         known = self._peers.get(peer) or self._add(peer, now)
         self._touched[known.id] = known
         known.wake_at = 0
@@ -461,14 +474,14 @@ class Endpoint:
             self._reset_event(known, "queue_full")
             return False
         if not known.handshake.boot:
-            known.seek(now)
+            known.start_handshake(now)
         return True
 
     def send_now(self, peer: NodeId, body: bytes, now: int) -> None:
-        """Send one unordered message at most once, ahead of the ordered ones.
+        """Send an unordered message at most once, ahead of any ordered messages.
 
-        It is dropped when it does not fit one datagram or the peer's process is not known; but
-        then the peer is sought, if it has an address.
+        The message is dropped if it does not fit in one datagram, or if the peer is not connected.
+        In the latter case a handshake is started, provided that the peer has an address.
         """
         known = self._peers.get(peer)
         if known is None:
@@ -476,7 +489,7 @@ class Endpoint:
             return
         self._touched[known.id] = known
         if not known.handshake.boot:
-            known.seek(now)
+            known.start_handshake(now)
             self._drop("unknown peer")
             return
         chunk = self._unordered(body)
@@ -485,10 +498,10 @@ class Endpoint:
             known.wake_at = 0
 
     def send_to(self, address: Address, body: bytes, now: int, seal: Seal | None = None) -> None:
-        """Send one unordered message to whoever lives at `address`.
+        """Send an unordered message to whichever process listens at `address`.
 
-        It arrives not fresh; known, where this process is. `seal`: what they were heard to speak
-        under.
+        The message arrives with `fresh` unset, and with `known` set if the receiver has verified
+        this process. `seal` is the seal that the receiver was seen using, if any.
         """
         chunk = self._unordered(body)
         if chunk is not None:
@@ -501,62 +514,65 @@ class Endpoint:
         return encode_unordered(body)
 
     def reset(self, peer: NodeId, now: int) -> None:
-        """Abandon everything queued or under way to `peer`. No LinkReset: the caller knows."""
+        """Discard everything queued or in flight to `peer`, without emitting a `LinkReset`."""
         known = self._peers.get(peer)
         if known is not None:
             known.restart_sender()
             self._touched[known.id] = known
 
     def mark_client(self, peer: NodeId) -> None:
-        """`peer` speaks up whenever it waits for something: stop repeating when it is silent."""
+        """Mark `peer` as a client, so that retransmission stops while it is silent.
+
+        This is safe because a client keeps sending for as long as it waits for a reply.
+        """
         known = self._peers.get(peer)
         if known is not None:
             known.is_client = True
 
     def suspend(self, peer: NodeId) -> None:
-        """Hold back the ordered messages for `peer` until it is heard again."""
+        """Hold back ordered messages to `peer` until it sends something again."""
         known = self._peers.get(peer)
         if known is not None:
             known.is_client = known.suspended = True
             self._touched[peer] = known
 
     def acknowledge_all(self, now: int) -> None:
-        """Before closing: the next flush sends every acknowledgement that is owed."""
+        """Make the next flush send all pending acknowledgements. Call this before closing."""
         for peer in self._peers.values():
             peer.acknowledge(now)
             self._touched[peer.id] = peer
 
     def forget(self, peer: NodeId) -> None:
-        """Drop all that is known of `peer`, without an event. It may come back by itself."""
+        """Drop all state for `peer` without emitting an event. The peer may reconnect later."""
         self._peers.pop(peer, None)
         self._touched.pop(peer, None)
         if self._timers.pop(peer, None) is not None:
             self._soonest = min(self._timers.values(), default=NEVER)
 
     def address_of(self, peer: NodeId) -> Address | None:
-        """Where the peer lives or is sought."""
+        """Return the peer's current address, which may be unverified, or None."""
         known = self._peers.get(peer)
         return None if known is None else known.address
 
     def protocol_of(self, peer: NodeId) -> int:
-        """The newest protocol that the peer's present process and this one speak; 0: not known."""
+        """Return the protocol version negotiated with the peer, or 0 if it is not connected."""
         known = self._peers.get(peer)
         return 0 if known is None else known.handshake.protocol
 
     def boot_of(self, peer: NodeId) -> int:
-        """The boot of the peer's present process; 0 while that is not known."""
+        """Return the boot id of the peer's current process, or 0 if it is not connected."""
         known = self._peers.get(peer)
         return 0 if known is None else known.handshake.boot
 
     def connected(self, peer: NodeId) -> bool:
-        """Whether the peer's present process is known."""
+        """Return whether the handshake with the peer has completed."""
         known = self._peers.get(peer)
         return known is not None and bool(known.handshake.boot)
 
     # --- turns ------------------------------------------------------------------------------
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:
-        """The datagrams to send now; to one peer never more than a link's window."""
+        """Return the datagrams to send now, at most one link window per peer."""
         out, self._answers = self._answers, []
         if self._strays:
             strays, self._strays = self._strays, {}
@@ -566,20 +582,20 @@ class Endpoint:
         if self._touched:
             touched, self._touched = self._touched, {}
             for peer in touched.values():
-                if peer.greet_at <= now:
-                    peer.seek_again(now)
-                if peer.greeting is not None:
-                    self._greet(peer, out)
-                if peer.suspended and not peer.urgent and peer.greeting is None:
+                if peer.hello_at <= now:
+                    peer.retry_handshake(now)
+                if peer.pending_hello is not None:
+                    self._send_separate_hello(peer, out)
+                if peer.suspended and not peer.urgent and peer.pending_hello is None:
                     self._timers.pop(peer.id, None)
                     continue
-                home, boot = peer.address, peer.handshake.boot
-                if boot and home is not None and peer.wake_at <= now:
+                peer_address, boot = peer.address, peer.handshake.boot
+                if boot and peer_address is not None and peer.wake_at <= now:
                     if peer.path.unproven:
-                        self._probe_path(peer, home, now, out)
+                        self._probe_path(peer, peer_address, now, out)
                     for body in peer.flush(now):
-                        out.append((home, self._datagram(boot, body, peer.seal)))
-                at = peer.wake_at if boot else peer.greet_at
+                        out.append((peer_address, self._datagram(boot, body, peer.seal)))
+                at = peer.wake_at if boot else peer.hello_at
                 if at < NEVER:
                     self._timers[peer.id] = at
                 else:
@@ -600,18 +616,19 @@ class Endpoint:
         out.append((address, self._datagram(peer.boot, probe, peer.seal)))
         if peer.path.is_diagnosed:
             detail = (
-                f"datagrams of {self._payload_bytes} bytes do not arrive there, but small ones do: "
-                f"the path MTU is probably below {self._payload_bytes + IP_AND_UDP_BYTES}. Sending "
-                f"at most {SMALL_PAYLOAD_BYTES} bytes, which is slower, until that changes. Check "
-                "the MTU of tunnels on the way"
+                f"datagrams of {self._payload_bytes} bytes do not reach this peer, but small "
+                "ones do: the path MTU is probably below "
+                f"{self._payload_bytes + IP_AND_UDP_BYTES}. Falling back to "
+                f"{SMALL_PAYLOAD_BYTES} bytes, which is slower, until large ones get through. "
+                "Check the MTU of any tunnels on the path"
             )
             self._notice("small_mtu", address, detail, now)
 
-    def _greet(self, peer: Peer, out: list[tuple[Address, bytes]]) -> None:
-        greeting = peer.take_separate_greeting()
-        if greeting is not None:
-            data = self._datagram(greeting.boot, greeting.chunk, greeting.seal)
-            out.append((greeting.address, data))
+    def _send_separate_hello(self, peer: Peer, out: list[tuple[Address, bytes]]) -> None:
+        pending_hello = peer.take_separate_hello()
+        if pending_hello is not None:
+            data = self._datagram(pending_hello.boot, pending_hello.chunk, pending_hello.seal)
+            out.append((pending_hello.address, data))
 
     def _datagram(self, receiver_boot: int, body: bytes, seal: Seal | None = None) -> bytes:
         seal = seal or self._seal
@@ -627,36 +644,36 @@ class Endpoint:
         return header + seal.seal(self._boot, self._counter, header, body)
 
     def deadline(self) -> int | None:
-        """When to call `on_deadline`; valid after `flush`."""
+        """Return the time at which to call `on_deadline`. Only valid after `flush`."""
         soonest = self._soonest
         for peer in self._peers.values():
-            idle_at = peer.heard_at + self._timing.link_idle_us
+            idle_at = peer.seen_at + self._timing.link_idle_us
             return idle_at if idle_at < soonest else soonest
         return None
 
     def on_deadline(self, now: int) -> None:
-        """The time of `deadline` has come. Call `flush` afterwards."""
+        """Run the timers that are due and drop idle peers. Call `flush` afterwards."""
         for id in [id for id, at in self._timers.items() if at <= now]:
             peer = self._peers[id]
             peer.on_deadline(now)
             self._touched[peer.id] = peer
         while self._peers:
             peer = next(iter(self._peers.values()))
-            if peer.heard_at + self._timing.link_idle_us > now:
+            if peer.seen_at + self._timing.link_idle_us > now:
                 return
-            self._lose(peer, "idle")
+            self._evict(peer, "idle")
 
     def take_events(self) -> list[EndpointEvent]:
-        """What happened since the last call. See it before the messages received meanwhile."""
+        """Return and clear the pending events. Handle them before any received messages."""
         events, self.events = self.events, []
         return events
 
     def check(self) -> None:
-        """Assert what always holds; for tests."""
+        """Assert the invariants (used by tests)."""
         assert len(self._peers) <= self._limits.peers_max
         assert self._timers.keys() <= self._peers.keys()
-        heard = [peer.heard_at for peer in self._peers.values()]
-        assert heard == sorted(heard), "the one not heard of for the longest time comes first"
+        seen = [peer.seen_at for peer in self._peers.values()]
+        assert seen == sorted(seen), "peers must be ordered by last-seen time"
         for peer in self._peers.values():
             peer.check()
 
@@ -664,12 +681,12 @@ class Endpoint:
 
     def _add(self, id: NodeId, now: int) -> Peer:
         if len(self._peers) >= self._limits.peers_max:
-            self._lose(next(iter(self._peers.values())), "evicted")
+            self._evict(next(iter(self._peers.values())), "evicted")
         path = Path(self._room_bytes, self._small_room_bytes, self._timing)
         peer = self._peers[id] = Peer(id, self._context, path, self._seal, now)
         return peer
 
-    def _lose(self, peer: Peer, reason: str) -> None:
+    def _evict(self, peer: Peer, reason: str) -> None:
         self.forget(peer.id)
         if peer.in_use:
             self._reset_event(peer, reason)
@@ -682,7 +699,7 @@ class Endpoint:
         self.stats.resets += 1
         self.events.append(LinkReset(peer.id, reason))
 
-    # --- what is counted and told -----------------------------------------------------------
+    # --- counters and warnings --------------------------------------------------------------
 
     def _drop(self, reason: str) -> None:
         self.dropped[reason] = self.dropped.get(reason, 0) + 1
@@ -690,7 +707,7 @@ class Endpoint:
     def _notice(
         self, kind: str, address: Address, detail: str, now: int, *, refused: bool = False
     ) -> bool:
-        """Warn, unless the same was said a moment ago; whether it was said."""
+        """Emit a warning and return True, unless the same one was emitted recently."""
         key = (kind, address, refused)
         if self._noticed.get(key, now) > now:
             return False
@@ -704,11 +721,11 @@ class Endpoint:
 
 _VERSION_BYTE = bytes([VERSION])
 _CLEAR = PlainSeal()
-_SAME_ID = "two processes have this id: was a data directory copied?"
+_SAME_ID = "two processes have the same id: was a data directory copied?"
 
 
 def _hello_of(chunks: Sequence[Chunk]) -> Hello | None:
-    """A Hello comes first, so that what follows it in the datagram already counts."""
+    """Return the datagram's Hello, if any. It comes first so that it covers the other chunks."""
     first = chunks[0] if chunks else None
     return first if isinstance(first, Hello) else None
 

@@ -1,4 +1,4 @@
-"""What an endpoint tells its driver: messages, events, counts."""
+"""Messages, events and counters that an endpoint reports to its driver."""
 
 from __future__ import annotations
 
@@ -14,39 +14,51 @@ from distinv.wire.seal import Seal
 
 
 class Incoming(msgspec.Struct, frozen=True, gc=False):
-    """One message body that arrived."""
+    """A received message body and its origin."""
 
     peer: NodeId
     address: Address
     body: bytes
     fresh: bool
-    """False: it may be a replay, or an answer to an earlier process; only Seek, Beacon, Claim and
-    Claimed count, and what `distinv.server.dissolving` says to other clusters."""
+    """Whether the message is known to be neither a replay nor a reply to an earlier process.
+
+    If False, only Seek, Beacon, Claim, Claimed and the inter-cluster messages of
+    `distinv.server.dissolving` are accepted.
+    """
     foreign: bool
-    """It comes from another cluster; only Beacon counts, and what that says."""
+    """Whether the sender is in another cluster, which restricts the messages accepted.
+
+    Only Beacon and the inter-cluster messages are accepted from such a sender.
+    """
     cluster_id: int
-    """The sender's, 0 while it has none."""
+    """The sender's cluster id, or 0 if it has none yet."""
     known: bool = True
-    """What is fresh is. What is not may yet come from the process that is believed to live behind
-    this id, for the first time: sent to everybody, so that a multicast's group message counts."""
+    """Whether the message comes from the peer's verified process and is not a replay.
+
+    True for every fresh message. Also true for a message that names no receiver and is therefore
+    not fresh, which is how IP multicast messages are accepted.
+    """
     seal: Seal | None = None
-    """For an answer to the address."""
+    """The seal to use for a reply to `address`."""
     claims: Claims | None = None
-    """What the sender may do; None: everything."""
+    """The sender's permissions, or None if it is unrestricted."""
 
 
 @frozen
 class LinkReset:
-    """What was queued or under way to `peer` is gone, and nothing more of its old stream comes."""
+    """The link to `peer` was reset.
+
+    Messages that were queued or in flight are lost, and nothing more arrives from the old stream.
+    """
 
     peer: NodeId
     reason: str
-    """restarted, forgotten, idle, evicted, queue_full, refused"""
+    """One of restarted, forgotten, idle, evicted, queue_full, refused."""
 
 
 @frozen
 class PeerSeen:
-    """`peer` proved to live at `address` now: on first contact, a restart, a new address."""
+    """`peer` was verified at `address`, on first contact or after a restart or address change."""
 
     peer: NodeId
     address: Address
@@ -54,24 +66,27 @@ class PeerSeen:
 
 @frozen
 class Notice:
-    """Something a person should know; repeated at most once per `Timing.notice_us`."""
+    """A warning for the operator, repeated at most once per `Timing.notice_us`."""
 
     kind: str
-    """wrong_key, version_mismatch, foreign_cluster, same_id, small_mtu"""
+    """One of wrong_key, version_mismatch, foreign_cluster, same_id, small_mtu."""
     address: Address
     detail: str
     refused: bool = False
-    """It refuses what this process sent; otherwise it was only heard."""
+    """Whether the peer rejected our datagram, as opposed to us just receiving one from it."""
 
 
 @frozen
 class DuplicateHeard:
-    """A process at `address` spoke under this process's own id: one that has the same, or this
-    one's past, repeated. Told at every datagram of it."""
+    """A datagram from `address` carried this process's own id.
+
+    The sender is either a duplicate of this server or a replay of an earlier run. The event is
+    emitted for every such datagram.
+    """
 
     address: Address
     seal: Seal
-    """Under which it spoke: it may have no other key."""
+    """The seal that the sender used, which may be the only one that it has."""
 
 
 EndpointEvent: TypeAlias = LinkReset | PeerSeen | Notice | DuplicateHeard
@@ -79,15 +94,15 @@ EndpointEvent: TypeAlias = LinkReset | PeerSeen | Notice | DuplicateHeard
 
 @define
 class Stats:
-    """Counts since the start."""
+    """Traffic counters since the endpoint was created."""
 
     received_datagrams: int = 0
     received_bytes: int = 0
     sent_datagrams: int = 0
     sent_bytes: int = 0
     repaired_segments: int = 0
-    """Sent again."""
+    """Number of segments retransmitted."""
     asked_segments: int = 0
-    """Gaps that the other side was asked to fill."""
+    """Number of missing segments requested from peers (NAKs)."""
     timeouts: int = 0
     resets: int = 0

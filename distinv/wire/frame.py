@@ -1,11 +1,11 @@
-"""The bytes of a datagram: a header in clear, and a body of chunks that is sealed.
+"""Datagram layout: a cleartext header followed by a sealed body of chunks.
 
     header  magic "dI" · version u8 · flags u8 · key fingerprint 4 bytes · cluster u64
-            · sender u64 · sender's boot u64 · receiver's boot u64 (0: not known) · counter u64
+            · sender u64 · sender's boot u64 · receiver's boot u64 (0: unknown) · counter u64
     chunk   type u8 · length u16 · content
 
-All integers are big-endian. The magic and the version stay where they are in every version;
-chunk types are append-only. A *boot* is the random number of one run of a process.
+All integers are big-endian. The magic and the version keep their positions in every version, and
+chunk types are append-only. A *boot* id is a random number that identifies one run of a process.
 """
 
 from __future__ import annotations
@@ -22,18 +22,19 @@ from distinv.errors import BadDatagram
 
 MAGIC = b"dI"
 VERSION = 1
-"""Of the layout in this module."""
+"""Version of the datagram layout defined in this module."""
 SPEAKS = (1, 3)
-"""The oldest and the newest protocol, of messages and log entries, that this process speaks. Two
-processes use the newest that both do; without one they have nothing to say to each other.
+"""The oldest and newest protocol version (of messages and log entries) that this process supports.
 
-"Versions" in docs/protocol.md lists what each protocol added."""
+Two processes use the newest version that both support, and cannot communicate if there is none.
+"Versions" in docs/protocol.md lists the changes in each version.
+"""
 WRONG_KEY = 1
-"""Flag of a datagram without a body, in clear: "I have the key with this fingerprint"."""
+"""Flag of an unencrypted, empty datagram that reports the sender's key fingerprint."""
 DATAGRAM_BYTES_MAX = 65_535
-"""The largest that UDP carries."""
+"""Upper bound on the size of a UDP datagram."""
 RANGES_MAX = 32
-"""Gaps named in one acknowledgement; the next one names the next."""
+"""Maximum number of missing ranges per acknowledgement; the rest go in the next one."""
 
 _HEADER = Struct(">2sBB4sQQQQQ")
 _HEADER_START = MAGIC + bytes([VERSION])
@@ -43,7 +44,7 @@ _NODE_MAX = (1 << 63) - 1
 
 
 class Header(NamedTuple):
-    """What stands in clear before the sealed body, without magic and version."""
+    """The cleartext header that precedes the sealed body, without the magic and version."""
 
     flags: int
     fingerprint: bytes
@@ -51,9 +52,9 @@ class Header(NamedTuple):
     sender: NodeId
     sender_boot: int
     receiver_boot: int
-    """Whom it is for; 0 when the sender does not know which process lives there."""
+    """Boot id of the intended receiver, or 0 if the sender does not know it."""
     counter: int
-    """Increases with every datagram of the sender's process."""
+    """Packet number, incremented for every datagram that the sending process sends."""
 
 
 def encode_header(header: Header) -> bytes:
@@ -63,11 +64,11 @@ def encode_header(header: Header) -> bytes:
 encode_plain_header: Callable[[bytes, int, int, int, int, int], bytes] = partial(
     _HEADER.pack, MAGIC, VERSION, 0
 )
-"""The header of a datagram without flags: nearly all of them. Takes the fields after them."""
+"""Fast path for the common header without flags. Takes the fields that follow `flags`."""
 
 
 def version_untrusted(data: bytes) -> int:
-    """The protocol version of a datagram of ours. Raises BadDatagram when it is not one."""
+    """Return the layout version of a datagram. Raises BadDatagram if it is not from distinv."""
     if not HEADER_BYTES <= len(data) <= DATAGRAM_BYTES_MAX:
         raise BadDatagram("datagram length")
     if data[:2] != MAGIC:
@@ -76,7 +77,7 @@ def version_untrusted(data: bytes) -> int:
 
 
 def parse_header_untrusted(data: bytes) -> Header:
-    """The header of a datagram of this version. Raises BadDatagram."""
+    """Parse the header of a datagram in the current layout. Raises BadDatagram."""
     if data[:3] != _HEADER_START and version_untrusted(data) != VERSION:
         raise BadDatagram("version")
     if not HEADER_BYTES <= len(data) <= DATAGRAM_BYTES_MAX:
@@ -88,14 +89,17 @@ def parse_header_untrusted(data: bytes) -> Header:
 
 
 def common_protocol(theirs: tuple[int, int], ours: tuple[int, int]) -> int:
-    """The newest protocol that both speak; 0 when there is none."""
+    """Return the newest protocol version in both ranges, or 0 if there is none."""
     newest = min(theirs[1], ours[1])
     return newest if newest >= max(theirs[0], ours[0]) else 0
 
 
 def mismatch(theirs: tuple[int, int], ours: tuple[int, int]) -> str:
-    """In words, for the person who has to upgrade one of the two."""
-    return f"it speaks {_versions(theirs)} of the protocol, this process {_versions(ours)}"
+    """Describe a version mismatch for the operator who has to upgrade one side."""
+    return (
+        f"the peer supports protocol {_versions(theirs)}, but this process supports "
+        f"{_versions(ours)}"
+    )
 
 
 def _versions(speaks: tuple[int, int]) -> str:
@@ -107,7 +111,7 @@ def _versions(speaks: tuple[int, int]) -> str:
 
 
 class Unordered(msgspec.Struct, frozen=True, gc=False):
-    """A message outside every order, at most once."""
+    """A message that bypasses the ordered stream and is delivered at most once."""
 
     body: bytes
 
@@ -122,33 +126,33 @@ class Data(msgspec.Struct, frozen=True, gc=False):
 
 
 class Ack(msgspec.Struct, frozen=True):
-    """Every segment below `next_seq` has arrived; the `missing` ones should be sent again."""
+    """Acknowledges every segment below `next_seq`, and requests the `missing` ones again."""
 
     epoch: int
     next_seq: int
     missing: tuple[tuple[int, int], ...]
-    """Ranges (first, count), ascending, at most `RANGES_MAX`."""
+    """Ascending (first, count) ranges, at most `RANGES_MAX` of them."""
 
 
 class Announce(msgspec.Struct, frozen=True, gc=False):
-    """Every segment below `next_seq` has been sent. Answered by an Ack at once."""
+    """Announces that every segment below `next_seq` has been sent. Triggers an immediate Ack."""
 
     epoch: int
     next_seq: int
 
 
 class Hello(msgspec.Struct, frozen=True, gc=False):
-    """Proof of presence; see `handshake`."""
+    """A challenge and response that prove that the sender is alive; see `handshake`."""
 
     challenge: int
     echo: int
-    """The receiver's challenge, 0 when it is not known."""
+    """The receiver's challenge, or 0 if the sender does not know it."""
     wants_answer: bool
     speaks: tuple[int, int] = SPEAKS
 
 
 class Refuse(msgspec.Struct, frozen=True, gc=False):
-    """The stream of this epoch cannot be read; start another."""
+    """Tells the sender that this epoch's stream is unreadable and it must start a new one."""
 
     epoch: int
 
@@ -167,11 +171,11 @@ _REFUSE_HEAD = Struct(">I")
 _DATA_CHUNK = Struct(">BHIQ")
 
 CHUNK_BYTES = _CHUNK.size
-"""What a chunk takes besides its content."""
+"""Size of a chunk's header."""
 DATA_BYTES = _DATA_CHUNK.size
-"""What a Data chunk takes besides its payload."""
+"""Size of a Data chunk without its payload."""
 ACK_BYTES = CHUNK_BYTES + _ACK_HEAD.size
-"""What an Ack chunk takes that names no gap."""
+"""Size of an Ack chunk with no missing ranges."""
 ACK_BYTES_MAX = ACK_BYTES + RANGES_MAX * _RANGE.size
 
 
@@ -206,31 +210,34 @@ def encode_refuse(epoch: int) -> bytes:
 
 
 def padded(body: bytes, size: int) -> bytes:
-    """Filled up to `size` with a segment that every receiver ignores: it is beyond any window."""
+    """Pad `body` to `size` with a segment that lies beyond any window, so receivers ignore it."""
     return body + encode_data(0, (1 << 64) - 1, bytes(size - len(body) - DATA_BYTES))
 
 
 def packed(chunks: Sequence[bytes], room_bytes: int) -> list[bytes]:
-    """As few datagram bodies as the order of the chunks allows. A larger chunk goes alone."""
+    """Pack chunks, in order, into as few datagram bodies as possible.
+
+    A chunk larger than `room_bytes` gets a datagram of its own.
+    """
     bodies: list[bytes] = []
-    begun, room = 0, room_bytes
-    for place, chunk in enumerate(chunks):
-        if len(chunk) > room and place > begun:
-            bodies.append(b"".join(chunks[begun:place]))
-            begun, room = place, room_bytes
+    start, room = 0, room_bytes
+    for at, chunk in enumerate(chunks):
+        if len(chunk) > room and at > start:
+            bodies.append(b"".join(chunks[start:at]))
+            start, room = at, room_bytes
         room -= len(chunk)
-    return [*bodies, b"".join(chunks[begun:])]
+    return [*bodies, b"".join(chunks[start:])]
 
 
 def room_after(chunks: Sequence[bytes], room: int, room_bytes: int) -> int:
-    """What `packed` leaves of the last body, when the first one has only `room` bytes left."""
+    """Return the space left in the last body after packing, if the first has `room` bytes free."""
     for chunk in chunks:
         room = (room if len(chunk) <= room else room_bytes) - len(chunk)
     return room
 
 
 def parse_chunks_untrusted(body: bytes) -> list[Chunk]:
-    """The chunks of an opened body, all or none. Raises BadDatagram."""
+    """Parse a decrypted body into chunks. Raises BadDatagram if any chunk is invalid."""
     chunks: list[Chunk] = []
     position, end = 0, len(body)
     while position < end:

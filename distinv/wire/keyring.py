@@ -1,12 +1,12 @@
-"""Who seals with what: servers, holders of the cluster key, and holders of a credential.
+"""Encryption keys of servers, of clients with the cluster key, and of clients with a credential.
 
-A credential's *ticket* is its claims, encrypted under a key that only holders of the cluster key
-can derive, with a random nonce of its own; its *secret* is derived from the cluster key and the
-ticket. The holder puts the ticket in front of every datagram and seals with the secret. So a server
-finds out by itself who speaks and what they may do, keeps nothing, and answers under the same
-secret. What is sealed with the cluster key, or with another secret, the holder cannot open.
+A credential's *ticket* contains its claims, encrypted with a random nonce under a key derived from
+the cluster key. Its *secret* is derived from the cluster key and the ticket. The holder prefixes
+every datagram with the ticket and encrypts with the secret. A server can therefore recover the
+sender's identity and permissions without storing anything, and reply under the same secret. The
+holder cannot decrypt traffic under the cluster key or under any other secret.
 
-A server may have several cluster keys for a while: so the key is changed while everything runs.
+A server can hold several cluster keys at once, which allows key rotation without downtime.
 """
 
 from __future__ import annotations
@@ -33,13 +33,18 @@ from distinv.wire.seal import (
 
 _NONCE_BYTES = 12
 _HOLDERS_KEPT = 4_096
-"""Of credentials that were used last; another one is read again in some 20 µs."""
+"""Size of the cache of decrypted tickets. A cache miss costs about 20 µs."""
 
 
 def make_credential(key: bytes, claims: Claims, nonce: bytes = b"") -> Credential:
-    """A credential under this cluster key: another one each time, also for the same claims.
+    """Issue a credential under a cluster key.
 
-    A simulation gives the `nonce`, which else is random and never used twice."""
+    Args:
+        key: The 32-byte cluster key.
+        claims: The holder's name and permissions.
+        nonce: A fixed 12-byte nonce, for simulations only. By default it is random, so every call
+            returns a different credential, even for the same claims.
+    """
     nonce = nonce or os.urandom(_NONCE_BYTES)
     ticket = nonce + _ticket_cipher(key).encrypt(nonce, encode_claims(claims), None)
     return Credential(
@@ -59,11 +64,11 @@ def _secret_of(key: bytes, ticket: bytes) -> bytes:
     return derive(key, b"distinv holder", ticket, KEY_BYTES)
 
 
-# --- what a server knows of credentials -------------------------------------------------------
+# --- credentials, as seen by a server ---------------------------------------------------------
 
 
 class Holder:
-    """What a server has found out about one credential."""
+    """The claims and seal that a server has derived from one ticket."""
 
     def __init__(self, claims: Claims, secret: bytes, key_print: bytes) -> None:
         self.claims = claims
@@ -73,10 +78,10 @@ class Holder:
         self._last = NodeId(0), NodeId(0)
 
     def node_of(self, sender: NodeId) -> NodeId:
-        """Whom to take a process of it for.
+        """Map the id in a datagram's header to an id that is scoped to this credential.
 
-        Ids stand in clear in every header. What a holder calls itself counts among the processes of
-        its own credential only: it cannot pass for a server, nor for another client.
+        Ids are sent in cleartext in every header. Scoping them prevents a credential holder from
+        impersonating a server or another client.
         """
         if sender != self._last[0]:
             data = sender.to_bytes(8, "big")
@@ -86,12 +91,12 @@ class Holder:
 
 
 class ClusterSeal:
-    """The cluster key, for who serves and for who may do everything."""
+    """The seal for a cluster key. It also opens datagrams from holders of credentials."""
 
     overhead_bytes = KeySeal.overhead_bytes
 
     def __init__(self, key: bytes) -> None:
-        """Raises ConfigError when the key has not 32 bytes."""
+        """Raises ConfigError unless the key is 32 bytes long."""
         self.key = key
         own = KeySeal(key)
         self.fingerprint = self.key_print = own.fingerprint
@@ -99,7 +104,7 @@ class ClusterSeal:
         self._ticket_print = _ticket_print(key)
         self._tickets = _ticket_cipher(key)
         self._holders: dict[bytes, Holder] = {}
-        """By ticket, in the order in which they were read."""
+        """Cache of holders by ticket, oldest first."""
 
     def find_untrusted(self, fingerprint: bytes, sender: NodeId, sealed: bytes) -> Opener | None:
         if fingerprint != self._ticket_print:
@@ -127,9 +132,9 @@ class ClusterSeal:
 
 
 class ClientSeal(ClusterSeal):
-    """What a client with the cluster key speaks through.
+    """The seal of a client that has the cluster key.
 
-    It opens no tickets: whoever has a credential is no server, and may not pass for one.
+    It rejects tickets, so that a credential holder cannot impersonate a server.
     """
 
     def find_untrusted(self, fingerprint: bytes, sender: NodeId, sealed: bytes) -> Opener | None:
@@ -139,7 +144,7 @@ class ClientSeal(ClusterSeal):
 
 
 class CredentialSeal:
-    """What the holder of a credential speaks through."""
+    """The seal of a client that has a credential."""
 
     def __init__(self, credential: Credential) -> None:
         self._ticket = bytes([len(credential.ticket)]) + credential.ticket
@@ -147,14 +152,14 @@ class CredentialSeal:
         self.fingerprint = credential.ticket_print
         self.overhead_bytes = KeySeal.overhead_bytes + len(self._ticket)
         self.key_print = credential.key_print
-        """Of the cluster key that it was made with."""
+        """Fingerprint of the cluster key that issued the credential."""
 
     def seal(self, boot: int, counter: int, header: bytes, body: bytes) -> bytes:
         ticket = self._ticket
         return ticket + self._own.seal(boot, counter, header + ticket, body)
 
     def open_untrusted(self, boot: int, counter: int, header: bytes, sealed: bytes) -> bytes:
-        raise BadDatagram("another credential")  # it looks for servers, and is heard by all
+        raise BadDatagram("another credential")  # Another client's discovery broadcast.
 
     def find_untrusted(self, fingerprint: bytes, sender: NodeId, sealed: bytes) -> Opener | None:
         if fingerprint == self._own.fingerprint:
@@ -164,20 +169,20 @@ class CredentialSeal:
         return None
 
 
-# --- several cluster keys ---------------------------------------------------------------------
+# --- key rotation -----------------------------------------------------------------------------
 
 
 KEYS_MAX = 4
-"""A change of the key needs two; more are for changes that were never finished."""
+"""A rotation needs two keys; the other slots allow for rotations that were never finished."""
 
 
 class Keyring:
-    """The cluster keys of one server: it seals with the first, and opens with all of them."""
+    """A server's cluster keys. The first is used for encryption, and all of them for decryption."""
 
     def __init__(
         self, keys: Sequence[bytes], keep: Callable[[Sequence[bytes]], None] = lambda _: None
     ) -> None:
-        """`keep` stores the keys before they are in use. It may raise StorageError."""
+        """`keep` persists the keys before they take effect. It may raise StorageError."""
         self.seals = [ClusterSeal(key) for key in keys]
         self._keep = keep
         self._offered: X25519PrivateKey | None = None
@@ -191,38 +196,42 @@ class Keyring:
         return found[0] if found else None
 
     def offer(self) -> bytes:
-        """A public key for whoever brings another cluster key: who has recorded all that is said
-        here, and knows the present key, still does not learn the next one."""
+        """Return an ephemeral public key under which a client can send a new cluster key.
+
+        An eavesdropper who knows the current cluster key still cannot learn the new one.
+        """
         self._offered = self._offered or X25519PrivateKey.generate()
         return self._offered.public_key().public_bytes_raw()
 
     def add_untrusted(self, box: bytes, dropped: Container[bytes] = ()) -> str:
-        """Open with another key as well. Returns why not, in words, or nothing."""
+        """Add the key in `box` for decryption. Return an error message, or "" on success."""
         key = None if self._offered is None else _open_box(self._offered, box)
         if key is None:
-            return "it did not come whole: give the command again"
+            return "the new key could not be decrypted: run the command again"
         key_print = KeySeal(key).key_print
         if key_print in dropped:
             return f"the key {key_print.hex()} has been dropped permanently: generate a new one"
         if self.find(key_print) is not None:
             return ""
         if len(self.seals) >= KEYS_MAX:
-            return f"it has {len(self.seals)} keys already: drop one first"
+            return f"the server has {len(self.seals)} keys already: drop one first"
         self._change([*self.seals, ClusterSeal(key)])
         return ""
 
     def use(self, key_print: bytes) -> str:
-        """Seal with that key from now on."""
+        """Encrypt with this key from now on. Return an error message, or "" on success."""
         seal = self.find(key_print)
         if seal is None:
-            return f"it does not have the key {key_print.hex()}: add it first"
+            return f"the server does not have the key {key_print.hex()}: add it first"
         self._change([seal, *[each for each in self.seals if each is not seal]])
         return ""
 
     def drop(self, key_print: bytes) -> str:
-        """Open nothing with that key any more."""
+        """Stop accepting this key. Return an error message, or "" on success."""
         if self.seals[0].key_print == key_print:
-            return f"it seals with the key {key_print.hex()}: use another one first"
+            return (
+                f"the server still encrypts with the key {key_print.hex()}: use another one first"
+            )
         self._change([seal for seal in self.seals if seal.key_print != key_print])
         return ""
 
@@ -233,11 +242,11 @@ class Keyring:
 
 
 def make_box(public: bytes, key: bytes) -> bytes:
-    """A cluster key that only who has offered this public key can read. Raises ValueError."""
+    """Encrypt a cluster key for the owner of `public`. Raises ValueError if that is invalid."""
     own = X25519PrivateKey.generate()
     shared = own.exchange(X25519PublicKey.from_public_bytes(public))
     own_public = own.public_key().public_bytes_raw()
-    return own_public + _box_cipher(shared, own_public + public).encrypt(_ONCE, key, None)
+    return own_public + _box_cipher(shared, own_public + public).encrypt(_BOX_NONCE, key, None)
 
 
 def _open_box(private: X25519PrivateKey, box: bytes) -> bytes | None:
@@ -245,25 +254,25 @@ def _open_box(private: X25519PrivateKey, box: bytes) -> bytes | None:
     public = private.public_key().public_bytes_raw()
     try:
         shared = private.exchange(X25519PublicKey.from_public_bytes(theirs))
-        key = _box_cipher(shared, theirs + public).decrypt(_ONCE, sealed, None)
+        key = _box_cipher(shared, theirs + public).decrypt(_BOX_NONCE, sealed, None)
     except (InvalidTag, ValueError):
         return None
     return key if len(key) == KEY_BYTES else None
 
 
-_ONCE = bytes(_NONCE_BYTES)
-"""Each box has a key of its own."""
+_BOX_NONCE = bytes(_NONCE_BYTES)
+"""A fixed nonce is safe because every box is encrypted under a fresh key."""
 
 
 def _box_cipher(shared: bytes, both: bytes) -> AESGCM:
     return AESGCM(derive(shared, b"distinv box", both, KEY_BYTES))
 
 
-# --- what a process seals with ----------------------------------------------------------------
+# --- choosing a seal --------------------------------------------------------------------------
 
 
 def seal_for(secret: bytes | Credential | None, *, server: bool = False) -> Seal:
-    """What a client, or a server, seals with that was given this."""
+    """Return the seal for a client or server that has this key or credential, or neither."""
     if secret is None:
         return PlainSeal()
     if isinstance(secret, Credential):

@@ -1,23 +1,22 @@
-"""The reliable FIFO link between two processes: one class for each direction, without I/O.
+"""A reliable FIFO link between two processes, with one class per direction and no I/O.
 
-A link carries a stream of messages (see `stream`) cut into numbered segments: many small
-messages share one, a large one takes many, and a segment is the unit of repair. The receiver
-puts segments in order, names those that are missing (NAK) and acknowledges all below a number
-(cumulatively). The sender keeps what is not acknowledged, within a fixed window of segments and
-bytes.
+A link carries a stream of messages (see `stream`), cut into numbered segments. The segment is the
+unit of retransmission. The receiver reorders segments, acknowledges them cumulatively, and requests
+missing ones (NAK). The sender keeps unacknowledged segments, within a window that limits both their
+number and their total size.
 
-What repairs what:
+Loss recovery:
 
-- a lost segment in the middle: three later datagrams, or `link_nak_us`, and it is asked for
-  again, then with back-off and jitter;
-- a lost last segment: a sender that fell silent sends it again and announces how far it has
-  sent (a tail loss probe, RFC 8985, section 7);
-- a lost announcement or acknowledgement: the sender's time-out (RFC 6298), which sends the
-  oldest segment again and halves the byte window; acknowledgements widen it again step by step.
+- A lost segment in the middle of the stream is requested after three later datagrams or after
+  `link_nak_us`, and then repeatedly with backoff and jitter.
+- A lost final segment is covered by a tail loss probe (RFC 8985, section 7): an idle sender
+  retransmits it and announces how far it has sent.
+- A lost announcement or acknowledgement triggers the retransmission timeout (RFC 6298), which
+  resends the oldest segment and halves the byte window. Acknowledgements gradually restore it.
 
-A stream belongs to an *epoch*, numbered upwards by the sending process and never used twice.
-A sender that gives up what it has queued goes on under the next epoch from segment 0. A
-receiver never goes back to an earlier epoch, so nothing of an abandoned stream arrives late.
+Each stream belongs to an *epoch*. The sending process numbers its epochs in increasing order and
+never reuses one. A sender that discards its queue starts a new epoch at segment 0. A receiver never
+returns to an earlier epoch, so data from an abandoned stream is never delivered late.
 """
 
 from __future__ import annotations
@@ -48,38 +47,40 @@ from distinv.wire.frame import (
 from distinv.wire.stream import StreamReader, StreamWriter
 
 WINDOW_FLOOR_SEGMENTS = 4
-"""The byte window never shrinks below this."""
+"""The byte window never shrinks below this many segments."""
 _BACKOFF_DOUBLINGS_MAX = 2
-"""A gap is asked for at least every four `link_nak_us`: all that follows waits for it."""
+"""Caps the NAK backoff at four times `link_nak_us`, since a gap blocks all later segments."""
 _TIMEOUT_DOUBLINGS_MAX = 10
-"""By then the wait has long reached its ceiling."""
-_WINDOW_STEP_PART = 16
-"""A halved window is whole again after eight acknowledgements."""
-_SLIVER_PART = 4
-"""A segment of less than a quarter waits for the next datagram, unless it is all there is."""
+"""The retransmission timeout reaches its ceiling well before this many doublings."""
+_WINDOW_STEP_DIVISOR = 16
+"""Each ack restores 1/16 of the full window, so a halved window recovers after eight acks."""
+_MIN_SPLIT_DIVISOR = 4
+"""Do not split a segment to fill a datagram that has room for less than a quarter of one."""
 
 
 NEVER = 1 << 62
-"""Later than every time."""
+"""A deadline that is never reached."""
 
 
 def jittered(random: Random, duration_us: int) -> int:
-    """Between three and five quarters of a duration, so that peers do not act in step."""
+    """Scale a duration by a random factor of 0.75 to 1.25, so peers do not act in lockstep."""
     return duration_us * 3 // 4 + random.randrange(duration_us // 2 + 1)
 
 
 @frozen
 class LinkContext:
-    """What all links of a process share."""
+    """Settings and state shared by all links of a process."""
 
     timing: Timing
     limits: Limits
     random: Random
     segment_bytes: int
-    """The largest payload of one Data chunk."""
+    """Maximum payload size of a Data chunk."""
     next_epoch: Callable[[], int]
-    """Counts upwards over all peers, so that no epoch comes twice, even when a peer was forgotten
-    and came back."""
+    """Returns the next epoch number.
+
+    All peers share one counter, so an epoch is not reused even if a peer is forgotten and returns.
+    """
     stats: Stats
     speaks: tuple[int, int] = SPEAKS
 
@@ -87,14 +88,14 @@ class LinkContext:
 class _Segment(msgspec.Struct):
     payload: bytes
     sent_at: int
-    repeated: bool = False
+    retransmitted: bool = False
 
 
 class LinkSender:
-    """The sending direction.
+    """The sending side of a link.
 
-    A user pushes messages; whoever packs datagrams takes chunks at every flush. Invariant:
-    segments `_base` .. `_base + len(_flight) - 1` are sent and not acknowledged.
+    Messages are queued with `push`, and `take_chunks` is called at every flush. Invariant: segments
+    `_base` .. `_base + len(_in_flight) - 1` have been sent but not acknowledged.
     """
 
     def __init__(self, epoch: int, context: LinkContext) -> None:
@@ -105,63 +106,65 @@ class LinkSender:
         self._random = context.random
         self._stats = context.stats
         self._stream = StreamWriter(self._limits.link_queue_bytes)
-        """What waits behind the window."""
+        """Queued data that has not been sent yet."""
         self.push = self._stream.push
-        """Queue a message; False when the queue has no room for it."""
+        """Queue a message, or return False if the queue is full."""
         self._base = 0
-        self._flight: deque[_Segment] = deque()
+        self._in_flight: deque[_Segment] = deque()
         self._flight_bytes = 0
         self._window_bytes = self._limits.link_window_bytes
-        self._repairs: dict[int, None] = {}
-        """Segments to send again, in the order they were asked for."""
-        self._repair_at = 0
-        """Not before this time: after a whole window of repetitions comes a pause."""
+        self._retransmits: dict[int, None] = {}
+        """Segments to retransmit, in the order in which they were requested."""
+        self._retransmit_at = 0
+        """Earliest time of the next retransmission; we pause after resending a full window."""
         self._announce = False
         self._probe_at = NEVER
         self._timeout_at = NEVER
         self.wake_at = NEVER
-        """When it next has something to do, by what was sent and acknowledged; 0: chunks may be
-        ready. What is pushed does not show here."""
+        """Time at which the sender next has work to do, or 0 if chunks may be ready now.
+
+        Updated by sends and acknowledgements, but not by `push`.
+        """
         self._doublings = 0
         self._smoothed_us = 0
         self._variance_us = 0
 
     @property
     def _next(self) -> int:
-        return self._base + len(self._flight)
+        return self._base + len(self._in_flight)
 
     @property
     def idle(self) -> bool:
-        """Everything pushed has been acknowledged."""
-        return not self._stream.waiting_bytes and not self._flight
+        """Whether all queued messages have been sent and acknowledged."""
+        return not self._stream.waiting_bytes and not self._in_flight
 
     @property
-    def repairing(self) -> bool:
-        """Segments are taken for lost, and wait to be sent again."""
-        return bool(self._repairs)
+    def retransmitting(self) -> bool:
+        """Whether any segments are presumed lost and waiting to be retransmitted."""
+        return bool(self._retransmits)
 
     @property
     def timeouts(self) -> int:
-        """Time-outs in a row, since something was last acknowledged."""
+        """Number of consecutive timeouts since new data was last acknowledged."""
         return self._doublings
 
-    # --- what goes out ----------------------------------------------------------------------
+    # --- sending ----------------------------------------------------------------------------
 
     def announce(self) -> None:
-        """Say how far this epoch has got, at the next flush."""
+        """Send an Announce chunk with the next sequence number at the next flush."""
         self._announce = True
 
     def take_chunks(self, room: int, room_bytes: int, now: int) -> list[bytes]:
-        """What is to be sent now, cut so that it fills datagrams.
+        """Return the chunks to send now, sized so that they fill datagrams.
 
-        The first one has `room` bytes left, and each after it `room_bytes`, which is at least
-        `segment_bytes + DATA_BYTES`.
+        The first datagram has `room` bytes free. Each later one has `room_bytes`, which must be at
+        least `segment_bytes + DATA_BYTES`.
         """
         chunks: list[bytes] = []
-        if self._announce or self._repairs:
-            chunks = self._take_repeated(now)
+        if self._announce or self._retransmits:
+            chunks = self._take_retransmits(now)
             room = room_after(chunks, room, room_bytes)
-        stream, flight, segment_bytes = self._stream, self._flight, self._segment_bytes
+        stream, flight, segment_bytes = self._stream, self._in_flight, self._segment_bytes
         seq = first = self._base + len(flight)
         end = self._base + self._limits.link_window_fragments
         while (size := stream.waiting_bytes) and seq < end:
@@ -171,7 +174,7 @@ class LinkSender:
                 break
             rest = room - DATA_BYTES
             if size > rest:
-                if rest < segment_bytes // _SLIVER_PART:
+                if rest < segment_bytes // _MIN_SPLIT_DIVISOR:
                     room = room_bytes
                 else:
                     size = rest
@@ -186,84 +189,84 @@ class LinkSender:
             if self._timeout_at == NEVER:
                 self._arm_timeout(now)
         self.wake_at = min(self._timeout_at, self._probe_at)
-        if self._repairs:
-            self.wake_at = min(self.wake_at, self._repair_at)
+        if self._retransmits:
+            self.wake_at = min(self.wake_at, self._retransmit_at)
         return chunks
 
-    def _take_repeated(self, now: int) -> list[bytes]:
+    def _take_retransmits(self, now: int) -> list[bytes]:
         chunks: list[bytes] = []
         if self._announce:
             self._announce = False
             chunks.append(encode_announce(self.epoch, self._next))
-        budget = self._window_bytes if self._repair_at <= now else 0
-        while self._repairs and budget > 0:
-            seq = next(iter(self._repairs))
-            del self._repairs[seq]
-            segment = self._flight[seq - self._base]
+        budget = self._window_bytes if self._retransmit_at <= now else 0
+        while self._retransmits and budget > 0:
+            seq = next(iter(self._retransmits))
+            del self._retransmits[seq]
+            segment = self._in_flight[seq - self._base]
             segment.sent_at = now
-            segment.repeated = True
+            segment.retransmitted = True
             self._stats.repaired_segments += 1
             chunks.append(encode_data(self.epoch, seq, segment.payload))
             budget -= len(segment.payload)
             if budget <= 0:
-                self._repair_at = now + self._timing.link_ack_us
+                self._retransmit_at = now + self._timing.link_ack_us
         return chunks
 
-    # --- what comes in ----------------------------------------------------------------------
+    # --- acknowledgements -------------------------------------------------------------------
 
     def on_ack(self, ack: Ack, now: int) -> None:
         if ack.epoch != self.epoch:
-            # It still waits for an abandoned stream: tell it.
+            # The receiver is still waiting for an abandoned stream, so announce the new epoch.
             if ack.epoch < self.epoch:
                 self._announce = True
                 self.wake_at = 0
             return
-        if not self._base <= ack.next_seq <= self._base + len(self._flight):
-            return  # overtaken by a later one, or of something never sent
+        if not self._base <= ack.next_seq <= self._base + len(self._in_flight):
+            return  # The ack is stale, or covers data that was never sent.
         if ack.next_seq > self._base:
             self._acknowledge(ack.next_seq, now)
         for first, count in ack.missing:
-            self._repeat(first, count, now)
-        if self._flight:
-            # The receiver lives, and asks for what it misses.
+            self._queue_retransmits(first, count, now)
+        if self._in_flight:
+            # The receiver is alive and will request any missing segments, so restart the timer.
             self._arm_timeout(now)
         else:
             self._timeout_at = self._probe_at = NEVER
-        unsent = self._announce or self._repairs or self._stream.waiting_bytes
+        unsent = self._announce or self._retransmits or self._stream.waiting_bytes
         self.wake_at = 0 if unsent else min(self._timeout_at, self._probe_at)
 
     def _acknowledge(self, next_seq: int, now: int) -> None:
         self._doublings = 0
-        repeated = False
+        retransmitted = False
         while self._base < next_seq:
-            segment = self._flight.popleft()
+            segment = self._in_flight.popleft()
             self._flight_bytes -= len(segment.payload)
-            self._repairs.pop(self._base, None)
+            self._retransmits.pop(self._base, None)
             self._base += 1
-            repeated |= segment.repeated
-        # Karn's rule: of a repetition one cannot tell which copy was answered. Nor of what
-        # waited behind one.
-        if not repeated:
+            retransmitted |= segment.retransmitted
+        # Karn's rule: take no RTT sample from a retransmitted segment, because its ack is
+        # ambiguous, nor from segments that were held up by one.
+        if not retransmitted:
             sample_us = now - segment.sent_at
             if self._smoothed_us:
                 self._variance_us += (abs(sample_us - self._smoothed_us) - self._variance_us) // 4
                 self._smoothed_us += (sample_us - self._smoothed_us) // 8
             else:
                 self._smoothed_us, self._variance_us = sample_us, sample_us // 2
-        whole_bytes = self._limits.link_window_bytes
-        if self._window_bytes < whole_bytes:
-            step_bytes = max(whole_bytes // _WINDOW_STEP_PART, self._segment_bytes)
-            self._window_bytes = min(self._window_bytes + step_bytes, whole_bytes)
+        full_bytes = self._limits.link_window_bytes
+        if self._window_bytes < full_bytes:
+            step_bytes = max(full_bytes // _WINDOW_STEP_DIVISOR, self._segment_bytes)
+            self._window_bytes = min(self._window_bytes + step_bytes, full_bytes)
 
-    def _repeat(self, first: int, count: int, now: int) -> None:
-        # A repetition that can still be under way is not repeated.
+    def _queue_retransmits(self, first: int, count: int, now: int) -> None:
+        # Skip segments whose last retransmission may still be in flight.
         settled = now - max(self._timing.link_nak_us // 2, self._smoothed_us)
         for seq in range(max(first, self._base), min(first + count, self._next)):
-            segment = self._flight[seq - self._base]
-            if not segment.repeated or segment.sent_at <= settled:
-                self._repairs[seq] = None
+            segment = self._in_flight[seq - self._base]
+            if not segment.retransmitted or segment.sent_at <= settled:
+                self._retransmits[seq] = None
 
-    # --- time -------------------------------------------------------------------------------
+    # --- timers -----------------------------------------------------------------------------
 
     def on_deadline(self, now: int) -> None:
         if self._timeout_at <= now:
@@ -271,14 +274,14 @@ class LinkSender:
         elif self._probe_at <= now:
             self._probe_at = NEVER
             self._announce = True
-            # Most often just the last one was lost: that saves a round trip.
-            self._repairs[self._next - 1] = None
+            # Usually only the last segment was lost, so resending it saves a round trip.
+            self._retransmits[self._next - 1] = None
 
     def _time_out(self, now: int) -> None:
         self._stats.timeouts += 1
         self._probe_at = NEVER
         self._announce = True
-        self._repairs[self._base] = None
+        self._retransmits[self._base] = None
         self._window_bytes = max(
             self._window_bytes // 2, WINDOW_FLOOR_SEGMENTS * self._segment_bytes
         )
@@ -291,16 +294,16 @@ class LinkSender:
         self._timeout_at = now + jittered(self._random, wait_us)
 
     def check(self) -> None:
-        """Assert what always holds; for tests."""
-        assert self._flight_bytes == sum(len(segment.payload) for segment in self._flight)
+        """Assert the invariants (used by tests)."""
+        assert self._flight_bytes == sum(len(segment.payload) for segment in self._in_flight)
         assert self._flight_bytes <= self._limits.link_window_bytes
-        assert len(self._flight) <= self._limits.link_window_fragments
-        assert all(self._base <= seq < self._next for seq in self._repairs)
-        assert bool(self._flight) == (self._timeout_at < NEVER), "what is sent is watched"
+        assert len(self._in_flight) <= self._limits.link_window_fragments
+        assert all(self._base <= seq < self._next for seq in self._retransmits)
+        assert bool(self._in_flight) == (self._timeout_at < NEVER), "data in flight needs a timeout"
 
 
 class LinkReceiver:
-    """The receiving direction of one epoch."""
+    """The receiving side of a link, for one epoch."""
 
     def __init__(self, epoch: int, context: LinkContext) -> None:
         self.epoch = epoch
@@ -310,23 +313,22 @@ class LinkReceiver:
         self._stats = context.stats
         self._order = Reordering[bytes](0, len, self._limits.link_reorder_bytes)
         self._unasked: deque[tuple[int, int]] = deque()
-        """Gaps revealed lately: (segment, number of the datagram that revealed it)."""
+        """Recently detected gaps, as (segment, number of the datagram that revealed the gap)."""
         self._datagrams = 0
         self.ask_at = NEVER
-        """When to ask for what is missing."""
+        """Time at which to request the missing segments."""
         self.ack_at = NEVER
-        """When to acknowledge what has arrived since the last time; it may go with other chunks
-        before."""
+        """Deadline of the delayed acknowledgement. It may be piggybacked earlier."""
         self._unacknowledged_bytes = 0
         self._stream = StreamReader(self._limits.message_bytes)
 
-    # --- what comes in ----------------------------------------------------------------------
+    # --- receiving --------------------------------------------------------------------------
 
     def on_data(self, data: Data, now: int, bodies: list[bytes]) -> None:
-        """Take one segment; messages that became complete are appended to `bodies`."""
+        """Process one segment, and append any messages that it completes to `bodies`."""
         seq, payload = data.seq, data.payload
         self._unacknowledged_bytes += len(payload)
-        # Not so late that the sender waits with a full window.
+        # Acknowledge at once after a quarter of the window, so that the sender does not stall.
         at_once = self._unacknowledged_bytes * 4 >= self._limits.link_window_bytes
         ack_at = now if at_once else now + self._timing.link_ack_us
         if ack_at < self.ack_at:
@@ -339,7 +341,7 @@ class LinkReceiver:
             known, ask_at = order.known, now + self._timing.link_nak_us
             order.keep(seq, payload, ask_at)
             if order.known > known:
-                self._miss(known, seq, ask_at)
+                self._mark_missing(known, seq, ask_at)
             return
         if order.known == seq:
             order.next = order.known = seq + 1
@@ -352,23 +354,23 @@ class LinkReceiver:
             self._unasked.clear()
 
     def on_announce(self, announce: Announce, now: int) -> None:
-        """The sender fell silent: what has not arrived by now is lost."""
+        """Treat all announced segments that have not arrived as lost, since the sender is idle."""
         self.ack_at = now
         order = self._order
         known, end = order.known, order.next + self._limits.link_window_fragments
         order.reveal(min(announce.next_seq, end), now)
-        self._miss(known, order.known, now)
+        self._mark_missing(known, order.known, now)
 
-    def _miss(self, first: int, end: int, ask_at: int) -> None:
-        """Segments `first` .. `end - 1` are known to be missing from now on."""
+    def _mark_missing(self, first: int, end: int, ask_at: int) -> None:
+        """Record segments `first` .. `end - 1` as missing."""
         if first < end:
             self._unasked.extend([(seq, self._datagrams) for seq in range(first, end)])
             self.ask_at = min(self.ask_at, ask_at)
 
     def end_datagram(self, now: int) -> None:
-        """A datagram with data has been taken: the third one after a gap makes it a loss.
+        """Count a received datagram with data; the third one after a gap triggers a NAK.
 
-        Only while there are gaps, which is when `ask_at` is set.
+        Call this only while there are gaps, that is, while `ask_at` is set.
         """
         self._datagrams += 1
         while self._unasked and self._unasked[0][1] + 3 <= self._datagrams:
@@ -377,22 +379,25 @@ class LinkReceiver:
             if gap is not None and not gap.asked:
                 gap.ask_at = self.ask_at = now
 
-    # --- what goes out ----------------------------------------------------------------------
+    # --- acknowledgements -------------------------------------------------------------------
 
     def take_ack(self, now: int) -> bytes:
-        """The acknowledgement chunk, with the gaps that should be filled now."""
+        """Return an Ack chunk that lists the gaps due for retransmission.
+
+        If the stream is unreadable, return a Refuse chunk instead.
+        """
         self.ack_at = NEVER
         self._unacknowledged_bytes = 0
         if self._stream.broken:
             self.ask_at = NEVER
             return encode_refuse(self.epoch)
-        missing = self._ask(now) if self.ask_at <= now else ()
+        missing = self._due_gaps(now) if self.ask_at <= now else ()
         return encode_ack(self.epoch, self._order.next, missing)
 
-    def _ask(self, now: int) -> list[tuple[int, int]]:
+    def _due_gaps(self, now: int) -> list[tuple[int, int]]:
         ranges: list[tuple[int, int]] = []
-        # Gaps asked for together are due together, and what is nearly due goes along: a peer that
-        # never fills a thousand gaps must not cost a datagram for each.
+        # Gaps that are requested together get the same deadline, and those nearly due are included.
+        # Otherwise a peer that never fills a thousand gaps would cost one datagram per gap.
         again_at: dict[int, int] = {}
         soon = now + self._timing.link_ack_us
         for seq, gap in self._order.gaps.items():
@@ -404,7 +409,7 @@ class LinkReceiver:
             elif len(ranges) < RANGES_MAX:
                 ranges.append((seq, 1))
             else:
-                break  # the rest stays due
+                break  # The remaining gaps stay due for the next ack.
             doublings = min(gap.asked, _BACKOFF_DOUBLINGS_MAX)
             if doublings not in again_at:
                 wait_us = self._timing.link_nak_us << doublings
@@ -416,7 +421,7 @@ class LinkReceiver:
         return ranges
 
     def check(self) -> None:
-        """Assert what always holds; for tests."""
+        """Assert the invariants (used by tests)."""
         order = self._order
         order.check()
         assert order.known - order.next <= self._limits.link_window_fragments

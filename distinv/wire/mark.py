@@ -1,7 +1,7 @@
-"""A history mark: the point that a server had reached when it answered.
+"""History marks, which record how far a server had applied the log when it replied.
 
-A restore, or a copy of a shared log, continues from an earlier point and uses the same indexes and
-seqs again. The mark tells the two histories apart.
+A restored cluster, or a copy of a shared log, continues from an earlier point and reuses the same
+indexes and seqs. The mark distinguishes the two histories.
 """
 
 from __future__ import annotations
@@ -12,13 +12,13 @@ from typing import Annotated, NamedTuple, TypeAlias
 from msgspec import Meta
 
 MARKS_SINCE = 3
-"""The protocol since which servers hand out marks and check them."""
+"""First protocol version in which servers issue and check marks."""
 HASH_PREFIX_BYTES = 8
 
 _LAYOUT = Struct(f">Q{HASH_PREFIX_BYTES}sQII")
 
 EncodedMark: TypeAlias = Annotated[bytes, Meta(max_length=_LAYOUT.size)]
-"""Empty for none. Of two marks of one history, the later one compares greater."""
+"""An encoded mark, or empty for none. Within one history, later marks compare greater."""
 
 
 class Mark(NamedTuple):
@@ -27,20 +27,20 @@ class Mark(NamedTuple):
     """Identifies the history for as long as the log keeps that entry."""
     seq: int
     number: int
-    """With `seq`, the end of the ledger: expiries after the last command are numbered from 1."""
+    """With `seq`, identifies the last ledger row. Expiries after a command are numbered from 1."""
     checksum: int
-    """The last ledger row's checksum identifies the history after the log is compacted."""
+    """Checksum of the last ledger row, which identifies the history after log compaction."""
 
     def encode(self) -> bytes:
         return _LAYOUT.pack(*self)
 
 
 BEGINNING = bytes(_LAYOUT.size)
-"""The mark that every history holds."""
+"""The initial mark, which is part of every history."""
 
 
 def decode_mark_untrusted(data: bytes) -> Mark | None:
-    """None for anything that is not a mark."""
+    """Decode a mark, or return None if `data` is not a valid one."""
     if len(data) != _LAYOUT.size:
         return None
     mark = Mark(*_LAYOUT.unpack(data))

@@ -1,11 +1,12 @@
-"""Every message that crosses the network, one class each. Tags are append-only.
+"""All network messages, one class each. Tags are append-only.
 
-The groups, in the order of a cluster's life: finding each other, birth, election, leadership,
-replication, reads, clients. *Ordered* messages travel on the reliable FIFO link; the others
-bypass it, may be lost, and are small enough for one datagram.
+The groups follow the life of a cluster: discovery, bootstrap, election, leadership, replication,
+reads and clients. *Ordered* messages travel on the reliable FIFO link. Unordered messages bypass
+it, may be lost, and fit in one datagram.
 """
 
-# No `from __future__ import annotations`: msgspec would compile each one again at every import.
+# This module avoids `from __future__ import annotations`, because msgspec would then have to
+# compile every annotation at import time.
 from typing import Annotated, TypeAlias
 
 import msgspec
@@ -33,120 +34,122 @@ class _Message(msgspec.Struct, frozen=True, array_like=True):
     pass
 
 
-# --- finding each other (unordered) -----------------------------------------------------------
+# --- discovery (unordered) --------------------------------------------------------------------
 
 
 class Seek(_Message, frozen=True, tag=1):
-    """Who serves this cluster? Sent by clients; every server of that name answers by a beacon."""
+    """A client's discovery request. Every server of the named cluster replies with a `Beacon`."""
 
     cluster_name: Text
 
 
 class Beacon(_Message, frozen=True, tag=2):
-    """A server makes itself known: periodically, at once on a change, and to whoever seeks."""
+    """A server's announcement, sent periodically, after a change, and in reply to `Seek`."""
 
     cluster_name: Text
     cluster_id: Number
-    """0 while blank."""
+    """The sender's cluster id, or 0 while it is uninitialized."""
     server_name: Text
     leader: Number
-    """The leader it follows, 0 for none."""
+    """Id of the sender's leader, or 0 if it has none."""
     leader_address: Place | None
     ballot: Ballot
     log_index: Number
     expect: Number
-    """How many servers a blank one waits for, 0 for "as many as are found"."""
+    """Number of servers that an uninitialized server waits for; 0 means as many as it finds."""
     blank_peers: Numbers
-    """What a blank server has seen of others like it; none while it waits for a cluster."""
+    """Uninitialized peers that the sender has seen. Empty while it waits to join a cluster."""
     oldest_protocol: Number = SPEAKS[0]
     newest_protocol: Number = SPEAKS[1]
-    """What it speaks: see `distinv.wire.frame.SPEAKS`."""
+    """Range of supported protocol versions; see `distinv.wire.frame.SPEAKS`."""
     role: Text = ""
-    """leader, follower, learner, candidate, blank; on a shared log relay or waiting"""
+    """One of leader, follower, learner, candidate, blank; on a shared log, relay or waiting."""
     commit: Number = 0
-    """How far it knows the log to be committed."""
+    """The sender's commit index."""
     no_quorum_us: Number = 0
-    """For how long it has known of no leader; 0 when it has one. A time that has passed, as
-    clocks differ."""
+    """Time for which the sender has had no leader, or 0. A duration, since clocks may differ."""
     limits: Annotated[tuple[Limit, ...], _MANY] = ()
-    """Those of `SharedLimits` that differ from the defaults."""
+    """The sender's `SharedLimits` that differ from the defaults."""
     mark: EncodedMark = b""
-    """On a shared log: how far it has applied."""
+    """On a shared log, the mark up to which the sender has applied the log."""
     forked: Number = 0
-    """In a reply: the id of the receiver, whose history differs from the sender's."""
+    """In a reply, the receiver's id if its history differs from the sender's."""
 
 
 class Claim(_Message, frozen=True, tag=3):
-    """I run under the id `node`; does anybody else? `Claimed` comes from who does."""
+    """An identity check. Any other process that runs under the id `node` replies with `Claimed`."""
 
     node: Number
     nonce: Number
-    """Random, echoed: what answers it is no recording."""
+    """A random value that the reply must echo, to rule out replays."""
     boot: Number
-    """The run of the asker."""
+    """The sender's boot id."""
 
 
 class Claimed(_Message, frozen=True, tag=4):
-    """I do, too. See `distinv.server.duplicate_identity` for which of the two stops."""
+    """The reply to a `Claim`, from a process with the same server id.
+
+    See `distinv.server.duplicate_identity` for which of the two processes stops.
+    """
 
     node: Number
     nonce: Number
     boot: Number
-    """The run of who answers."""
+    """The sender's boot id."""
     up_us: Number
-    """For how long it has taken part; 0 while it still asks whether it may."""
+    """Time since the sender began participating, or 0 during its own identity check."""
 
 
-# --- two clusters of one name (unordered, see `distinv.server.dissolving`) --------------------
+# --- duplicate cluster names (unordered, see `distinv.server.dissolving`) ---------------------
 
 
 class Encounter(_Message, frozen=True, tag=7):
-    """You belong to another cluster of this name. Do you live, and what are you?"""
+    """A probe that asks another cluster of the same name whether it is alive and in use."""
 
     cluster_name: Text
     nonce: Number
-    """Random, echoed: what answers it is no recording."""
+    """A random value that the reply must echo, to rule out replays."""
 
 
 class Encountered(_Message, frozen=True, tag=71):
-    """What a server whose cluster has a leader answers."""
+    """The reply to an `Encounter`, sent only if the server's cluster has a leader."""
 
     nonce: Number
     cluster_id: Number
     server_name: Text
     touched: bool
-    """Its log may hold client commands."""
+    """Whether the sender's log may contain client commands."""
 
 
 class ClusterDissolved(_Message, frozen=True, tag=9):
-    """That cluster is no more: its last entry, which is committed, says so. True for ever."""
+    """Reports that a cluster has permanently dissolved by committing its final entry."""
 
     cluster_name: Text
     cluster_id: Number
     successor: Number
-    """The cluster of that name which goes on instead; 0: not known."""
+    """Id of the cluster of the same name that replaces it, or 0 if unknown."""
 
 
-# --- birth (ordered) --------------------------------------------------------------------------
+# --- bootstrap (ordered) ----------------------------------------------------------------------
 
 
 class BirthOffer(_Message, frozen=True, tag=5):
-    """Here is the cluster's first entry; accept it, or refuse it for ever."""
+    """Proposes a new cluster's first entry, which the receiver accepts or permanently rejects."""
 
     proposal: VoterSet
 
 
 class BirthAnswer(_Message, frozen=True, tag=6):
-    """Durable: accepted, or refused for ever."""
+    """Accepts or permanently rejects a `BirthOffer`. Sent only once the decision is durable."""
 
     cluster_id: Number
     accepted: bool
     rival: VoterSet | None
-    """What a refuser has accepted instead."""
+    """In a rejection, the proposal that the sender has accepted instead."""
 
 
 class Join(_Message, frozen=True, tag=8):
-    """Unordered. I belong to your cluster and am no voter: send me the log."""
+    """A non-voting member's request to be sent the log. Unordered."""
 
     server_name: Text
 
@@ -155,27 +158,27 @@ class Join(_Message, frozen=True, tag=8):
 
 
 class ElectionMessage(_Message, frozen=True, tag=10):
-    """An election plugin's own message; the core only looks at the label."""
+    """A message between election plugins. The core reads only the label."""
 
     label: Text
     body: bytes
 
 
 class NominateHint(_Message, frozen=True, tag=11):
-    """The sender's election nominates the receiver."""
+    """Tells the receiver that the sender's election plugin has nominated it."""
 
     label: Text
 
 
 class PreVote(_Message, frozen=True, tag=12):
-    """Would you hear me as a candidate? Moves no ballot."""
+    """Asks whether the receiver would support the sender as a candidate. Changes no ballot."""
 
     number: Number
-    """Echoed in the reply; counts one candidate's questions."""
+    """The candidate's request number, echoed in the reply."""
     ballot: Ballot
-    """What the candidate would prepare."""
+    """The ballot that the candidate would prepare."""
     voters_index: Number
-    """Where the last voter set stands in its log: who is not in ours may know a later one."""
+    """Index of the candidate's latest voter set, which may be newer than the receiver's."""
 
 
 class PreVoteReply(_Message, frozen=True, tag=13):
@@ -183,21 +186,24 @@ class PreVoteReply(_Message, frozen=True, tag=13):
     granted: bool
     promised: Ballot
     leader: Number
-    """The leader the refuser hears, 0 for none."""
+    """In a rejection, the leader that the sender is in contact with, or 0 if there is none."""
 
 
 class Prepare(_Message, frozen=True, tag=14):
-    """Promise me to take part in no lower ballot, and tell me what you have."""
+    """Asks the receiver to promise to reject lower ballots, and to report the state of its log."""
 
     ballot: Ballot
     ordered_by: Ballot
-    """The leadership that ordered this hand-over, or `NO_BALLOT`: then stickiness holds."""
+    """Ballot of the leader that requested a leadership transfer.
+
+    If this is `NO_BALLOT`, leader stickiness applies.
+    """
     voters_index: Number
     """As in `PreVote`."""
 
 
 class VotersInPlay(msgspec.Struct, frozen=True, array_like=True):
-    """One voter set of a log and where it stands."""
+    """A voter set and its position in the log."""
 
     index: Number
     ballot: Ballot
@@ -206,7 +212,7 @@ class VotersInPlay(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Promise(_Message, frozen=True, tag=15):
-    """Sent only when it is durable (invariant 2)."""
+    """The positive reply to a `Prepare`, sent only once the promise is durable (invariant 2)."""
 
     ballot: Ballot
     last: Position
@@ -222,33 +228,33 @@ class PrepareRefused(_Message, frozen=True, tag=16):
 
 
 class TransferOrder(_Message, frozen=True, tag=17):
-    """The leader of `ballot` orders the receiver to take over at once."""
+    """Tells the receiver to take over from the leader of `ballot` immediately."""
 
     ballot: Ballot
 
 
 class Pull(_Message, frozen=True, tag=18):
-    """Send me the entries after `after`, up to and including (`until_ballot`, `until_index`)."""
+    """Requests the entries after `after`, up to and including (`until_ballot`, `until_index`)."""
 
     ballot: Ballot
-    """The candidate's; echoed."""
+    """The candidate's ballot, echoed in the reply."""
     after: Position
     until_index: Number
     until_ballot: Ballot
 
 
 class PullReply(_Message, frozen=True, tag=19):
-    """Ordered. Entries that follow `after`, or none when the sender does not hold that log."""
+    """The entries that follow `after`, or none if the sender does not have them. Ordered."""
 
     ballot: Ballot
     after: Position
     entries: Annotated[tuple[Entry, ...], _MANY]
     held: bool
-    """False: I do not hold the entry you pull up to."""
+    """Whether the sender has the last entry that was requested."""
     matches: Number
-    """When `after` is not in the sender's log: an index at which you should try again."""
+    """The index to retry from, if `after` is not in the sender's log."""
     base: Number
-    """Where the sender's log begins: what is not above that, only a snapshot holds."""
+    """Base of the sender's log. Entries up to this index are available only as a snapshot."""
 
 
 # --- leadership (unordered) -------------------------------------------------------------------
@@ -259,39 +265,42 @@ class Heartbeat(_Message, frozen=True, tag=20):
     commit: Number
     last_index: Number
     round: Number
-    """Leadership confirmations asked so far; echoed."""
+    """Number of leadership confirmations requested so far, echoed in the reply."""
     acknowledged: Number | None = None
-    """After a lost link: what the receiver has acknowledged in this ballot, 0 for the ballot alone;
-    None: it has not answered in it yet. See `distinv.core.votes`."""
+    """After a link reset, the highest index that the receiver has acknowledged in this ballot.
+
+    0 if it has acknowledged only the ballot, and None if it has not replied in this ballot yet. See
+    `distinv.core.votes`.
+    """
 
 
 class HeartbeatAck(_Message, frozen=True, tag=21):
     ballot: Ballot
     verified: Number
-    """Durable here and verified against this leader in this ballot (invariant 6)."""
+    """Highest index that is durable and verified against this ballot's leader (invariant 6)."""
     commit: Number
     round: Number
     clock_us: Number
     protocol: Number = SPEAKS[1]
-    """The newest that it speaks: of what is later, it can hold nothing."""
+    """The sender's newest protocol version. It cannot store entries of a later version."""
     abstains: bool = False
-    """It was removed on request: without another request it takes no vote."""
+    """Whether the sender was removed on request, and so must not be promoted automatically."""
 
 
 class BallotRefused(_Message, frozen=True, tag=22):
-    """Your ballot is below what I promised."""
+    """Rejects a ballot that is lower than the one that the sender has promised."""
 
     ballot: Ballot
     promised: Ballot
     leader: Number
-    """Who I follow in `promised`, 0 when I have not heard that leader."""
+    """The leader of `promised`, or 0 if the sender has not heard from it."""
 
 
 # --- replication ------------------------------------------------------------------------------
 
 
 class Append(_Message, frozen=True, tag=30):
-    """Ordered. Entries that follow `previous`; none to ask where the receiver stands."""
+    """The entries that follow `previous`. An empty Append probes the receiver's log. Ordered."""
 
     ballot: Ballot
     previous: Position
@@ -317,32 +326,34 @@ class AppendMismatch(_Message, frozen=True, tag=32):
 
 
 class Behind(_Message, frozen=True, tag=33):
-    """Unordered. The leader's log begins after `base`, and the receiver's does not reach so far:
-    a snapshot is needed."""
+    """Tells a follower that it needs a snapshot, because its log ends before `base`.
+
+    The leader's log starts after `base`. Unordered.
+    """
 
     ballot: Ballot
     base: Number
 
 
 class SnapshotPull(_Message, frozen=True, tag=34):
-    """Unordered. The next piece of your snapshot, please; or of any that reaches beyond `above`."""
+    """Requests the next chunk of a snapshot, or of any snapshot beyond index `above`. Unordered."""
 
     digest: Annotated[bytes, Meta(max_length=HASH_BYTES)]
-    """Of the snapshot that was begun; empty when none was."""
+    """Digest of the snapshot being fetched, or empty if no transfer has started."""
     offset: Number
     above: Number
 
 
 class SnapshotPart(_Message, frozen=True, tag=35):
-    """Ordered. `data` from `offset` on of the snapshot that `head` describes."""
+    """A chunk of the snapshot that `head` describes, starting at `offset`. Ordered."""
 
     head: SnapshotHead | None
-    """None: it is being made, ask again."""
+    """None if the snapshot is still being created, in which case the receiver should retry."""
     offset: Number
     data: bytes
 
 
-# --- reads by followers (unordered) -----------------------------------------------------------
+# --- follower reads (unordered) ---------------------------------------------------------------
 
 
 class ReadIndex(_Message, frozen=True, tag=40):
@@ -353,15 +364,17 @@ class ReadIndexReply(_Message, frozen=True, tag=41):
     number: Number
     ballot: Ballot
     index: Annotated[int, Meta(ge=-1, le=NUMBER_MAX)]
-    """Every read that waited when the question was sent may be served once this is applied;
-    -1 when the receiver does not lead."""
+    """The index to apply before serving the reads that were waiting when the request was sent.
+
+    -1 if the server that received the request is not the leader.
+    """
 
 
 # --- clients (ordered) ------------------------------------------------------------------------
 
 
 class OpenSession(_Message, frozen=True, tag=50):
-    """Open a session; the same nonce gets the same session while it lives."""
+    """Opens a session. A retry with the same nonce gets the same session, if it is still open."""
 
     nonce: Number
     name: Text
@@ -380,25 +393,32 @@ class SessionOpened(_Message, frozen=True, tag=51):
 
 
 class Request(_Message, frozen=True, tag=52):
-    """Command `number` of a session. `copy` numbers the tries of this number."""
+    """Submits command `number` of a session. `copy` counts the attempts to send this command."""
 
     session: Number
     number: Number
     copy: Number
     lowest: Number
-    """The lowest number still unanswered: results below it are not needed any more."""
+    """The lowest command number still awaiting a reply. Earlier results can be discarded."""
     command: bytes
-    """An encoded inventory command; empty for a void."""
+    """An encoded inventory command, or empty if the command was cancelled."""
     pass_on: bool = False
-    """The client cannot reach the leader: a follower is to pass it on. One that cannot refuses."""
+    """Asks a follower to forward the request, because the client cannot reach the leader.
+
+    A follower that cannot forward the request rejects it.
+    """
     claims: bytes = b""
-    """Of the client for whom a follower passes it on: encoded `distinv.credentials.Claims`, empty
-    for one that has the cluster key."""
+    """In a forwarded request, the client's encoded `distinv.credentials.Claims`.
+
+    Empty if the client has the cluster key.
+    """
     trace: Annotated[bytes, Meta(max_length=64)] = b""
     """The caller's trace context, for observers. It never enters the log."""
     key: Annotated[bytes, Meta(max_length=HASH_BYTES)] = b""
-    """Set by a follower that passes it on: the fingerprint of the client's cluster key. The
-    follower may not have applied the drop of that key yet."""
+    """In a forwarded request, the fingerprint of the client's cluster key.
+
+    The leader checks it, because the follower may not know yet that the key has been dropped.
+    """
 
 
 class Reply(_Message, frozen=True, tag=53):
@@ -407,19 +427,23 @@ class Reply(_Message, frozen=True, tag=53):
     result: bytes
     """An encoded `distinv.inventory.protocol.outcomes.Outcome`."""
     mark: EncodedMark = b""
-    """How far the server has applied. Empty when an earlier message has said so."""
+    """The mark up to which the server has applied the log. Empty if it was already sent."""
 
 
 class NotTaken(_Message, frozen=True, tag=54):
-    """This copy was not appended and never will be. `session` is 0 for an OpenSession."""
+    """Reports that this attempt was not appended to the log and never will be.
+
+    `session` is 0 in reply to an `OpenSession`.
+    """
 
     session: Number
     number: Number
-    """The number, or the nonce of an OpenSession."""
+    """The command number, or the nonce of an `OpenSession`."""
     copy: Number
     reason: Text
-    """no_leader, not_leader, no_quorum (too few servers hear each other), overloaded, gap,
-    invalid_request, session_expired, version_mismatch (some server cannot carry it out yet)"""
+    """One of no_leader, not_leader, no_quorum (too few servers can reach each other), overloaded,
+    gap, invalid_request, session_expired, version_mismatch (not all servers support the command).
+    """
     detail: Text
     leader: Number
     leader_address: Place | None
@@ -431,7 +455,7 @@ class Query(_Message, frozen=True, tag=55):
     min_seq: Number
     query: bytes
     patience_us: Number = 0
-    """How long the answer may be put off while there is nothing new to tell."""
+    """Long-poll timeout: the server may delay its reply this long if there is nothing new."""
 
 
 class Answer(_Message, frozen=True, tag=56):
@@ -450,16 +474,19 @@ class QueryFailed(_Message, frozen=True, tag=57):
 
 
 class HistoryQuery(_Message, frozen=True, tag=72):
-    """Does your history hold this mark? A server that cannot decide sends `QueryFailed` 0."""
+    """Asks whether the server's history contains a mark.
+
+    A server that cannot tell replies with a `QueryFailed` whose number is 0.
+    """
 
     mark: EncodedMark
     server: Number
-    """The last server that was known to hold it."""
+    """The last server that was known to have the mark."""
     session: Number
     nonce: Number
-    """With which the client has opened the session. Under protocol 2 its id may be reissued."""
+    """The nonce that opened the session. Needed because protocol 2 may reissue a session id."""
     answered: Number
-    """All commands of the session up to this number have been answered."""
+    """The client has received replies to all commands up to this number."""
 
 
 class HistoryAnswer(_Message, frozen=True, tag=73):
@@ -472,20 +499,22 @@ class ServerInfo(msgspec.Struct, frozen=True, array_like=True):
     name: Text
     address: Place | None
     role: Text
-    """leader, follower, learner, unreachable"""
+    """One of leader, follower, learner, unreachable."""
     index: Number
-    """The last log index it is known to hold durably."""
+    """The last log index that the server is known to have stored durably."""
     votes: bool
-    """It is in the last voter set, whether or not it is reached."""
+    """Whether the server is in the latest voter set, even if it is unreachable."""
     lag: Number | None = None
-    """Committed entries that it is not known to hold durably; None when nobody knows."""
+    """Number of committed entries not known to be durable on the server, or None if unknown."""
     no_quorum_us: Number | None = None
-    """For how long it has known of no leader, 0 when it has one; None when nobody knows."""
+    """Time for which the server has had no leader: 0 if it has one, None if unknown."""
 
 
 class Servers(_Message, frozen=True, tag=58):
-    """The server list, pushed at every change: by the leader to the other servers, by every
-    server to the clients connected to it."""
+    """The server list, pushed after every change.
+
+    The leader sends it to the other servers, and each server sends it to its clients.
+    """
 
     leader: Number
     ballot: Ballot
@@ -493,13 +522,13 @@ class Servers(_Message, frozen=True, tag=58):
 
 
 class Ping(_Message, frozen=True, tag=59):
-    """Unordered."""
+    """A liveness check. Unordered."""
 
     number: Number
 
 
 class Pong(_Message, frozen=True, tag=60):
-    """Unordered. A server without a leader says so, and clients leave it."""
+    """The reply to a `Ping`. If it names no leader, clients switch to another server. Unordered."""
 
     number: Number
     leader: Number
@@ -511,37 +540,37 @@ class Pong(_Message, frozen=True, tag=60):
 class StatusRequest(_Message, frozen=True, tag=61):
     number: Number
     digest: bool = True
-    """With the inventory's, which takes long when there is much of it."""
+    """Whether to include the inventory digest, which is slow to compute for a large inventory."""
 
 
 class KeyUser(msgspec.Struct, frozen=True, array_like=True):
-    """Who speaks under a cluster key, or under a credential that was made with it."""
+    """A peer that uses a cluster key, or a credential issued under that key."""
 
     name: Text
-    """Of the credential, or of the server; empty for a client that has the key itself."""
+    """Name of the credential or server. Empty for a client that has the key itself."""
     host: Text
-    """Empty for who has a credential."""
+    """The peer's host. Empty for a client with a credential."""
     silent_s: Number
     server: Number = 0
-    """Its id, if it is a server."""
+    """The peer's server id, or 0 for a client."""
 
 
 class KeyInUse(msgspec.Struct, frozen=True, array_like=True):
-    """A cluster key that a server opens with."""
+    """A cluster key that a server accepts, and the peers that use it."""
 
     fingerprint: Annotated[bytes, Meta(max_length=HASH_BYTES)]
     users: Annotated[tuple[KeyUser, ...], _MANY]
-    """Those heard last."""
+    """The most recently seen users of the key."""
 
 
 class LogStatus(msgspec.Struct, frozen=True, array_like=True):
-    """A server's shared log."""
+    """The status of a server's shared log."""
 
     label: Text
     problem: Text
-    """Why it cannot be used just now; empty when it can."""
+    """The reason why the log is currently unusable, or empty if it is usable."""
     warnings: Annotated[tuple[Text, ...], _MANY]
-    """Settings with which the service may lose records."""
+    """Warnings about settings that may cause the log service to lose records."""
 
 
 class DiskSpace(msgspec.Struct, frozen=True, array_like=True):
@@ -569,29 +598,29 @@ class StatusReply(_Message, frozen=True, tag=62):
     election: Text
     servers: Annotated[tuple[ServerInfo, ...], _MANY]
     sessions: Number
-    """Sessions in the replicated state at `applied`."""
+    """Number of sessions in the replicated state at index `applied`."""
     no_quorum_us: Number = 0
     """As in `Beacon`."""
     clock_us: Number = 0
-    """What the wall clock of its machine shows; 0 when it does not say."""
+    """The server's wall clock time, or 0 if not reported."""
     time_us: Number = 0
-    """Of a leader: the time that it would write into the log now. Else 0."""
+    """The time that the leader would write to the log now. 0 on other servers."""
     limits: Annotated[tuple[Limit, ...], _MANY] = ()
     """As in `Beacon`."""
     put_back_us: Number = 0
-    """When it last set aside a state that its disk had been put back to; 0: none is there."""
+    """Time at which the server last archived its data after a disk rollback, or 0 if none."""
     keys: Annotated[tuple[KeyInUse, ...], _MANY] = ()
-    """It seals with the first. None: it has none, or does not say."""
+    """The server's cluster keys, primary first. Empty if it has none or does not report them."""
     log: LogStatus | None = None
-    """None: the servers keep the log themselves."""
+    """None if the cluster uses the built-in log."""
     disk: DiskSpace | None = None
-    """None: it keeps its data in memory, or does not say."""
+    """None if the server keeps its data in memory or does not report disk space."""
     forks: Annotated[tuple[ServerInfo, ...], _MANY] = ()
-    """Running servers that have this cluster's id but another history."""
+    """Running servers that have this cluster's id but a different history."""
 
 
 class EndSession(_Message, frozen=True, tag=63):
-    """Ordered. Close a session through the log, so that its undecided numbers are decided."""
+    """Closes a session through the log, which settles all of its pending commands. Ordered."""
 
     session: Number
     pass_on: bool = False
@@ -601,73 +630,84 @@ class EndSession(_Message, frozen=True, tag=63):
 
 
 class SessionEnded(_Message, frozen=True, tag=64):
-    """Ordered. The session is closed: a number not applied before never will be."""
+    """Confirms that a session is closed, so its pending commands will never be applied. Ordered."""
 
     session: Number
 
 
 class AdminRequest(_Message, frozen=True, tag=65):
-    """Ordered. A wish about the cluster itself, for its leader. Answered by an empty `Answer`, or
-    a `QueryFailed`; what is so already is done, so it may be sent again."""
+    """A cluster administration request, sent to the leader. Ordered.
+
+    The reply is an empty `Answer` or a `QueryFailed`. Requests are idempotent and can be retried.
+    """
 
     number: Number
     what: Text
-    """promote, remove, leave (remove, and let it stop), transfer; revoke, allow, revoked,
-    drop_key, whoami; check (for any server, see `distinv.server.commit_checks`)"""
+    """The operation: promote, remove, leave (remove and stop), transfer, revoke, allow, revoked,
+    drop_key, whoami or check. Any server handles check; see `distinv.server.commit_checks`.
+    """
     server: Number
-    """0 for a transfer to the best follower."""
+    """The target server. In a leadership transfer, 0 selects the best follower."""
     confirmed: bool = False
-    """Who asks knows that fewer than `Limits.voters_min` may be left, and so the next failure
-    stops everything."""
+    """Whether the requester accepts that fewer than `Limits.voters_min` voters may remain.
+
+    The next server failure would then stop the cluster.
+    """
     name: Text = ""
-    """Whose credentials are to be revoked, or allowed again; or a key's fingerprint in hex."""
+    """The name whose credentials to revoke or reinstate, or a key fingerprint in hex."""
 
 
 class Dismissed(_Message, frozen=True, tag=66):
-    """Ordered. From the leader: you have no vote, on request, and a majority of those who have one
-    know it. Nothing of you is needed any more."""
+    """The leader's notice that the receiver has been removed from the voters on request.
+
+    A majority of the remaining voters have the change, so the receiver is no longer needed.
+    Ordered.
+    """
 
     stop: bool
-    """You wished to leave. Else go on without a vote."""
+    """Whether the receiver asked to leave and should stop, rather than continue as a learner."""
     voters_index: Number
-    """Where the last voter set stands in the leader's log: only a later one may name you again."""
+    """Index of the leader's latest voter set. Only a later set can restore the vote."""
 
 
 class KeyRequest(_Message, frozen=True, tag=67):
-    """Ordered. For one server, from who has the cluster key: change yours."""
+    """Asks one server to perform a step of a key rotation. Requires the cluster key. Ordered."""
 
     number: Number
     step: Text
-    """offer (a public key), add, use, drop"""
+    """One of offer (return a public key), add, use, drop."""
     key: Annotated[bytes, Meta(max_length=256)]
-    """To add: a box, see `distinv.wire.keyring`. Else the fingerprint of the one that is meant."""
+    """For add, the encrypted key (see `distinv.wire.keyring`). Otherwise a key's fingerprint."""
 
 
 class KeyAnswer(_Message, frozen=True, tag=68):
-    """Ordered."""
+    """The reply to a `KeyRequest`. Ordered."""
 
     number: Number
     node: Number
     server_name: Text
     public: Annotated[bytes, Meta(max_length=HASH_BYTES * 2)]
-    """What was to be offered."""
+    """The server's public key, in reply to the offer step."""
     refusal: Text
-    """Why it was not done; empty when it was."""
+    """The reason why the step was rejected, or empty if it succeeded."""
 
 
 class Goodbye(_Message, frozen=True, tag=80):
-    """Unordered, since protocol 3. The client closes: send it nothing more."""
+    """Tells a server to stop sending, as the client is closing. Unordered; since protocol 3."""
 
 
 class NoopRequest(_Message, frozen=True, tag=81):
-    """Ordered, since protocol 3. A follower checks that commits happen: append an entry."""
+    """Asks the leader to append an entry, so that a follower can check that entries still commit.
+
+    Ordered; since protocol 3.
+    """
 
 
-# --- delivery -----------------------------------------------------------------------------
+# --- multicast ----------------------------------------------------------------------------
 
 
 class MulticastBody(_Message, frozen=True, tag=70):
-    """What a multicast strategy sends; ordered when it goes to one peer."""
+    """A multicast strategy's payload. Ordered when it is sent to a single peer."""
 
     body: bytes
 
@@ -761,6 +801,6 @@ ORDERED: frozenset[type] = frozenset(
         MulticastBody,
     }
 )
-"""These travel on the reliable FIFO link; all others bypass it."""
+"""The message types that travel on the reliable FIFO link. All others bypass it."""
 
 deprecated_aliases(__name__, {"Order": "distinv.wire.messages.AdminRequest"})

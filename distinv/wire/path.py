@@ -1,13 +1,14 @@
-"""How large the datagrams to one peer may be: some paths drop large ones without a word.
+"""Path MTU detection for one peer, since some paths silently drop large datagrams.
 
-Invariant: every segment of a link fits a *small* datagram, which every IPv4 path carries. A full
-datagram holds several segments. So the size can change at any time without touching the stream,
-nothing is lost or delivered twice by the change, and the peer needs to know nothing about it.
+Invariant: every link segment fits in a *small* datagram, which any IPv4 path can carry. A full-size
+datagram holds several segments. The datagram size can therefore change at any time without losing
+or duplicating data in the stream, and without involving the peer.
 
-When segments have to be repeated after large datagrams, the path is probed (as in RFC 8899). A
-probe is a Hello that is padded to the full size, which every release answers. Datagrams are small
-from the third unanswered probe until any probe is answered, so loss or a partition shrinks them
-only while it lasts. Probes go along with other traffic and have no timer: an idle link sends none.
+If segments have to be retransmitted after large datagrams were sent, the path is probed (as in RFC
+8899). A probe is a Hello padded to the full size, which every release replies to. Datagrams stay
+small from the third unanswered probe until any probe is answered, so packet loss or a partition
+shrinks them only temporarily. Probes accompany other traffic and have no timer, so an idle link
+sends none.
 """
 
 from __future__ import annotations
@@ -18,32 +19,32 @@ IP_AND_UDP_BYTES = 28
 SMALL_PAYLOAD_BYTES = 576 - IP_AND_UDP_BYTES
 """Every IPv4 host accepts packets of 576 bytes (RFC 791)."""
 NETWORK_PAYLOAD_BYTES_MAX = 9_216
-"""The largest jumbo frame. Larger datagrams are for loopback, and never fall back."""
+"""Size of the largest jumbo frame. Larger datagrams are for loopback and never shrink."""
 
 _PROBES_TO_SHRINK = 3
 _PROBES_TO_REPORT = 24
-"""With 30 % loss in both directions, so many fail in a row once in ten million times."""
+"""With 30 % loss each way, the chance that this many probes fail in a row is 1 in 10 million."""
 
 
 class Path:
-    """Sizes are those of a datagram's body."""
+    """The datagram size for one peer. All sizes refer to the datagram's body."""
 
     def __init__(self, full_bytes: int, small_bytes: int, timing: Timing) -> None:
         self.full_bytes = full_bytes
         self.small_bytes = small_bytes
         self.room_bytes = full_bytes
-        """The size in use."""
+        """The size currently in use."""
         self.unproven = False
-        """A large datagram was sent since a probe was last answered."""
+        """Whether a large datagram has been sent since a probe was last answered."""
         self.probes = 0
-        """Unanswered, in a row."""
+        """Number of consecutive unanswered probes."""
         self._probed_at = 0
         self._probe_at = 0
         self._timing = timing
 
-    def probe(self, now: int, heard_at: int) -> bool:
-        """Whether to send a probe now. `heard_at`: when the peer was last heard."""
-        silent = self.probes >= _PROBES_TO_SHRINK and heard_at <= self._probed_at
+    def probe(self, now: int, seen_at: int) -> bool:
+        """Return whether to send a probe now. `seen_at` is the time the peer was last seen."""
+        silent = self.probes >= _PROBES_TO_SHRINK and seen_at <= self._probed_at
         if silent or now < self._probe_at:
             return False
         pause_us = self._timing.link_nak_us << min(self.probes, _PROBES_TO_SHRINK)
@@ -57,9 +58,9 @@ class Path:
 
     @property
     def is_diagnosed(self) -> bool:
-        """The latest probe is the one that rules chance out: only small datagrams arrive."""
+        """Whether the latest probe has just ruled out random loss as the cause."""
         return self.probes == _PROBES_TO_REPORT
 
-    def on_answer(self) -> None:
-        """A probe has arrived."""
+    def on_probe_reply(self) -> None:
+        """Return to full-size datagrams, because a probe was answered."""
         self.room_bytes, self.unproven, self.probes = self.full_bytes, False, 0

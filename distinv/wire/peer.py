@@ -1,4 +1,4 @@
-"""All that an endpoint knows of one peer: where it is, which process, and both links."""
+"""An endpoint's state for one peer: its address, its handshake and both link directions."""
 
 from __future__ import annotations
 
@@ -27,56 +27,58 @@ from distinv.wire.seal import Seal
 
 _MOVES = 2
 _TIMEOUTS_TO_SUSPEND = 4
-"""About a second of repeating."""
+"""Corresponds to about one second of retransmissions."""
 
 
 @frozen
-class Greeting:
+class PendingHello:
     """A Hello to send at the next flush."""
 
     address: Address
     boot: int
-    """The process it is for, 0 for whoever lives there."""
+    """Boot id of the intended receiver, or 0 for any process at that address."""
     seal: Seal
     chunk: bytes
 
 
 class Peer:
-    """One entry of the endpoint's table; its owner decides when it is heard, flushed, forgotten."""
+    """An entry in the endpoint's peer table. The endpoint decides when to flush or drop it."""
 
     def __init__(self, id: NodeId, context: LinkContext, path: Path, seal: Seal, now: int) -> None:
         self.id = id
         self.path = path
         self.seal = seal
-        """What it can open."""
+        """A seal that the peer can open."""
         self.address: Address | None = None
-        self.heard_here_at: int | None = None
-        """When something last came from `address`; None while nothing has since it was taken."""
-        self._heard_elsewhere_at: int | None = None
-        """When it was first heard from another address after that."""
+        self.seen_here_at: int | None = None
+        """Time of the last datagram from `address`, or None if there was none since it was set."""
+        self._seen_elsewhere_at: int | None = None
+        """Time of the first datagram from a different address after `seen_here_at`."""
         self._moves_left = 0
-        self._moves_from = now
-        """When it may move again as often as ever."""
-        self.heard_at = now
+        self._moves_reset_at = now
+        """Time at which `_moves_left` is reset."""
+        self.seen_at = now
         self.is_client = False
-        """A client sends whenever it waits for something, so its silence may suspend the link."""
+        """Whether the peer is a client, whose link is suspended while it is silent."""
         self.suspended = False
-        """The stream to it rests until it is heard again. Nothing is dropped."""
+        """Whether sending is paused until the peer is seen again. No data is dropped."""
         self.handshake = Handshake(context.random, context.limits.replay_window, context.speaks)
         self.urgent: list[bytes] = []
         """Unordered chunks for the next flush."""
-        self.greeting: Greeting | None = None
+        self.pending_hello: PendingHello | None = None
         self._context = context
         self.wake_at = 0
-        """When `flush` has something to do, once the process is known. Who hands it something to
-        send sets 0."""
+        """Time at which `flush` next has work to do, once the peer is connected.
+
+        Code that queues data for the peer must set this to 0.
+        """
         self._begin_stream()
         self._receiver = LinkReceiver(0, context)
-        """Of the newest epoch; they are counted from 1."""
-        self.greet_at = NEVER
-        """When `seek_again` has something to do. Invariant: never once the process is known."""
-        self._greetings = 0
-        self._offer_after = now
+        """The receiver for the newest epoch. Real epochs start at 1."""
+        self.hello_at = NEVER
+        """Time of the next handshake attempt. Always `NEVER` once the peer is connected."""
+        self._hello_attempts = 0
+        self._challenge_after = now
 
     @property
     def boot(self) -> int:
@@ -84,7 +86,7 @@ class Peer:
 
     @property
     def in_use(self) -> bool:
-        """Somebody may count on this peer's links."""
+        """Whether the peer is connected or has messages queued."""
         return bool(self.boot) or not self._sender.idle
 
     # --- links ------------------------------------------------------------------------------
@@ -92,18 +94,18 @@ class Peer:
     def _begin_stream(self) -> None:
         self._sender = LinkSender(self._context.next_epoch(), self._context)
         self.push = self._sender.push
-        """Queue an ordered message; False when the queue has no room for it."""
+        """Queue an ordered message, or return False if the queue is full."""
         self.wake_at = 0
 
     def restart_sender(self) -> None:
-        """Abandon what is queued and under way; go on under a new epoch, and say so."""
+        """Discard all queued and in-flight data, then start and announce a new epoch."""
         self._begin_stream()
         self._sender.announce()
 
     def drop_links(self, *, restarted: bool) -> None:
-        """The peer's memory of us is gone, and with `restarted` the process itself.
+        """Reset the links after the peer has restarted or dropped its state for us.
 
-        A process that only forgot goes on counting epochs, so its links are told apart.
+        If the peer has not restarted, its epochs keep increasing, so the receiver can be kept.
         """
         self._begin_stream()
         self.urgent.clear()
@@ -111,15 +113,15 @@ class Peer:
             self._receiver = LinkReceiver(0, self._context)
 
     def take(self, chunks: Sequence[Chunk], now: int, bodies: list[bytes]) -> bool:
-        """Take the chunks of a fresh datagram; False when the peer refuses our stream."""
+        """Process the chunks of a fresh datagram. Return False if the peer rejects our stream."""
         sender, receiver = self._sender, self._receiver
-        data = refused = self.suspended = False
+        data = rejected = self.suspended = False
         for chunk in chunks:
             if type(chunk) is Data or type(chunk) is Announce:
                 if chunk.epoch > receiver.epoch:
                     self._receiver = receiver = LinkReceiver(chunk.epoch, self._context)
                 if chunk.epoch < receiver.epoch:
-                    continue  # of an abandoned stream
+                    continue  # The chunk belongs to an abandoned stream.
                 if type(chunk) is Data:
                     receiver.on_data(chunk, now, bodies)
                     data = True
@@ -130,45 +132,45 @@ class Peer:
             elif type(chunk) is Unordered:
                 bodies.append(chunk.body)
             elif type(chunk) is Refuse:
-                refused |= chunk.epoch == sender.epoch
+                rejected |= chunk.epoch == sender.epoch
         if data and receiver.ask_at < NEVER:
             receiver.end_datagram(now)
         if self.wake_at:
             self.wake_at = min(sender.wake_at, receiver.ack_at, receiver.ask_at)
-        return not refused
+        return not rejected
 
     def acknowledge(self, now: int) -> None:
-        """Send the acknowledgement that is owed at the next flush."""
+        """Send any pending acknowledgement at the next flush."""
         if self._receiver.ack_at < NEVER:
             self._receiver.ack_at = self.wake_at = now
 
     def take_probe(self, now: int) -> bytes | None:
-        """The body of a datagram that probes the path, if one is due. Call it before `flush`."""
+        """Return the body of a path MTU probe if one is due. Call this before `flush`."""
         path = self.path
-        if (path.probes or self._sender.repairing) and path.probe(now, self.heard_at):
+        if (path.probes or self._sender.retransmitting) and path.probe(now, self.seen_at):
             return padded(self.handshake.probe(), path.full_bytes)
         return None
 
     def flush(self, now: int) -> Sequence[bytes]:
-        """The bodies of the datagrams to send now, as large as the path allows.
+        """Return the datagram bodies to send now, each as large as the path allows.
 
-        What bypasses the order goes first, then the acknowledgement, then the stream. An
-        acknowledgement that is not due yet goes as soon as there is anything else to send.
+        Unordered messages go first, then the acknowledgement, then the stream. An acknowledgement
+        that is not due yet is piggybacked on any other outgoing data.
         """
         sender, receiver, room_bytes = self._sender, self._receiver, self.path.room_bytes
         chunks, self.urgent = self.urgent, []
-        if self.greeting is not None:
-            chunks.insert(0, self.greeting.chunk)
-            self.greeting = None
-        owed = receiver.ack_at < NEVER
-        if receiver.ack_at <= now or receiver.ask_at <= now or (owed and chunks):
+        if self.pending_hello is not None:
+            chunks.insert(0, self.pending_hello.chunk)
+            self.pending_hello = None
+        ack_pending = receiver.ack_at < NEVER
+        if receiver.ack_at <= now or receiver.ask_at <= now or (ack_pending and chunks):
             chunks.append(receiver.take_ack(now))
-            owed = False
+            ack_pending = False
         room = room_bytes - sum(map(len, chunks))
         if room < 0:
             room = room_after(chunks, room_bytes, room_bytes)
-        stream = sender.take_chunks(room - ACK_BYTES if owed else room, room_bytes, now)
-        if owed and stream:
+        stream = sender.take_chunks(room - ACK_BYTES if ack_pending else room, room_bytes, now)
+        if ack_pending and stream:
             chunks.append(receiver.take_ack(now))
         chunks += stream
         self.wake_at = min(sender.wake_at, receiver.ack_at, receiver.ask_at)
@@ -177,98 +179,99 @@ class Peer:
             return packed(chunks, room_bytes)
         return [b"".join(chunks)] if chunks else ()
 
-    # --- getting in touch -------------------------------------------------------------------
+    # --- connecting -------------------------------------------------------------------------
 
-    def seek(self, now: int, address: Address | None = None) -> None:
-        """Something is wanted of a peer whose process is not known, perhaps at a new address."""
+    def start_handshake(self, now: int, address: Address | None = None) -> None:
+        """Start handshake attempts with an unconnected peer, optionally at a new address."""
         if address is not None and address != self.address:
             self.address = address
-            self.greet_at = NEVER
-        if self.greet_at == NEVER:
-            self._greetings = 0
-            self.greet_at = now
+            self.hello_at = NEVER
+        if self.hello_at == NEVER:
+            self._hello_attempts = 0
+            self.hello_at = now
 
     def learn(self, address: Address, now: int) -> None:
-        """It spoke from there. Should that come to nothing, what waits for it seeks it there."""
+        """Record the peer's address. If messages are queued, schedule a handshake retry there."""
         self.address = address
         if self.in_use and not self.boot:
-            self._greetings = 0
-            self.greet_at = now + self._context.timing.link_retransmit_us
+            self._hello_attempts = 0
+            self.hello_at = now + self._context.timing.link_retransmit_us
 
     def found(self, address: Address) -> None:
         self.address = address
-        self.heard_here_at = self._heard_elsewhere_at = None
-        self.greet_at = NEVER
+        self.seen_here_at = self._seen_elsewhere_at = None
+        self.hello_at = NEVER
 
     def may_move(self, now: int) -> bool:
-        """Whether to follow it to another address, from which it writes to this process.
+        """Return whether to follow the peer to a new address from which it is sending to us.
 
-        Twice in a row: a datagram that somebody intercepted and sent on from elsewhere is undone
-        by the next true one. But two servers that share two networks could chase each other from
-        one to the other with every datagram; so they rest, and the random part lets one of them
-        move alone.
+        Two moves in a row are allowed, so that the next genuine datagram can undo a move caused by
+        an intercepted one. Further moves must wait, because two servers that share two networks
+        could otherwise chase each other between them forever. Jitter lets one of them move first.
         """
-        if now >= self._moves_from:
-            rest_us = self._context.timing.suspect_floor_us
-            self._moves_from = now + jittered(self._context.random, rest_us)
+        if now >= self._moves_reset_at:
+            pause_us = self._context.timing.suspect_floor_us
+            self._moves_reset_at = now + jittered(self._context.random, pause_us)
             self._moves_left = _MOVES
         self._moves_left -= 1
         return self._moves_left >= 0
 
     def seems_moved(self, now: int) -> bool:
-        """It announces itself from another address: whether it has left the present one."""
-        elsewhere_at, here_at = self._heard_elsewhere_at, self.heard_here_at
+        """Note a broadcast from a new address; return whether the old one has gone silent."""
+        elsewhere_at, here_at = self._seen_elsewhere_at, self.seen_here_at
         if elsewhere_at is None or (here_at is not None and here_at >= elsewhere_at):
-            self._heard_elsewhere_at = elsewhere_at = now
+            self._seen_elsewhere_at = elsewhere_at = now
         return now - elsewhere_at >= self._context.timing.suspect_floor_us
 
-    def greet(self, address: Address, boot: int, seal: Seal, echo: int = 0) -> None:
-        """Send a Hello at the next flush; it replaces one that still waits."""
-        self.greeting = Greeting(address, boot, seal, self.handshake.hello_to(boot, echo))
+    def send_hello(self, address: Address, boot: int, seal: Seal, echo: int = 0) -> None:
+        """Send a Hello at the next flush, replacing any that is still pending."""
+        self.pending_hello = PendingHello(address, boot, seal, self.handshake.hello_to(boot, echo))
         self.wake_at = 0
 
-    def offer(self, address: Address, boot: int, seal: Seal, now: int) -> None:
-        """A process we do not believe in speaks: let it prove itself. Rate-limited."""
-        if now >= self._offer_after and self.greeting is None:
-            self._offer_after = now + self._context.timing.link_nak_us
-            self.greet(address, boot, seal)
+    def challenge(self, address: Address, boot: int, seal: Seal, now: int) -> None:
+        """Send a rate-limited challenge to an unverified process or address."""
+        if now >= self._challenge_after and self.pending_hello is None:
+            self._challenge_after = now + self._context.timing.link_nak_us
+            self.send_hello(address, boot, seal)
 
-    def take_separate_greeting(self) -> Greeting | None:
-        """A greeting that cannot ride on the links' datagrams."""
-        greeting = self.greeting
-        if greeting is None or (
-            greeting.boot == self.boot != 0 and greeting.address == self.address
+    def take_separate_hello(self) -> PendingHello | None:
+        """Take the pending Hello if it cannot be piggybacked on the link's datagrams."""
+        pending_hello = self.pending_hello
+        if pending_hello is None or (
+            pending_hello.boot == self.boot != 0 and pending_hello.address == self.address
         ):
             return None
-        self.greeting = None
-        return greeting
+        self.pending_hello = None
+        return pending_hello
 
-    # --- time -------------------------------------------------------------------------------
+    # --- timers -----------------------------------------------------------------------------
 
     def on_deadline(self, now: int) -> None:
         self._sender.on_deadline(now)
         if self.is_client and self._sender.timeouts >= _TIMEOUTS_TO_SUSPEND:
-            silent_us = now - self.heard_at
+            silent_us = now - self.seen_at
             self.suspended = silent_us > self._context.timing.link_retransmit_ceiling_us
 
-    def seek_again(self, now: int) -> None:
-        """At `greet_at`: greet a peer that something is wanted of, again and again."""
-        self.greet_at = NEVER
+    def retry_handshake(self, now: int) -> None:
+        """Send a Hello and schedule the next attempt with backoff. Called at `hello_at`."""
+        self.hello_at = NEVER
         if self.address is None:
             return
-        self.greet(self.address, 0, self.seal)
+        self.send_hello(self.address, 0, self.seal)
         timing = self._context.timing
         wait_us = min(
-            timing.link_retransmit_us << min(self._greetings, 10),
+            timing.link_retransmit_us << min(self._hello_attempts, 10),
             timing.link_retransmit_ceiling_us,
         )
-        self._greetings += 1
-        if self._greetings < self._context.limits.hello_attempts or not self._sender.idle:
-            self.greet_at = now + jittered(self._context.random, wait_us)
+        self._hello_attempts += 1
+        if self._hello_attempts < self._context.limits.hello_attempts or not self._sender.idle:
+            self.hello_at = now + jittered(self._context.random, wait_us)
 
     def check(self) -> None:
-        """Assert what always holds; for tests."""
-        assert self.greet_at == NEVER or not self.boot, "seeks whom it knows"
-        assert self.address is not None or not self.boot, "knows whom, but not where"
+        """Assert the invariants (used by tests)."""
+        assert self.hello_at == NEVER or not self.boot, (
+            "a connected peer must not retry its handshake"
+        )
+        assert self.address is not None or not self.boot, "a connected peer must have an address"
         self._sender.check()
         self._receiver.check()

@@ -1,9 +1,10 @@
-"""Sealing: who may speak, and what was said is what was sent.
+"""Authenticated encryption of datagrams.
 
-With a cluster key a datagram's body is encrypted and its header bound to it (AES-256-GCM,
-NIST SP 800-38D). Every process seals under a key of its own, derived from the cluster key and
-the process's random boot number, with its datagram counter as the nonce: a nonce is never used
-twice, without any state on disk. Without a key a checksum guards against damage only.
+With a cluster key, the body is encrypted and the header is authenticated as associated data
+(AES-256-GCM, NIST SP 800-38D). Each process encrypts under its own subkey, derived from the cluster
+key and its random boot id, and uses its datagram counter as the nonce. Nonces are thus never
+reused, and no state is needed on disk. Without a key, a checksum detects only accidental
+corruption.
 """
 
 from __future__ import annotations
@@ -22,61 +23,62 @@ from distinv.errors import BadDatagram, ConfigError
 KEY_BYTES = 32
 FINGERPRINT_BYTES = 4
 _SUBKEYS_KEPT = 16_384
-"""As many as a process has peers (`Limits.peers_max`); a lost one is derived again in 3 µs."""
+"""One subkey per possible peer (`Limits.peers_max`). Deriving an evicted one again takes 3 µs."""
 _CHECKSUM_BYTES = 4
 _NONCE_BYTES = 12
 
 
 class Seal(Protocol):
-    """What guards a datagram. `boot` and `counter` are those of the sender's header."""
+    """Protects datagrams. `boot` and `counter` are the values in the sender's header."""
 
     @property
     def fingerprint(self) -> bytes:
-        """Four bytes in clear in every header, so that another key can be named."""
+        """A four-byte key id, sent in cleartext in every header so a mismatch can be reported."""
         ...
 
     @property
     def key_print(self) -> bytes:
-        """The fingerprint of the cluster key that it goes back to; most often the same."""
+        """Fingerprint of the underlying cluster key; usually equal to `fingerprint`."""
         ...
 
     @property
     def overhead_bytes(self) -> int:
-        """How much longer a sealed body is."""
+        """Number of bytes that sealing adds to a body."""
         ...
 
     def seal(self, boot: int, counter: int, header: bytes, body: bytes) -> bytes:
-        """The sealed body. A pair (boot, counter) must never be used for a second body."""
+        """Return the sealed body. A (boot, counter) pair must never be reused for another body."""
         ...
 
     def open_untrusted(self, boot: int, counter: int, header: bytes, sealed: bytes) -> bytes:
-        """The body, when it and the header are what the sender sealed. Raises BadDatagram."""
+        """Authenticate the header and body, and return the plaintext. Raises BadDatagram."""
         ...
 
     def find_untrusted(self, fingerprint: bytes, sender: NodeId, sealed: bytes) -> Opener | None:
-        """What opens a datagram whose header has another fingerprint; None: nothing that is here.
+        """Return an opener for a datagram with a different fingerprint, or None if it is unknown.
 
-        `sealed` is all behind its header. Raises BadDatagram for what is nobody's fault.
+        `sealed` is everything after the header. Raises BadDatagram if the datagram should be
+        dropped without reporting a key mismatch.
         """
         ...
 
 
 class Opener(NamedTuple):
-    """How to open a datagram, and to answer who sent it."""
+    """The information needed to decrypt a datagram and reply to its sender."""
 
     seal: Seal
-    answers: Seal
-    """What the sender can open."""
+    reply_seal: Seal
+    """The seal to use for replies."""
     starts: int
-    """Where the sealed body begins, behind the header."""
+    """Offset of the sealed body from the end of the header."""
     sender: NodeId
-    """Whom to take it for."""
+    """The id to attribute the datagram to."""
     claims: Claims | None
-    """What the sender may do; None: everything."""
+    """The sender's permissions, or None if it is unrestricted."""
 
 
 class PlainSeal:
-    """No key: a CRC-32 of header and body. Damage is noticed, forgery is not."""
+    """A keyless seal: a CRC-32 of header and body that detects corruption but not forgery."""
 
     fingerprint = key_print = bytes(FINGERPRINT_BYTES)
     overhead_bytes = _CHECKSUM_BYTES
@@ -95,18 +97,18 @@ class PlainSeal:
 
 
 class KeySeal:
-    """One secret that both sides have. Raises ConfigError when it has not 32 bytes."""
+    """AES-GCM under a shared secret. Raises ConfigError unless the key is 32 bytes long."""
 
     overhead_bytes = 16
 
     def __init__(self, key: bytes) -> None:
         if len(key) != KEY_BYTES:
-            raise ConfigError(f"a cluster key has {KEY_BYTES} bytes, not {len(key)}")
+            raise ConfigError(f"a cluster key must be {KEY_BYTES} bytes long, not {len(key)}")
         self._key = key
         self._subkeys: dict[int, AESGCM] = {}
-        """By boot, in the order they were derived."""
+        """Cache of subkeys by boot id, oldest first."""
         digest = derive(key, b"distinv print", b"", FINGERPRINT_BYTES)
-        # All zeros says "no key".
+        # The all-zero fingerprint is reserved for "no key".
         self.fingerprint = self.key_print = digest if any(digest) else b"\0\0\0\1"
 
     def seal(self, boot: int, counter: int, header: bytes, body: bytes) -> bytes:
@@ -121,7 +123,7 @@ class KeySeal:
         except (InvalidTag, ValueError):
             raise BadDatagram("seal") from None
         if kept is None:
-            # Only now: forged boots must not push real ones out.
+            # Cache only after authentication, so that forged boot ids cannot evict real ones.
             self._keep(boot, cipher)
         return body
 
@@ -139,17 +141,19 @@ class KeySeal:
 
 
 def derive(key: bytes, purpose: bytes, data: bytes, size: int) -> bytes:
-    """Keyed BLAKE2b (RFC 7693), personalised so that no two purposes share an output.
+    """Derive `size` bytes from a key with keyed BLAKE2b (RFC 7693).
 
-    `purpose` has at most 16 bytes."""
+    `purpose` (at most 16 bytes) is the personalization string, which keeps the outputs for
+    different purposes independent.
+    """
     return blake2b(data, key=key, person=purpose, digest_size=size).digest()
 
 
 class ReplayWindow:
-    """Which counters of one sender were seen: the last `width`, as the bits of one integer.
+    """A bitmap of which of a sender's last `width` counters have been seen.
 
-    The anti-replay window of IPsec (RFC 4303, section 3.4.3). Everything at or below `floor`
-    counts as seen.
+    This is the anti-replay window of IPsec (RFC 4303, section 3.4.3). Counters at or below `floor`
+    count as seen.
     """
 
     __slots__ = ("_floor", "_mask", "_seen", "_width", "highest")
@@ -159,14 +163,14 @@ class ReplayWindow:
         self._mask = (1 << width) - 1
         self._floor = floor
         self._seen = 0
-        """Bit i stands for `highest` - i."""
+        """Bit i is set if the counter `highest - i` has been seen."""
         self.highest = floor
 
     def accept(self, counter: int) -> bool:
-        """Whether `counter` is seen for the first time; from now on it is seen."""
+        """Mark `counter` as seen, and return whether it was new."""
         ahead = counter - self.highest
         if ahead > 0:
-            # A jump may be any 64-bit number: never shift by more than the window.
+            # The counter may jump by any 64-bit amount, so never shift by more than the window.
             self._seen = ((self._seen << ahead) | 1) & self._mask if ahead < self._width else 1
             self.highest = counter
             return True

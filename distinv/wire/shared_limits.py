@@ -1,4 +1,4 @@
-"""The limits that all servers of a cluster must share, as servers tell them to one another."""
+"""Wire representation of the limits that all servers of a cluster must share."""
 
 from __future__ import annotations
 
@@ -13,21 +13,24 @@ from distinv.config import Limits, SharedLimits
 
 
 class Limit(NamedTuple):
-    """One that is not what it is by default."""
+    """A shared limit whose value differs from the default."""
 
     number: Number
-    """Its place in `SharedLimits`, from 0 on."""
+    """Zero-based position of the field in `SharedLimits`."""
     value: Number
 
 
 TOLD_SINCE = 2
-"""The protocol since which servers tell theirs: those of an earlier release may be any."""
+"""First protocol version in which servers report their limits.
+
+The limits of older servers are unknown.
+"""
 _FIELDS = fields(SharedLimits)
 
 
 @cache
 def told(limits: SharedLimits) -> tuple[Limit, ...]:
-    """All that differ from the defaults: most often none."""
+    """Return the limits that differ from the defaults; usually there are none."""
     values = [getattr(limits, field.name) for field in _FIELDS]
     return tuple(
         [
@@ -39,15 +42,15 @@ def told(limits: SharedLimits) -> tuple[Limit, ...]:
 
 
 def are_known(limits: Sequence[Limit]) -> bool:
-    """Who runs a later release may have some that this one does not know."""
+    """Return whether this release knows all of these limits. A later release may add more."""
     return all(limit.number < len(_FIELDS) for limit in limits)
 
 
 def agreed(limits: Limits, shared: Sequence[Limit]) -> Limits:
-    """A server's limits with these in place of its own shared ones: the same object if they are."""
+    """Return `limits` with its shared limits replaced by `shared`, or the same object if equal."""
     values: dict[str, Any] = {field.name: field.default for field in _FIELDS}
     values |= {_FIELDS[number].name: value for number, value in shared}
-    values["sessions_max"] = max(1, values["sessions_max"])  # whatever the log holds is applied
+    values["sessions_max"] = max(1, values["sessions_max"])  # Any logged value must be usable.
     found = evolve(limits, **values)
     return limits if found == limits else found
 
@@ -55,7 +58,7 @@ def agreed(limits: Limits, shared: Sequence[Limit]) -> Limits:
 def differences(
     ours: Sequence[Limit], theirs: Sequence[Limit], here: str = "here", there: str = "there"
 ) -> str:
-    """Which are not the same, by name and both values, in words. Empty: there are none."""
+    """Describe each limit that differs, with its name and both values. Empty if none differs."""
     one, other = dict(ours), dict(theirs)
     return ", ".join(
         [

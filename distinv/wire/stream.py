@@ -1,7 +1,7 @@
-"""Messages to a stream of bytes and back: each behind its length (u32, big-endian).
+"""Framing of messages in a byte stream. Each message is prefixed with its length (u32, big-endian).
 
-The stream is what a link cuts into segments, so many small messages share one segment and a
-large one takes many, and nobody else needs to know.
+A link cuts this stream into segments. Small messages can thus share a segment and a large one can
+span many, transparently to other layers.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ _LENGTH = Struct(">I")
 
 
 class StreamWriter:
-    """Messages that wait to be cut into segments."""
+    """A buffer of outgoing messages waiting to be cut into segments."""
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
         self._waiting = bytearray()
         self.waiting_bytes = 0
-        """Lengths included."""
+        """Number of buffered bytes, including the length prefixes."""
 
     def push(self, body: bytes) -> bool:
-        """Append a message; False when there is no room for it."""
+        """Append a message, or return False if the buffer is full."""
         length = len(body)
         waiting_bytes = self.waiting_bytes + _LENGTH.size + length
         if waiting_bytes > self._bytes_max:
@@ -34,7 +34,7 @@ class StreamWriter:
         return True
 
     def cut(self, size: int) -> bytes:
-        """Take up to `size` bytes from the front."""
+        """Remove and return up to `size` bytes from the front."""
         waiting = self._waiting
         if len(waiting) <= size:
             taken = bytes(waiting)
@@ -42,21 +42,21 @@ class StreamWriter:
             self.waiting_bytes = 0
             return taken
         taken = bytes(waiting[:size])
-        del waiting[:size]  # which moves nothing: the buffer begins later
+        del waiting[:size]  # Cheap: a bytearray only advances its start offset.
         self.waiting_bytes = len(waiting)
         return taken
 
 
 class StreamReader:
-    """Segments in order back to messages. Holds at most one message and one segment."""
+    """Reassembles messages from in-order segments. Buffers at most one message plus one segment."""
 
     def __init__(self, message_bytes_max: int) -> None:
         self.broken = False
-        """The other side announced a message beyond the bound: nothing more can be read."""
+        """Whether the sender announced an oversized message, which makes the stream unreadable."""
         self._message_bytes_max = message_bytes_max
         self._partial = bytearray()
         self._needed = 0
-        """Below this length `_partial` holds no whole message."""
+        """Length that `_partial` must reach before it can contain a complete message."""
 
     def feed(self, segment: bytes, bodies: list[bytes]) -> None:
         """Append the messages that `segment` completes to `bodies`."""
@@ -77,7 +77,7 @@ class StreamReader:
             self._partial += segment[position:]
 
     def _split_untrusted(self, data: bytes, bodies: list[bytes]) -> int:
-        """Append the whole messages of `data`; where the first incomplete one begins."""
+        """Append the complete messages to `bodies`; return the offset of the remainder."""
         position, end = 0, len(data)
         head, length_at = _LENGTH.size, _LENGTH.unpack_from
         self._needed = head

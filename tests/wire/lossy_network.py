@@ -1,4 +1,4 @@
-"""Endpoints on a virtual network that loses, duplicates and delays their datagrams."""
+"""Endpoints on a virtual network that drops, duplicates and delays datagrams."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Network(VirtualNetwork):
         super().__init__(seed, faults, now=1)
 
     def host(self, id: int, *, port: int | None = None, **options: Any) -> Host:
-        """Start a process, replacing an earlier one on the same port."""
+        """Start a host, replacing any earlier one on the same port."""
         self.payload_bytes = options.get("payload_bytes", 1_200)
         options = {"boot": self.random.randrange(1, 1 << 64), **options}
         return Host(self, ("10.0.0.1", port or id), self.endpoint(id, **options))
@@ -29,13 +29,13 @@ class Network(VirtualNetwork):
 
 
 class Host(EndpointHost):
-    """Collects what its endpoint receives, and takes a turn after each action."""
+    """A host that records what its endpoint receives, and runs a turn after each action."""
 
     def __init__(self, network: Network, address: Address, endpoint: Endpoint) -> None:
         super().__init__(network, address, endpoint)
         self.incoming: list[Incoming] = []
         self.bodies: list[bytes] = []
-        """The messages of peers that have completed the handshake."""
+        """Bodies of the messages received from connected peers."""
         self.events: list[EndpointEvent] = []
 
     def on_message(self, incoming: Incoming) -> None:
@@ -46,7 +46,7 @@ class Host(EndpointHost):
     def on_event(self, event: EndpointEvent) -> None:
         self.events.append(event)
 
-    def greet(self, other: Host) -> None:
+    def connect_to(self, other: Host) -> None:
         self.endpoint.connect(other.id, other.address, self.network.now)
         self.turn()
 
@@ -68,7 +68,7 @@ class Host(EndpointHost):
         self.turn()
 
     def resets(self) -> list[str]:
-        """The reasons of the link resets so far."""
+        """Return the reason for each link reset so far."""
         return [event.reason for event in self.events if isinstance(event, LinkReset)]
 
     def notices(self) -> list[str]:
@@ -81,18 +81,18 @@ class Host(EndpointHost):
 
 
 def pair(network: Network, **settings: Any) -> tuple[Host, Host]:
-    """Two hosts that have met."""
+    """Return two hosts that have completed the handshake."""
     a = network.host(1, **settings)
     b = network.host(2, **settings)
     for _ in range(60):
-        a.greet(b)
-        b.greet(a)
+        a.connect_to(b)
+        b.connect_to(a)
         if network.run(SECOND, lambda: both_connected(a, b)):
-            network.run(SECOND // 20)  # until the last greeting has arrived
+            network.run(SECOND // 20)  # Wait for the last Hello to arrive.
             for host in (a, b):
-                host.endpoint.dropped.clear()  # Greetings that cross can count as replays.
+                host.endpoint.dropped.clear()  # Simultaneous Hellos can count as replays.
             return a, b
-    raise AssertionError("they never met")
+    raise AssertionError("the handshake did not complete")
 
 
 def both_connected(a: Host, b: Host) -> bool:

@@ -1,4 +1,4 @@
-"""Every message survives the wire, and no field leaves its bounds."""
+"""Tests that every message round-trips, and that out-of-range fields are rejected."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ ENTRY = make_entry(ORIGIN, BALLOT, 10, EntryKind.COMMANDS, b"payload")
 
 
 def example(hint: Any, name: str = "", **given: Any) -> Any:
-    """A value of a message field's type, the same every time; its fields may be `given`."""
+    """Return a fixed example value of a type. Keyword arguments override its fields."""
     arguments = get_args(hint)
     if hint is bytes:
         return NO_HASH if name in ("hash", "digest") else b"bytes"
@@ -62,17 +62,17 @@ def example(hint: Any, name: str = "", **given: Any) -> Any:
 
 
 @pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
-def test_every_message_survives(kind: Any) -> None:
+def test_every_message_round_trips(kind: Any) -> None:
     message = example(kind)
     assert decode_untrusted(encode(message)) == message
 
 
-def test_tags_are_not_shared() -> None:
+def test_message_tags_are_unique() -> None:
     tags = [kind.__struct_config__.tag for kind in CLASSES]
     assert len(set(tags)) == len(tags)
 
 
-def test_later_fields_of_a_newer_version_are_skipped() -> None:
+def test_decoder_ignores_trailing_fields_from_newer_versions() -> None:
     assert decode_untrusted(msgspec.msgpack.encode([59, 8, "new"])) == Ping(8)
 
 
@@ -105,13 +105,13 @@ OUT_OF_BOUNDS: dict[str, Message] = {
 
 
 @pytest.mark.parametrize("name", OUT_OF_BOUNDS)
-def test_bounds(name: str) -> None:
+def test_decoder_rejects_out_of_range_field(name: str) -> None:
     with pytest.raises(BadDatagram):
         decode_untrusted(encode(OUT_OF_BOUNDS[name]))
 
 
 def unbounded(found: inspect.Type, path: str) -> list[str]:
-    """The fields below this type whose values may be any."""
+    """Return the paths of all fields in this type that have no bounds."""
     if isinstance(found, inspect.StructType | inspect.NamedTupleType):
         inner = [(field.type, f"{path}.{field.name}") for field in found.fields]
     elif isinstance(found, inspect.UnionType):
@@ -132,11 +132,11 @@ def unbounded(found: inspect.Type, path: str) -> list[str]:
 
 
 @pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
-def test_every_field_is_bounded(kind: Any) -> None:
+def test_every_message_field_is_bounded(kind: Any) -> None:
     assert unbounded(inspect.type_info(kind), kind.__name__) == []
 
 
-def test_what_nothing_bounds_is_found() -> None:
+def test_unbounded_fields_are_detected() -> None:
     class Weather(msgspec.Struct):
         celsius: float
         place: str
@@ -147,14 +147,14 @@ def test_what_nothing_bounds_is_found() -> None:
     assert found == [".celsius", ".place", ".winds", ".hash"]
 
 
-def test_nothing_may_have_been_begun() -> None:
+def test_snapshot_pull_allows_empty_digest() -> None:
     first = SnapshotPull(b"", 0, 5)
     assert decode_untrusted(encode(first)) == first
 
 
-def test_a_read_index_may_be_refused() -> None:
-    refusal = ReadIndexReply(1, BALLOT, -1)
-    assert decode_untrusted(encode(refusal)) == refusal
+def test_read_index_reply_allows_minus_one() -> None:
+    rejection = ReadIndexReply(1, BALLOT, -1)
+    assert decode_untrusted(encode(rejection)) == rejection
 
 
 @pytest.mark.parametrize(
@@ -162,21 +162,21 @@ def test_a_read_index_may_be_refused() -> None:
     [
         b"",
         b"\xc1",
-        b"\x93\x3b\x05" + b"\x91" * 100_000,  # nested deeper than any stack
-        b"\xdd\xff\xff\xff\xff\x3b\x05",  # an array of four thousand million
+        b"\x93\x3b\x05" + b"\x91" * 100_000,  # nested too deeply for the stack
+        b"\xdd\xff\xff\xff\xff\x3b\x05",  # an array of four billion elements
         encode(Ping(1)) + b"\x00",
-        b"\x92\x63\x01",  # no such tag
+        b"\x92\x63\x01",  # unknown tag
         b"\x92\x01\xa2\xff\xff",  # not UTF-8
     ],
 )
-def test_garbage(body: bytes) -> None:
+def test_decoder_rejects_malformed_input(body: bytes) -> None:
     with pytest.raises(BadDatagram):
         decode_untrusted(body)
 
 
 @settings(max_examples=300)
 @given(st.binary(max_size=200))
-def test_any_bytes(body: bytes) -> None:
+def test_decoder_raises_only_bad_datagram_on_arbitrary_bytes(body: bytes) -> None:
     try:
         decode_untrusted(body)
     except BadDatagram:
@@ -184,7 +184,7 @@ def test_any_bytes(body: bytes) -> None:
 
 
 @pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
-def test_damaged_messages(kind: Any) -> None:
+def test_corrupted_message_is_rejected_or_round_trips(kind: Any) -> None:
     random, intact = Random(kind.__name__), encode(example(kind))
     for _ in range(50):
         body = bytearray(intact)
@@ -197,8 +197,8 @@ def test_damaged_messages(kind: Any) -> None:
         assert decode_untrusted(encode(message)) == message
 
 
-def test_what_passes_can_be_hashed() -> None:
-    """The chain hash packs fields into fixed widths: no value that passes may break it."""
+def test_largest_accepted_entry_can_be_hashed() -> None:
+    """The chain hash packs fields into fixed widths, which every accepted value must fit."""
     largest = Entry(2**63 - 1, Ballot(2**63 - 1, 2**63 - 1), 2**63 - 1, 255, b"", NO_HASH)
     append = decode_untrusted(encode(Append(BALLOT, ORIGIN, (largest,), 0, 0)))
     assert isinstance(append, Append)

@@ -1,4 +1,4 @@
-"""FIFO and exactly once, over networks that lose a third, double and reorder: seed by seed."""
+"""Seeded tests of in-order, exactly-once delivery under loss, duplication and reordering."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ from distinv.wire.seal import KeySeal, PlainSeal
 LOSSY = Faults(loss_percent=10, duplicate_percent=5, delay_us=(100, 5_000))
 
 
-def words(random: Random, count: int, size_max: int = 200) -> list[bytes]:
-    """Numbered messages of various sizes."""
+def numbered_messages(random: Random, count: int, size_max: int = 200) -> list[bytes]:
+    """Return numbered messages of random sizes."""
     return [b"%06d" % number + bytes(random.randrange(size_max)) for number in range(count)]
 
 
 @pytest.mark.parametrize("seed", sweep(range(100), default=12))
-def test_small_messages_both_ways(seed: int) -> None:
+def test_small_messages_arrive_in_order_in_both_directions(seed: int) -> None:
     network = Network(seed, ROUGH)
     seal = KeySeal(bytes(32)) if seed % 4 == 0 else PlainSeal()
     a, b = pair(network, seal=seal)
     random = network.random
-    ours, theirs = words(random, 60), words(random, 60)
+    ours, theirs = numbered_messages(random, 60), numbered_messages(random, 60)
     to_send = {a: list(ours), b: list(theirs)}
     while to_send[a] or to_send[b]:
         for host, other in ((a, b), (b, a)):
@@ -44,14 +44,14 @@ def test_small_messages_both_ways(seed: int) -> None:
     assert ordered(b) == ours
     for host in (a, b):
         beats = [body for body in host.bodies if body.startswith(b"beat")]
-        assert len(beats) == len(set(beats)), "at most once"
+        assert len(beats) == len(set(beats)), "unordered messages must arrive at most once"
         assert not host.resets()
-        assert host.endpoint._timers == {}, "nothing is left to do"
+        assert host.endpoint._timers == {}, "no timer should remain"
 
 
 @pytest.mark.parametrize("seed", sweep(range(20), default=3))
 @pytest.mark.parametrize("faults", [LOSSY, ROUGH], ids=["10 %", "30 %"])
-def test_large_messages_among_small_ones(faults: Faults, seed: int) -> None:
+def test_large_message_between_small_ones_arrives_in_order(faults: Faults, seed: int) -> None:
     network = Network(seed, faults)
     a, b = pair(network)
     bodies = [b"before", network.random.randbytes(300_000 + seed), b"", b"after"]
@@ -63,7 +63,7 @@ def test_large_messages_among_small_ones(faults: Faults, seed: int) -> None:
 @pytest.mark.parametrize(
     "faults", sweep([LOSSY, CLEAN, ROUGH], default=1), ids=["10 %", "0 %", "30 %"]
 )
-def test_the_largest_message(faults: Faults) -> None:
+def test_maximum_size_message_is_delivered(faults: Faults) -> None:
     network = Network(1, faults)
     a, b = pair(network)
     body = network.random.randbytes(4 << 20)
@@ -73,13 +73,13 @@ def test_the_largest_message(faults: Faults) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_three_at_once(seed: int) -> None:
+def test_three_hosts_exchange_messages_concurrently(seed: int) -> None:
     network = Network(seed, ROUGH)
     hosts = [network.host(number) for number in (1, 2, 3)]
     for host in hosts:
         for other in hosts:
             if other is not host:
-                host.greet(other)
+                host.connect_to(other)
                 host.send(other, *(b"%d to %d: %d" % (host.id, other.id, i) for i in range(30)))
     assert network.run(60 * SECOND, lambda: all(len(host.bodies) == 60 for host in hosts))
     for host in hosts:
@@ -96,8 +96,8 @@ def is_data(data: bytes) -> bool:
 
 
 @pytest.mark.parametrize("losses", [1, 2, 3])
-def test_a_lost_last_message_is_noticed(losses: int) -> None:
-    """Nothing is sent behind it that could reveal the gap, nor is the first repetition heard."""
+def test_lost_last_message_is_retransmitted(losses: int) -> None:
+    """No later segment reveals the gap, and the first retransmissions may be lost too."""
     network = Network(1)
     a, b = pair(network)
     left = losses
@@ -115,8 +115,8 @@ def test_a_lost_last_message_is_noticed(losses: int) -> None:
 
 
 @pytest.mark.parametrize("seed", sweep(range(60), default=8))
-def test_resets_in_the_middle(seed: int) -> None:
-    """Of every stream a prefix arrives, streams do not mix, and the last one arrives whole."""
+def test_link_resets_never_mix_streams(seed: int) -> None:
+    """A prefix of each stream arrives, streams do not interleave, and the last one is complete."""
     network = Network(seed, ROUGH)
     a, b = pair(network)
     random = network.random
@@ -146,8 +146,8 @@ def test_resets_in_the_middle(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", sweep(range(60), default=8))
-def test_receivers_restart_in_the_middle(seed: int) -> None:
-    """The sender is told of every restart; no process hears a stream but from its beginning."""
+def test_receiver_restart_resets_the_link(seed: int) -> None:
+    """The sender sees every restart, and each receiver gets its stream from the beginning."""
     network = Network(seed, ROUGH)
     a, b = pair(network)
     random = network.random
@@ -169,7 +169,7 @@ def test_receivers_restart_in_the_middle(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_the_same_seed_gives_the_same_run(seed: int) -> None:
+def test_same_seed_produces_same_datagrams(seed: int) -> None:
     runs = []
     for _ in range(2):
         network = Network(seed, ROUGH)

@@ -1,4 +1,4 @@
-"""The endpoint: what its users see, and what it says of strangers."""
+"""Tests of the endpoint's interface, and of how it reports incompatible peers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def chunks_of(data: bytes) -> list[object]:
 
 
 def sent_by(host: Host) -> list[list[object]]:
-    """What one flush makes, as chunks, without sending it."""
+    """Flush the endpoint and return each datagram's chunks, without sending them."""
     return [chunks_of(data) for _, data in host.endpoint.flush(host.network.now)]
 
 
@@ -34,7 +34,7 @@ def test_many_small_messages_share_a_datagram() -> None:
     assert len(datagrams) == 64 * 154 // 1_100 + 1
 
 
-def test_what_is_unordered_goes_first() -> None:
+def test_unordered_messages_are_sent_first() -> None:
     network = Network(1)
     a, b = pair(network)
     a.endpoint.send(b.id, b"ordered", network.now)
@@ -44,7 +44,7 @@ def test_what_is_unordered_goes_first() -> None:
     assert isinstance(second, Data)
 
 
-def test_unordered_messages_that_do_not_fit_one_datagram_take_more() -> None:
+def test_unordered_messages_spill_into_further_datagrams() -> None:
     network = Network(1)
     a, b = pair(network)
     bodies = [bytes([number]) * 400 for number in range(5)]
@@ -54,7 +54,7 @@ def test_unordered_messages_that_do_not_fit_one_datagram_take_more() -> None:
     assert sent_by(a) == sent
 
 
-def test_the_stream_fills_the_last_datagram_of_unordered_messages() -> None:
+def test_stream_data_fills_datagram_after_unordered_messages() -> None:
     network = Network(1)
     a, b = pair(network)
     for _ in range(3):
@@ -65,7 +65,7 @@ def test_the_stream_fills_the_last_datagram_of_unordered_messages() -> None:
     assert [type(chunk) for chunk in third + fourth] == [Unordered, Data, Data, Data]
 
 
-def test_an_acknowledgement_rides_on_an_answer() -> None:
+def test_ack_is_piggybacked_on_reply() -> None:
     network = Network(1)
     a, b = pair(network)
     a.send(b, b"question")
@@ -77,7 +77,7 @@ def test_an_acknowledgement_rides_on_an_answer() -> None:
     assert a.endpoint._peers[b.id]._sender.idle
 
 
-def test_a_datagram_that_comes_does_not_hold_up_what_waits_for_the_flush() -> None:
+def test_incoming_datagram_does_not_delay_queued_message() -> None:
     network = Network(1)
     a, b = pair(network)
     b.endpoint.send(a.id, b"theirs", network.now)
@@ -89,7 +89,7 @@ def test_a_datagram_that_comes_does_not_hold_up_what_waits_for_the_flush() -> No
     assert isinstance(second, Data)
 
 
-def test_an_acknowledgement_leaves_room_for_itself() -> None:
+def test_piggybacked_ack_counts_toward_datagram_size() -> None:
     network = Network(1)
     a, b = pair(network)
     b.endpoint.send(a.id, b"theirs", network.now)
@@ -101,7 +101,7 @@ def test_an_acknowledgement_leaves_room_for_itself() -> None:
 
 
 @pytest.mark.parametrize("payload_bytes", [576, 1_200, 32_000, 65_000])
-def test_every_payload_size(payload_bytes: int) -> None:
+def test_delivery_works_with_any_valid_datagram_size(payload_bytes: int) -> None:
     network = Network(1)
     a, b = pair(network, payload_bytes=payload_bytes)
     bodies = [bytes(size) for size in (0, 1, payload_bytes, 300_000, 2, 700)]
@@ -113,7 +113,7 @@ def test_every_payload_size(payload_bytes: int) -> None:
 
 
 @pytest.mark.parametrize("payload_bytes", [0, 575, 70_000])
-def test_impossible_payload_sizes(payload_bytes: int) -> None:
+def test_invalid_datagram_size_is_rejected(payload_bytes: int) -> None:
     with pytest.raises(ConfigError):
         Network(1).host(1, payload_bytes=payload_bytes)
 
@@ -121,7 +121,7 @@ def test_impossible_payload_sizes(payload_bytes: int) -> None:
 # --- unordered messages -----------------------------------------------------------------------
 
 
-def test_send_to_reaches_whoever_lives_there_and_proves_nothing() -> None:
+def test_send_to_delivers_without_a_handshake() -> None:
     network = Network(1)
     a, b = network.host(1, cluster_id=7), network.host(2)
     a.send_to(b, b"seek")
@@ -132,10 +132,10 @@ def test_send_to_reaches_whoever_lives_there_and_proves_nothing() -> None:
     assert not incoming.foreign
     assert incoming.cluster_id == 7
     assert not b.endpoint.connected(a.id)
-    assert b.endpoint.deadline() is None, "a stranger leaves no trace"
+    assert b.endpoint.deadline() is None, "an unverified sender must leave no state"
 
 
-def test_send_to_counts_once_where_its_sender_is_known() -> None:
+def test_send_to_from_known_peer_is_deduplicated() -> None:
     network = Network(1)
     a, b = pair(network)
     network.faults = Faults(duplicate_percent=100)
@@ -148,13 +148,13 @@ def test_send_to_counts_once_where_its_sender_is_known() -> None:
     assert b.endpoint.dropped["replay"] > 0
 
 
-def test_send_now_to_a_stranger_is_dropped_but_seeks_it() -> None:
+def test_send_now_to_unconnected_peer_drops_and_starts_handshake() -> None:
     network = Network(1)
     a, b = network.host(1), network.host(2)
     a.send_now(b, b"dropped")
     assert a.endpoint.dropped == {"unknown peer": 1}
     network.intercept = lambda *_: False
-    a.greet(b)
+    a.connect_to(b)
     network.run(10 * SECOND)
     network.intercept = lambda *_: True
     a.send_now(b, b"dropped too")
@@ -165,7 +165,7 @@ def test_send_now_to_a_stranger_is_dropped_but_seeks_it() -> None:
     assert b.bodies == [b"arrives"]
 
 
-def test_what_does_not_fit_a_datagram_is_dropped() -> None:
+def test_oversized_unordered_message_is_dropped() -> None:
     network = Network(1)
     a, b = pair(network)
     longest = bytes(a.endpoint.unordered_bytes)
@@ -179,10 +179,10 @@ def test_what_does_not_fit_a_datagram_is_dropped() -> None:
     assert b.bodies == [longest]
 
 
-# --- bounds -----------------------------------------------------------------------------------
+# --- limits -----------------------------------------------------------------------------------
 
 
-def test_a_full_queue_resets_the_link() -> None:
+def test_full_send_queue_resets_the_link() -> None:
     network = Network(1)
     limits = Limits(link_queue_bytes=10_000, link_window_bytes=5_000)
     a, b = pair(network, limits=limits)
@@ -196,7 +196,7 @@ def test_a_full_queue_resets_the_link() -> None:
     assert b.bodies == [b"afterwards"]
 
 
-def test_messages_have_a_bound() -> None:
+def test_send_rejects_oversized_message() -> None:
     network = Network(1)
     a, b = pair(network, limits=Limits(message_bytes=100))
     assert a.send(b, bytes(100))
@@ -204,10 +204,10 @@ def test_messages_have_a_bound() -> None:
         a.send(b, bytes(101))
 
 
-def test_a_peer_with_a_lower_bound_refuses() -> None:
+def test_message_over_receiver_limit_resets_the_link() -> None:
     network = Network(1)
     a, b = network.host(1), network.host(2, limits=Limits(message_bytes=100))
-    a.greet(b)
+    a.connect_to(b)
     network.run(SECOND)
     a.send(b, bytes(100), bytes(101), b"behind")
     assert network.run(SECOND, lambda: a.resets() == ["refused"])
@@ -217,36 +217,36 @@ def test_a_peer_with_a_lower_bound_refuses() -> None:
     assert b.bodies == [bytes(100), b"again"]
 
 
-def test_peers_are_bounded_and_the_longest_unheard_goes() -> None:
+def test_full_peer_table_evicts_least_recently_seen() -> None:
     network = Network(1)
     server = network.host(1, limits=Limits(peers_max=3))
     clients = [network.host(number) for number in range(2, 6)]
     for client in clients[:3]:
-        client.greet(server)
+        client.connect_to(server)
         network.run(SECOND)
     clients[0].send(server, b"alive")
     network.run(SECOND)
-    clients[3].greet(server)
+    clients[3].connect_to(server)
     network.run(SECOND)
     connected = [server.endpoint.connected(client.id) for client in clients]
     assert connected == [True, False, True, True]
     assert server.events[-2] == LinkReset(clients[1].id, "evicted")
 
 
-def test_a_peer_that_nobody_counts_on_goes_without_a_word() -> None:
+def test_evicting_unused_peer_emits_no_event() -> None:
     network = Network(1)
     server = network.host(1, limits=Limits(peers_max=3))
     for number in range(2, 6):
-        server.greet(network.host(number))
+        server.connect_to(network.host(number))
     server.endpoint.check()
     assert not server.events
     assert server.endpoint.stats.resets == 0
 
 
-# --- strangers --------------------------------------------------------------------------------
+# --- incompatible peers -----------------------------------------------------------------------
 
 
-def test_an_own_datagram_that_comes_back_is_dropped() -> None:
+def test_own_looped_back_datagram_is_dropped() -> None:
     network = Network(1)
     a = network.host(1)
     a.send_to(a, b"broadcast")
@@ -256,7 +256,7 @@ def test_an_own_datagram_that_comes_back_is_dropped() -> None:
     assert not a.events
 
 
-def test_both_sides_name_a_wrong_key() -> None:
+def test_both_sides_report_a_key_mismatch() -> None:
     network = Network(1)
     a, b = network.host(1, seal=KeySeal(bytes(32))), network.host(2, seal=KeySeal(b"1" * 32))
     c = network.host(3)
@@ -268,7 +268,7 @@ def test_both_sides_name_a_wrong_key() -> None:
         Notice(
             "wrong_key",
             b.address,
-            f"it has the key {theirs}, this process has the key {mine}",
+            f"the peer has the key {theirs}, but this process has the key {mine}",
             refused=True,
         )
         in a.events
@@ -277,7 +277,7 @@ def test_both_sides_name_a_wrong_key() -> None:
         Notice(
             "wrong_key",
             a.address,
-            f"it has the key or credential {mine}, this process has the key {theirs}",
+            f"the peer has the key or credential {mine}, but this process has the key {theirs}",
         )
         in b.events
     )
@@ -285,14 +285,14 @@ def test_both_sides_name_a_wrong_key() -> None:
         Notice(
             "wrong_key",
             a.address,
-            f"it has the key {mine}, this process has no key",
+            f"the peer has the key {mine}, but this process has no key",
             refused=True,
         )
     ]
     assert not a.incoming + b.incoming + c.incoming
 
 
-def test_a_wrong_key_is_answered_now_and_then_and_answers_never() -> None:
+def test_wrong_key_replies_are_rate_limited_and_never_answered() -> None:
     network = Network(1)
     a, b = network.host(1), network.host(2, seal=KeySeal(bytes(32)))
     for _ in range(100):
@@ -307,7 +307,7 @@ def test_a_wrong_key_is_answered_now_and_then_and_answers_never() -> None:
     assert b.endpoint.stats.sent_datagrams == 2
 
 
-def test_a_forged_answer_accuses_nobody() -> None:
+def test_forged_wrong_key_reply_is_ignored() -> None:
     network = Network(1)
     network.recorded = []
     a, b = network.host(1), network.host(2, seal=KeySeal(bytes(32)))
@@ -325,7 +325,7 @@ def test_a_forged_answer_accuses_nobody() -> None:
     assert a.endpoint.dropped == {"checksum": 1}
 
 
-def test_another_version_is_named() -> None:
+def test_unknown_datagram_version_is_reported() -> None:
     network = Network(1)
     a, b = network.host(1), network.host(2)
     for _ in range(2):
@@ -334,13 +334,13 @@ def test_another_version_is_named() -> None:
         Notice(
             "version_mismatch",
             a.address,
-            "it speaks version 9 of the protocol, this process version 1",
+            "the peer supports protocol version 9, but this process supports version 1",
         )
     ]
     assert b.endpoint.dropped == {"version": 2}
 
 
-def test_another_cluster_is_heard_but_not_believed() -> None:
+def test_foreign_cluster_can_send_only_unordered_messages() -> None:
     network = Network(1)
     a, b = pair(network)
     a.endpoint.cluster_id, b.endpoint.cluster_id = 10, 11
@@ -352,22 +352,22 @@ def test_another_cluster_is_heard_but_not_believed() -> None:
     assert incoming.cluster_id == 10
     assert b.notices() == ["foreign_cluster"]
     c = network.host(3, cluster_id=12)
-    c.greet(b)
+    c.connect_to(b)
     network.run(SECOND)
     assert not b.endpoint.connected(c.id)
 
 
-def test_a_process_without_a_cluster_speaks_with_all() -> None:
+def test_process_without_cluster_id_connects_to_any_cluster() -> None:
     network = Network(1)
     a, b = network.host(1, cluster_id=0), network.host(2, cluster_id=5)
-    a.greet(b)
+    a.connect_to(b)
     a.send(b, b"hello")
     network.run(SECOND)
     assert b.bodies == [b"hello"]
     assert b.incoming[0].cluster_id == 0
 
 
-def test_warnings_are_remembered_for_a_bounded_number_of_addresses() -> None:
+def test_warning_rate_limiter_is_bounded() -> None:
     network = Network(1)
     a = network.host(1, limits=Limits(notices_max=5))
     for port in range(1, 100):
@@ -377,7 +377,7 @@ def test_warnings_are_remembered_for_a_bounded_number_of_addresses() -> None:
 
 
 @pytest.mark.parametrize("seal", [PlainSeal(), KeySeal(bytes(32))], ids=["plain", "key"])
-def test_damage_and_repetition_are_counted(seal: PlainSeal | KeySeal) -> None:
+def test_corrupt_and_replayed_datagrams_are_counted(seal: PlainSeal | KeySeal) -> None:
     network = Network(1)
     a, b = pair(network, seal=seal)
     network.recorded = []
@@ -392,10 +392,10 @@ def test_damage_and_repetition_are_counted(seal: PlainSeal | KeySeal) -> None:
     assert b.endpoint.dropped == {"replay": 1, reason: 1, "datagram length": 1}
 
 
-# --- ends -------------------------------------------------------------------------------------
+# --- resets and idle peers --------------------------------------------------------------------
 
 
-def test_a_reset_in_the_middle_of_a_message() -> None:
+def test_reset_discards_partly_sent_message() -> None:
     network = Network(1)
     a, b = pair(network, limits=Limits(link_window_bytes=8_000))
     a.send(b, b"whole", b"x" * 100_000)
@@ -404,10 +404,10 @@ def test_a_reset_in_the_middle_of_a_message() -> None:
     a.send(b, b"afterwards")
     network.run(SECOND)
     assert b.bodies == [b"whole", b"afterwards"]
-    assert not a.resets(), "who resets knows it"
+    assert not a.resets(), "an explicit reset must not emit an event"
 
 
-def test_a_reset_is_announced() -> None:
+def test_reset_announces_new_epoch() -> None:
     network = Network(1)
     a, b = pair(network)
     a.endpoint.reset(b.id, network.now)
@@ -416,8 +416,8 @@ def test_a_reset_is_announced() -> None:
     assert announcement.next_seq == 0
 
 
-def test_after_a_reset_the_receiver_stops_asking() -> None:
-    """It had gaps of the abandoned epoch; nothing is sent in the new one."""
+def test_receiver_stops_sending_naks_after_reset() -> None:
+    """The receiver has gaps in the abandoned epoch, and no data is sent in the new one."""
     network = Network(1)
     a, b = pair(network)
     network.intercept = lambda source, destination, data: network.random.random() < 0.5
@@ -425,7 +425,7 @@ def test_after_a_reset_the_receiver_stops_asking() -> None:
     network.run(500)
     network.intercept = lambda source, destination, data: source != a.address
     a.endpoint.reset(b.id, network.now)
-    a.turn()  # this word is lost, too
+    a.turn()  # The announcement of the new epoch is lost too.
     network.intercept = lambda *_: True
     network.run(SECOND)
     b.endpoint.stats.sent_datagrams = 0
@@ -433,7 +433,7 @@ def test_after_a_reset_the_receiver_stops_asking() -> None:
     assert b.endpoint.stats.sent_datagrams == 0
 
 
-def test_a_dead_peer_costs_little() -> None:
+def test_retransmission_to_dead_peer_backs_off() -> None:
     network = Network(1)
     a, b = pair(network)
     del network.hosts[b.address]
@@ -446,7 +446,7 @@ def test_a_dead_peer_costs_little() -> None:
     assert a.resets() == ["idle"]
 
 
-def test_idle_links_are_silent() -> None:
+def test_idle_links_send_nothing() -> None:
     network = Network(1)
     a, b = pair(network, timing=evolve(Timing(), link_idle_us=600 * SECOND))
     a.send(b, b"question")
@@ -457,7 +457,7 @@ def test_idle_links_are_silent() -> None:
     assert a.endpoint.stats.sent_datagrams + b.endpoint.stats.sent_datagrams == sent
 
 
-def test_forgetting_is_silent() -> None:
+def test_forget_sends_nothing_and_emits_no_event() -> None:
     network = Network(1, CLEAN)
     a, b = pair(network)
     a.send(b, b"x")

@@ -1,6 +1,6 @@
-"""Whatever arrives, the endpoint raises nothing, keeps its bounds, and goes on working.
+"""Fuzz tests: no input makes the endpoint raise, exceed its limits or stop working.
 
-The harshest sender is one that has the key and knows how datagrams are made.
+The worst case is a sender that has the key and knows the datagram format.
 """
 
 from __future__ import annotations
@@ -44,8 +44,8 @@ chunks = st.one_of(
 )
 
 
-def works(a: Host, b: Host) -> None:
-    """Whatever happened before, they can talk."""
+def assert_can_send(a: Host, b: Host) -> None:
+    """Assert that `a` can still deliver a message to `b`."""
     network = a.network
     network.hosts[a.address], network.hosts[b.address] = a, b
     b.take_bodies()
@@ -54,13 +54,13 @@ def works(a: Host, b: Host) -> None:
         a.send(b, b"works")
         if network.run(SECOND, lambda: b"works" in b.bodies):
             return
-    raise AssertionError("they cannot talk any more")
+    raise AssertionError("the hosts can no longer communicate")
 
 
 @pytest.mark.parametrize("seal", SEALS, ids=["plain", "key"])
 @settings(max_examples=100)
 @given(data=st.binary(max_size=300))
-def test_any_bytes(seal: Seal, data: bytes) -> None:
+def test_endpoint_drops_arbitrary_bytes(seal: Seal, data: bytes) -> None:
     a = Network(1).host(1, seal=seal)
     for datagram in (data, b"dI\1\0" + data, b"dI\1\1" + data, b"dI\1\0" + seal.fingerprint + data):
         a.on_datagram(datagram, ("10.0.0.9", 9))
@@ -69,7 +69,7 @@ def test_any_bytes(seal: Seal, data: bytes) -> None:
 
 
 def conversation(seal: Seal) -> tuple[Host, Host, list[bytes]]:
-    """Two that talk, and every datagram that reached the second or would have."""
+    """Exchange some messages; return both hosts and all datagrams sent to the second."""
     network = Network(1, Faults(loss_percent=20))
     network.recorded = []
     a, b = pair(network, seal=seal, limits=LIMITS)
@@ -82,7 +82,7 @@ def conversation(seal: Seal) -> tuple[Host, Host, list[bytes]]:
 
 @pytest.mark.parametrize("seal", SEALS, ids=["plain", "key"])
 @pytest.mark.parametrize("seed", range(20))
-def test_damaged_datagrams_have_no_effect(seal: Seal, seed: int) -> None:
+def test_corrupted_datagrams_have_no_effect(seal: Seal, seed: int) -> None:
     a, b, recorded = conversation(seal)
     random = Random(seed)
     peers, events = dict(b.endpoint._peers), list(b.events)
@@ -90,19 +90,19 @@ def test_damaged_datagrams_have_no_effect(seal: Seal, seed: int) -> None:
     for data in recorded * 3:
         damaged = bytearray(data)
         for _ in range(random.randint(1, 3)):
-            # Not the magic, version, flags and fingerprint: those are not sealed but compared.
+            # Skip the magic, version, flags and fingerprint, which are checked before decryption.
             damaged[random.randrange(8, len(data))] ^= 1 << random.randrange(8)
         b.on_datagram(bytes(damaged), a.address)
         b.on_datagram(bytes(damaged[: random.randrange(len(data))]), a.address)
     assert (dict(b.endpoint._peers), b.events, b.incoming) == (peers, events, incoming)
     b.endpoint.check()
-    works(a, b)
+    assert_can_send(a, b)
 
 
 @settings(max_examples=120)
 @given(st.lists(st.tuples(st.lists(chunks, max_size=5), st.integers(0, 40_000)), max_size=12))
-def test_a_hostile_peer_with_the_key(datagrams: list[tuple[list[bytes], int]]) -> None:
-    """It is adopted, and sends chunks that no endpoint would."""
+def test_endpoint_survives_hostile_connected_peer(datagrams: list[tuple[list[bytes], int]]) -> None:
+    """The peer completes the handshake and then sends arbitrary chunks."""
     network = Network(1)
     a, b = pair(network, limits=LIMITS)
     b.send(a, bytes(900), bytes(900))
@@ -116,7 +116,7 @@ def test_a_hostile_peer_with_the_key(datagrams: list[tuple[list[bytes], int]]) -
         b.endpoint.check()
     network.run(SECOND)
     b.endpoint.check()
-    works(network.host(3, limits=LIMITS), b)
+    assert_can_send(network.host(3, limits=LIMITS), b)
 
 
 @settings(max_examples=120)
@@ -124,18 +124,18 @@ def test_a_hostile_peer_with_the_key(datagrams: list[tuple[list[bytes], int]]) -
     st.lists(
         st.tuples(
             st.integers(1, 6),  # sender
-            st.integers(1, 3),  # its boot
-            st.sampled_from([0, 77, 78]),  # the receiver's: unknown, right, wrong
+            st.integers(1, 3),  # sender's boot
+            st.sampled_from([0, 77, 78]),  # receiver's boot: unknown, right, wrong
             st.integers(1, 50),  # counter
             st.lists(chunks, max_size=3),
         ),
         max_size=20,
     )
 )
-def test_hostile_strangers_with_the_key(
+def test_endpoint_survives_hostile_unverified_senders(
     datagrams: list[tuple[int, int, int, int, list[bytes]]],
 ) -> None:
-    """Ids, boots and counters out of the air, this process's own among them."""
+    """The senders use made-up ids, boot ids and counters, including the receiver's own id."""
     network = Network(1)
     seal = PlainSeal()
     b = network.host(2, boot=77, limits=LIMITS)
@@ -147,5 +147,5 @@ def test_hostile_strangers_with_the_key(
         b.on_datagram(header + seal.seal(boot, counter, header, body), ("10.0.0.9", sender))
         b.endpoint.check()
         network.run(1_000)
-    assert not b.bodies, "nobody proved to be there"
-    works(network.host(9, limits=LIMITS), b)
+    assert not b.bodies, "no sender completed the handshake"
+    assert_can_send(network.host(9, limits=LIMITS), b)

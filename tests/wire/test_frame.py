@@ -1,4 +1,4 @@
-"""Headers and chunks: every kind survives, every damage is a BadDatagram."""
+"""Tests that headers and chunks round-trip, and that malformed ones raise BadDatagram."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ CHUNKS: dict[str, tuple[bytes, Chunk]] = {
 each_chunk = pytest.mark.parametrize("name", CHUNKS)
 
 
-def test_header_survives() -> None:
+def test_header_round_trips() -> None:
     data = encode_header(HEADER)
     assert len(data) == HEADER_BYTES
     assert version_untrusted(data) == 1
@@ -75,12 +75,12 @@ def test_header_bytes_do_not_change_between_versions() -> None:
         HEADER._replace(counter=0),
     ],
 )
-def test_impossible_headers(header: Header) -> None:
+def test_invalid_header_is_rejected(header: Header) -> None:
     with pytest.raises(BadDatagram):
         parse_header_untrusted(encode_header(header))
 
 
-def test_not_ours() -> None:
+def test_wrong_length_magic_or_version_is_rejected() -> None:
     data = encode_header(HEADER)
     for wrong in (b"", data[:-1], b"XX" + data[2:], data + bytes(DATAGRAM_BYTES_MAX)):
         with pytest.raises(BadDatagram):
@@ -92,19 +92,19 @@ def test_not_ours() -> None:
 
 
 @each_chunk
-def test_chunk_survives(name: str) -> None:
+def test_chunk_round_trips(name: str) -> None:
     data, chunk = CHUNKS[name]
     assert parse_chunks_untrusted(data) == [chunk]
 
 
-def test_chunks_follow_one_another() -> None:
+def test_concatenated_chunks_are_parsed_in_order() -> None:
     body = b"".join(data for data, _ in CHUNKS.values())
     assert parse_chunks_untrusted(body) == [chunk for _, chunk in CHUNKS.values()]
     assert parse_chunks_untrusted(b"") == []
 
 
 @each_chunk
-def test_cut_short(name: str) -> None:
+def test_truncated_chunk_is_rejected(name: str) -> None:
     data, _ = CHUNKS[name]
     for length in range(1, len(data)):
         with pytest.raises(BadDatagram):
@@ -112,8 +112,8 @@ def test_cut_short(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", [name for name in CHUNKS if not name.startswith(("un", "data"))])
-def test_a_byte_too_much_or_too_little(name: str) -> None:
-    """The length of a chunk is also that of its content."""
+def test_chunk_with_wrong_content_length_is_rejected(name: str) -> None:
+    """The length field is consistent, but the content is one byte too long or too short."""
     data, _ = CHUNKS[name]
     content = data[CHUNK_BYTES:]
     for wrong in (content + b"\0", content[:-1]):
@@ -128,24 +128,24 @@ def test_a_byte_too_much_or_too_little(name: str) -> None:
         b"\x07\x00\x00",
         encode_data(1, 1, b""),  # a segment is never empty
         encode_ack(1, 1, [(1, 1)] * (RANGES_MAX + 1)),
-        encode_hello(0, 1, True),  # 0 is no challenge
+        encode_hello(0, 1, True),  # a challenge is never 0
         encode_hello(1, 1, True)[:-3] + b"\x02\x01\x01",
         encode_hello(1, 1, True, (0, 1)),  # versions start at 1
         encode_hello(1, 1, True, (3, 2)),
     ],
 )
-def test_impossible_chunks(body: bytes) -> None:
+def test_invalid_chunk_is_rejected(body: bytes) -> None:
     with pytest.raises(BadDatagram):
         parse_chunks_untrusted(body)
 
 
-def test_data_bytes() -> None:
+def test_data_chunk_overhead_matches_constant() -> None:
     assert len(encode_data(1, 1, b"payload")) == DATA_BYTES + len(b"payload")
 
 
 @settings(max_examples=200)
 @given(st.binary(max_size=200))
-def test_any_bytes(data: bytes) -> None:
+def test_parsers_raise_only_bad_datagram_on_arbitrary_bytes(data: bytes) -> None:
     for parse in (version_untrusted, parse_header_untrusted, parse_chunks_untrusted):
         try:
             parse(data)
@@ -155,7 +155,9 @@ def test_any_bytes(data: bytes) -> None:
 
 @settings(max_examples=200)
 @given(st.lists(st.sampled_from(sorted(CHUNKS)), min_size=1, max_size=4), st.data())
-def test_damaged_chunks(names: list[str], data: st.DataObject) -> None:
+def test_corrupted_chunks_are_rejected_or_within_limits(
+    names: list[str], data: st.DataObject
+) -> None:
     body = bytearray(b"".join(CHUNKS[name][0] for name in names))
     for _ in range(data.draw(st.integers(1, 4))):
         body[data.draw(st.integers(0, len(body) - 1))] = data.draw(st.integers(0, 255))

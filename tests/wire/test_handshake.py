@@ -1,4 +1,4 @@
-"""Who is believed to live behind an id: proof by a fresh challenge, and nothing else."""
+"""Tests that a peer's process is adopted only after it echoes a fresh challenge."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ def replay(network: Network, to: Host, recorded: list[tuple[Address, Address, by
 
 
 @each_seal
-def test_two_meet(seal: Seal) -> None:
+def test_handshake_connects_both_sides(seal: Seal) -> None:
     network = Network(1)
     a, b = network.host(1, seal=seal), network.host(2, seal=seal)
-    a.greet(b)
+    a.connect_to(b)
     assert not a.endpoint.connected(b.id)
     assert network.run(10_000, lambda: both_connected(a, b))
     assert a.events == [PeerSeen(b.id, b.address)]
@@ -37,25 +37,25 @@ def test_two_meet(seal: Seal) -> None:
 @pytest.mark.parametrize(
     ("one", "other", "common"), [((1, 1), (1, 3), 1), ((1, 3), (2, 5), 3), ((2, 2), (2, 2), 2)]
 )
-def test_two_use_the_newest_protocol_that_both_speak(
+def test_handshake_selects_newest_common_protocol(
     one: tuple[int, int], other: tuple[int, int], common: int
 ) -> None:
     network = Network(1)
     a, b = network.host(1, speaks=one), network.host(2, speaks=other)
     assert a.endpoint.protocol_of(b.id) == 0
-    a.greet(b)
+    a.connect_to(b)
     assert network.run(10_000, lambda: both_connected(a, b))
     assert a.endpoint.protocol_of(b.id) == b.endpoint.protocol_of(a.id) == common
 
 
-def test_without_a_common_protocol_both_say_so() -> None:
+def test_both_sides_report_a_protocol_mismatch() -> None:
     network = Network(1)
     a, b = network.host(1, speaks=(1, 2)), network.host(2, speaks=(3, 4))
-    a.greet(b)
+    a.connect_to(b)
     network.run(SECOND)
     assert not a.endpoint.connected(b.id)
     assert not b.endpoint.connected(a.id)
-    words = "it speaks versions {} of the protocol, this process versions {}"
+    words = "the peer supports protocol versions {}, but this process supports versions {}"
     assert a.events == [
         Notice("version_mismatch", b.address, words.format("3 to 4", "1 to 2")),
     ]
@@ -67,60 +67,60 @@ def test_without_a_common_protocol_both_say_so() -> None:
     assert (a.endpoint.stats.sent_datagrams, b.endpoint.stats.sent_datagrams) == sent
 
 
-def test_both_greet_at_once() -> None:
+def test_simultaneous_handshakes_succeed() -> None:
     network = Network(1)
     a, b = network.host(1), network.host(2)
-    a.greet(b)
-    b.greet(a)
+    a.connect_to(b)
+    b.connect_to(a)
     network.run(SECOND)
     assert both_connected(a, b)
     assert not a.resets() + b.resets()
     sent = a.endpoint.stats.sent_datagrams + b.endpoint.stats.sent_datagrams
-    assert sent <= 6, "they stop when they know each other"
+    assert sent <= 6, "the Hellos must stop once both sides are connected"
 
 
-def test_what_is_queued_before_the_meeting_arrives_in_order() -> None:
+def test_messages_queued_before_handshake_arrive_in_order() -> None:
     network = Network(1, ROUGH)
     a, b = network.host(1), network.host(2)
     for number in range(20):
         a.send(b, b"%d" % number)
     network.run(SECOND)
     assert not b.incoming
-    a.greet(b)
+    a.connect_to(b)
     assert network.run(10 * SECOND, lambda: len(b.bodies) == 20)
     assert b.bodies == [b"%d" % number for number in range(20)]
 
 
-def test_a_restarted_peer_is_adopted_once_and_the_sender_is_told() -> None:
+def test_peer_restart_causes_exactly_one_link_reset() -> None:
     network = Network(1)
     a, b = pair(network)
     a.send(b, b"before")
     network.run(SECOND)
-    reborn = network.host(2)
+    restarted = network.host(2)
     a.send(b, b"lost with the process")
     assert network.run(SECOND, lambda: "restarted" in a.resets())
-    assert reborn.bodies == []
-    a.send(reborn, b"after")
+    assert restarted.bodies == []
+    a.send(restarted, b"after")
     network.run(SECOND)
-    assert reborn.bodies == [b"after"]
+    assert restarted.bodies == [b"after"]
     assert a.resets() == ["restarted"]
     assert [type(event) for event in a.events[-1:]] == [PeerSeen]
 
 
-def test_a_restarted_peer_makes_itself_known_by_its_beacon() -> None:
-    """It greets nobody, and nobody has anything to send it."""
+def test_peer_restart_is_detected_from_its_beacon() -> None:
+    """The restarted peer starts no handshake, and no messages are queued for it."""
     network = Network(1)
     a, _ = pair(network)
-    reborn = network.host(2)
-    reborn.send_to(a, b"beacon")
+    restarted = network.host(2)
+    restarted.send_to(a, b"beacon")
     network.run(SECOND)
-    assert both_connected(a, reborn)
+    assert both_connected(a, restarted)
     assert a.resets() == ["restarted"]
 
 
 @each_seal
 @pytest.mark.parametrize("seed", range(10))
-def test_replayed_datagrams_of_an_old_boot_never_flip_the_link(seal: Seal, seed: int) -> None:
+def test_replay_from_previous_boot_does_not_reset_the_link(seal: Seal, seed: int) -> None:
     network = Network(seed, Faults(duplicate_percent=20, delay_us=(100, 5_000)))
     network.recorded = []
     a, b = pair(network, seal=seal)
@@ -129,26 +129,26 @@ def test_replayed_datagrams_of_an_old_boot_never_flip_the_link(seal: Seal, seed:
     b.send_now(a, b"heartbeat of the first")
     network.run(SECOND)
     recorded, network.recorded = network.recorded, None
-    reborn = network.host(2, seal=seal)
-    reborn.greet(a)
+    restarted = network.host(2, seal=seal)
+    restarted.connect_to(a)
     network.run(SECOND)
-    assert both_connected(a, reborn)
+    assert both_connected(a, restarted)
     a.take_bodies()
     events = list(a.events)
     replay(network, a, recorded)
-    replay(network, reborn, recorded)
+    replay(network, restarted, recorded)
     assert a.events == events
     assert not a.bodies
-    assert not reborn.bodies
-    a.send(reborn, b"still connected")
-    reborn.send(a, b"likewise")
+    assert not restarted.bodies
+    a.send(restarted, b"still connected")
+    restarted.send(a, b"likewise")
     network.run(SECOND)
-    assert (reborn.bodies, a.bodies) == ([b"still connected"], [b"likewise"])
+    assert (restarted.bodies, a.bodies) == ([b"still connected"], [b"likewise"])
     assert a.resets() == ["restarted"]
 
 
 @each_seal
-def test_a_replay_cannot_bring_back_a_forgotten_peer(seal: Seal) -> None:
+def test_replay_cannot_revive_a_forgotten_peer(seal: Seal) -> None:
     network = Network(1)
     network.recorded = []
     a, b = pair(network, seal=seal)
@@ -163,8 +163,8 @@ def test_a_replay_cannot_bring_back_a_forgotten_peer(seal: Seal) -> None:
     assert not a.bodies
 
 
-def test_a_replay_to_one_that_forgot_and_came_back_is_old() -> None:
-    """The replay window is new, but its floor is the datagram that proved presence."""
+def test_replay_is_rejected_after_forget_and_reconnect() -> None:
+    """The replay window is new, but its floor is the datagram that completed the handshake."""
     network = Network(1)
     network.recorded = []
     a, b = pair(network)
@@ -173,7 +173,7 @@ def test_a_replay_to_one_that_forgot_and_came_back_is_old() -> None:
     network.run(SECOND)
     a.endpoint.forget(b.id)
     a.take_bodies()
-    a.greet(b)
+    a.connect_to(b)
     network.run(SECOND)
     assert both_connected(a, b)
     recorded, network.recorded = network.recorded, None
@@ -181,7 +181,7 @@ def test_a_replay_to_one_that_forgot_and_came_back_is_old() -> None:
     assert not a.bodies
 
 
-def test_one_that_was_forgotten_is_told_and_begins_afresh() -> None:
+def test_forgotten_peer_resets_its_link_and_continues() -> None:
     network = Network(1)
     a, b = pair(network)
     a.send(b, b"1")
@@ -199,7 +199,7 @@ def test_one_that_was_forgotten_is_told_and_begins_afresh() -> None:
 
 
 @pytest.mark.parametrize("seed", sweep(range(40), default=10))
-def test_they_find_each_other_again_whatever_is_lost(seed: int) -> None:
+def test_peers_reconnect_after_restart_or_forget_despite_loss(seed: int) -> None:
     network = Network(seed, ROUGH)
     a, b = pair(network)
     for step in range(6):
@@ -213,12 +213,12 @@ def test_they_find_each_other_again_whatever_is_lost(seed: int) -> None:
         b.take_bodies()
         word = b"word %d" % step
         a.endpoint.connect(b.id, b.address, network.now)
-        send_until_heard(a, b, word)
+        send_until_delivered(a, b, word)
         assert b.bodies[-1] == word
 
 
-def send_until_heard(a: Host, b: Host, word: bytes) -> None:
-    """As a user does: after a reset, send again what is still needed."""
+def send_until_delivered(a: Host, b: Host, word: bytes) -> None:
+    """Send `word` until it arrives, resending after each link reset as real callers do."""
     resets = -1
     while word not in b.bodies:
         if len(a.resets()) != resets:
@@ -228,12 +228,12 @@ def send_until_heard(a: Host, b: Host, word: bytes) -> None:
         assert a.network.now < 100 * SECOND
 
 
-def test_one_that_was_greeted_finds_the_way_by_itself() -> None:
-    """The other side's last word is lost, and it has nothing more to say."""
+def test_responder_completes_handshake_if_final_hello_is_lost() -> None:
+    """The initiator's final Hello is lost, and it has nothing else to send."""
     network = Network(1)
     a, b = network.host(1), network.host(2)
     network.intercept = lambda source, *_: source == b.address or a.endpoint.connected(b.id) == 0
-    a.greet(b)
+    a.connect_to(b)
     network.run(SECOND)
     assert a.endpoint.connected(b.id)
     assert not b.endpoint.connected(a.id)
@@ -243,14 +243,14 @@ def test_one_that_was_greeted_finds_the_way_by_itself() -> None:
     assert a.bodies == [b"hello"]
 
 
-def test_what_waits_for_one_that_greeted_seeks_it_where_it_spoke() -> None:
-    """Its address was known by its greeting alone, and when that came to nothing nobody asked."""
+def test_queued_message_retries_handshake_at_learned_address() -> None:
+    """The peer's address is known only from a Hello whose handshake did not complete."""
     network = Network(1)
     a, b = network.host(1), network.host(2)
     a.send(b, b"waits")
     passed: list[Address] = []
     network.intercept = lambda source, *_: not passed and not passed.append(source)
-    b.greet(a)
+    b.connect_to(a)
     network.run(5 * SECOND)
     assert passed == [b.address]
     assert not both_connected(a, b)
@@ -259,7 +259,7 @@ def test_what_waits_for_one_that_greeted_seeks_it_where_it_spoke() -> None:
     assert b.bodies == [b"waits"]
 
 
-def test_nobody_answers() -> None:
+def test_unanswered_handshake_stops_after_four_attempts() -> None:
     network = Network(1)
     a = network.host(1)
     nobody = Host(network, ("10.0.0.9", 9), a.endpoint)
@@ -270,21 +270,21 @@ def test_nobody_answers() -> None:
     assert a.endpoint.stats.sent_datagrams == 4
 
 
-def test_nobody_answers_and_something_waits() -> None:
+def test_handshake_is_retried_while_messages_are_queued() -> None:
     network = Network(1)
     a, b = network.host(1), network.host(2)
     del network.hosts[b.address]
-    a.greet(b)
+    a.connect_to(b)
     a.send(b, b"waits")
     network.run(10 * SECOND)
-    assert 10 <= a.endpoint.stats.sent_datagrams <= 20, "about one a second"
+    assert 10 <= a.endpoint.stats.sent_datagrams <= 20, "expected about one Hello per second"
     network.run(40 * SECOND)
     assert a.resets() == ["idle"]
     assert a.endpoint.address_of(b.id) is None
     assert a.endpoint.deadline() is None
 
 
-def test_an_idle_peer_is_forgotten() -> None:
+def test_idle_peer_is_forgotten() -> None:
     network = Network(1)
     a, b = pair(network)
     network.run(Timing().link_idle_us + SECOND)
@@ -293,23 +293,23 @@ def test_an_idle_peer_is_forgotten() -> None:
     assert a.endpoint.deadline() is None
 
 
-def test_a_datagram_for_an_earlier_process_is_answered_now_and_then() -> None:
+def test_replies_to_datagrams_for_previous_boot_are_rate_limited() -> None:
     network = Network(1)
     a, b = pair(network)
-    reborn = network.host(2)
+    restarted = network.host(2)
     network.intercept = lambda source, *_: source != a.address
     network.recorded = []
     for _ in range(100):
         a.send_now(b, b"for the first")
     for _, destination, data in list(network.recorded):
-        if destination == reborn.address:
-            reborn.on_datagram(data, a.address)
-    assert reborn.endpoint.stats.sent_datagrams == 1
-    assert reborn.endpoint.dropped["earlier process"] == 100
-    assert not reborn.incoming
+        if destination == restarted.address:
+            restarted.on_datagram(data, a.address)
+    assert restarted.endpoint.stats.sent_datagrams == 1
+    assert restarted.endpoint.dropped["earlier process"] == 100
+    assert not restarted.incoming
 
 
-def test_a_peer_that_moved_is_followed() -> None:
+def test_peer_is_followed_to_new_address() -> None:
     network = Network(1)
     a, b = pair(network)
     del network.hosts[b.address]
@@ -324,7 +324,7 @@ def test_a_peer_that_moved_is_followed() -> None:
     assert not a.resets()
 
 
-def test_a_late_datagram_from_the_old_place_moves_nobody_back() -> None:
+def test_late_datagram_from_old_address_does_not_move_peer() -> None:
     network = Network(1)
     a, b = pair(network)
     network.recorded = []
@@ -338,7 +338,7 @@ def test_a_late_datagram_from_the_old_place_moves_nobody_back() -> None:
     assert a.endpoint.address_of(b.id) == ("10.0.0.1", 99)
 
 
-def test_a_datagram_repeated_from_elsewhere_moves_nobody() -> None:
+def test_replay_from_another_address_does_not_move_peer() -> None:
     network = Network(1)
     network.recorded = []
     a, b = pair(network)
@@ -351,15 +351,15 @@ def test_a_datagram_repeated_from_elsewhere_moves_nobody() -> None:
     assert a.endpoint.address_of(b.id) == b.address
 
 
-# --- one id, two processes --------------------------------------------------------------------
+# --- duplicate ids ----------------------------------------------------------------------------
 
 
-def test_a_third_party_notices_two_processes_of_one_id() -> None:
+def test_third_party_detects_two_processes_with_one_id() -> None:
     network = Network(1)
     a, b = pair(network)
-    network.faults = Faults(delay_us=(20_000, 20_000))  # beyond the rate limit of greetings
-    twin = network.host(2, port=22)
-    twin.greet(a)
+    network.faults = Faults(delay_us=(20_000, 20_000))  # Slow enough to avoid the Hello rate limit.
+    duplicate = network.host(2, port=22)
+    duplicate.connect_to(a)
     network.run(SECOND)
     assert a.resets() == ["restarted"]
     b.send_now(a, b"but I am alive")
@@ -367,63 +367,66 @@ def test_a_third_party_notices_two_processes_of_one_id() -> None:
     assert a.notices() == ["same_id"]
     sent = a.endpoint.stats.sent_datagrams
     network.run(SECOND)
-    assert a.endpoint.stats.sent_datagrams == sent, "nor an endless exchange of greetings"
-    assert a.endpoint.address_of(twin.id) == twin.address
-    assert a.resets() == ["restarted"], "no flapping"
+    assert a.endpoint.stats.sent_datagrams == sent, "the exchange of Hellos must end"
+    assert a.endpoint.address_of(duplicate.id) == duplicate.address
+    assert a.resets() == ["restarted"], "the link must not flap"
 
 
-def test_the_first_of_two_is_believed_again_once_the_second_has_fallen_silent() -> None:
-    """The copy of a directory stops when it hears that it is one: the original must get through."""
+def test_original_process_is_readopted_after_duplicate_goes_silent() -> None:
+    """A server on a copied directory stops once detected, so the original must reconnect."""
     network = Network(1)
     a, b = pair(network)
-    twin = network.host(2, port=22)
-    twin.greet(a)
+    duplicate = network.host(2, port=22)
+    duplicate.connect_to(a)
     network.run(SECOND // 10)
-    del network.hosts[twin.address]
+    del network.hosts[duplicate.address]
     silent_at = network.now
     while network.now < silent_at + Timing().suspect_ceiling_us - SECOND // 5:
         b.send(a, b"the copy may be there still")
         network.run(SECOND // 10)
-    assert a.endpoint.address_of(b.id) == twin.address
+    assert a.endpoint.address_of(b.id) == duplicate.address
     assert not a.bodies
     b.send(a, b"later")
-    patience_us = 2 * Timing().link_retransmit_ceiling_us
-    assert network.run(patience_us, lambda: a.bodies[-1:] == [b"later"])
+    timeout_us = 2 * Timing().link_retransmit_ceiling_us
+    assert network.run(timeout_us, lambda: a.bodies[-1:] == [b"later"])
     assert a.endpoint.address_of(b.id) == b.address
     assert a.resets() == ["restarted", "restarted"]
 
 
-def test_the_two_hear_each_other_and_make_no_link() -> None:
-    """What they have to say to each other bypasses the order, and is not fresh."""
+def test_duplicates_exchange_unordered_messages_without_a_link() -> None:
+    """Messages between two processes with the same id are unordered and not fresh."""
     network = Network(1)
-    a, twin = network.host(1), network.host(1, port=11)
+    a, duplicate = network.host(1), network.host(1, port=11)
     for _ in range(2):
-        a.send_to(twin, b"who are you?")
-        twin.send_to(a, b"the same")
+        a.send_to(duplicate, b"who are you?")
+        duplicate.send_to(a, b"the same")
         network.run(SECOND)
-    assert a.events == [DuplicateHeard(twin.address, a.endpoint.seals[0])] * 2
-    assert twin.events == [DuplicateHeard(a.address, twin.endpoint.seals[0])] * 2
+    assert a.events == [DuplicateHeard(duplicate.address, a.endpoint.seals[0])] * 2
+    assert duplicate.events == [DuplicateHeard(a.address, duplicate.endpoint.seals[0])] * 2
     assert (
         a.incoming
-        == [Incoming(a.id, twin.address, b"the same", False, False, 0, False, a.endpoint._seal)] * 2
+        == [
+            Incoming(a.id, duplicate.address, b"the same", False, False, 0, False, a.endpoint._seal)
+        ]
+        * 2
     )
-    assert not a.endpoint.connected(twin.id)
-    assert a.endpoint.deadline() is None, "nothing is kept of it"
+    assert not a.endpoint.connected(duplicate.id)
+    assert a.endpoint.deadline() is None, "no state may be kept for the duplicate"
 
 
-def test_a_twin_of_another_cluster_may_be_told() -> None:
-    """A directory that was copied before its cluster was born."""
+def test_message_from_duplicate_in_another_cluster_is_delivered() -> None:
+    """This happens if a data directory is copied before its cluster is bootstrapped."""
     network = Network(1)
-    a, twin = network.host(1, cluster_id=7), network.host(1, port=11, cluster_id=8)
-    twin.send_to(a, b"who are you?")
+    a, duplicate = network.host(1, cluster_id=7), network.host(1, port=11, cluster_id=8)
+    duplicate.send_to(a, b"who are you?")
     network.run(SECOND)
     assert a.incoming == [
-        Incoming(a.id, twin.address, b"who are you?", False, True, 8, False, a.endpoint._seal)
+        Incoming(a.id, duplicate.address, b"who are you?", False, True, 8, False, a.endpoint._seal)
     ]
 
 
-def test_the_past_of_this_process_is_no_link_either() -> None:
-    """It is told as heard: whether it lives shows when it is asked."""
+def test_replay_of_own_previous_boot_creates_no_link() -> None:
+    """The replay is reported as a duplicate; only an identity check can show if it is alive."""
     network = Network(1)
     network.recorded = []
     a, b = pair(network)
@@ -432,21 +435,21 @@ def test_the_past_of_this_process_is_no_link_either() -> None:
     a.send_to(b, b"beacon")
     network.run(SECOND)
     recorded, network.recorded = network.recorded, None
-    reborn = network.host(1)
+    restarted = network.host(1)
     for source, _, data in recorded:
         if source == a.address:
-            reborn.on_datagram(data, ("10.0.0.1", 77))
-    heard = DuplicateHeard(("10.0.0.1", 77), reborn.endpoint.seals[0])
-    assert all(event == heard for event in reborn.events)
-    assert reborn.events
-    assert {each.body for each in reborn.incoming} == {b"at once", b"beacon"}
-    assert not any(each.fresh or each.known for each in reborn.incoming)
+            restarted.on_datagram(data, ("10.0.0.1", 77))
+    heard = DuplicateHeard(("10.0.0.1", 77), restarted.endpoint.seals[0])
+    assert all(event == heard for event in restarted.events)
+    assert restarted.events
+    assert {each.body for each in restarted.incoming} == {b"at once", b"beacon"}
+    assert not any(each.fresh or each.known for each in restarted.incoming)
     network.run(SECOND)
-    assert not reborn.endpoint.connected(a.id)
+    assert not restarted.endpoint.connected(a.id)
 
 
-def test_a_greeting_that_was_overtaken_resets_nothing() -> None:
-    """It bears the challenge of before the peer forgot us; a later one was heard already."""
+def test_stale_hello_does_not_reset_the_link() -> None:
+    """The Hello carries an old challenge, and arrives after a newer Hello."""
     network = Network(1)
     a, b = pair(network)
     network.recorded = []
@@ -454,7 +457,7 @@ def test_a_greeting_that_was_overtaken_resets_nothing() -> None:
     b.turn()
     ((_, _, overtaken),) = network.recorded
     b.endpoint.forget(a.id)
-    b.greet(a)
+    b.connect_to(a)
     network.run(SECOND)
     assert a.resets() == ["forgotten"]
     a.on_datagram(overtaken, b.address)

@@ -1,4 +1,4 @@
-"""Credentials on the network: a till speaks, a server knows who it is, and nobody else can."""
+"""Tests of credentials and key rotation at the datagram level."""
 
 from __future__ import annotations
 
@@ -30,38 +30,38 @@ def credential_seal(claims: Claims = TILL, key: bytes = KEY) -> CredentialSeal:
 
 
 def meet(server: Seal, client: Seal) -> Network:
-    """A server 1 and a client 2, which has written to it."""
+    """Return a network in which client 2 has sent a message to server 1."""
     network = Network(1)
     network.recorded = []
     one, two = network.host(1, seal=server), network.host(2, seal=client)
-    two.greet(one)
+    two.connect_to(one)
     two.send(one, PAYLOAD)
     network.run(SECOND)
     return network
 
 
-def test_a_server_finds_out_who_speaks_and_answers() -> None:
+def test_server_reads_claims_from_ticket_and_replies() -> None:
     network = meet(ClusterSeal(KEY), credential_seal())
     server, till = network.hosts.values()
-    (said,) = [each for each in server.incoming if each.body == PAYLOAD]
-    assert said.claims == TILL
-    server.endpoint.send(said.peer, b"sold", network.now)
+    (received,) = [each for each in server.incoming if each.body == PAYLOAD]
+    assert received.claims == TILL
+    server.endpoint.send(received.peer, b"sold", network.now)
     server.turn()
     assert network.run(SECOND, lambda: b"sold" in till.bodies)
 
 
-def test_what_it_calls_itself_is_not_what_it_is_taken_for() -> None:
-    """Under the id of a server it would else get what is for that one, and could vote."""
+def test_credential_holder_cannot_choose_its_peer_id() -> None:
+    """Otherwise it could use a server's id to receive that server's messages and to vote."""
     network = meet(ClusterSeal(KEY), credential_seal())
     server, till = network.hosts.values()
     assert till.id not in {each.peer for each in server.incoming}
     again = meet(ClusterSeal(KEY), credential_seal())
     assert {each.peer for each in again.hosts["10.0.0.1", 1].incoming}.isdisjoint(
         {each.peer for each in server.incoming}
-    ), "another file for the same till is somebody else"
+    ), "two credentials with the same claims must get different ids"
 
 
-def test_one_credential_opens_nothing_of_another_nor_of_servers() -> None:
+def test_credential_cannot_decrypt_other_traffic() -> None:
     network = meet(ClusterSeal(KEY), credential_seal())
     assert network.recorded is not None
     both_ways = [data for _, _, data in network.recorded]
@@ -74,8 +74,8 @@ def test_one_credential_opens_nothing_of_another_nor_of_servers() -> None:
     assert not any(PAYLOAD in data or b"till-7" in data for data in both_ways)
 
 
-def test_the_claims_cannot_be_widened() -> None:
-    """Every bit of the ticket counts, and the secret follows from it."""
+def test_tampered_ticket_is_rejected() -> None:
+    """Every bit of the ticket is authenticated, and the secret is derived from the ticket."""
     credential = make_credential(KEY, TILL)
     server, seal = ClusterSeal(KEY), CredentialSeal(credential)
     sealed = seal.seal(7, 1, b"header", b"body")
@@ -91,7 +91,7 @@ def test_the_claims_cannot_be_widened() -> None:
 
 
 @pytest.mark.parametrize("sealed", [b"", b"\0", b"\5abc", b"\xff" + bytes(400), bytes(40)])
-def test_no_ticket_at_all(sealed: bytes) -> None:
+def test_malformed_ticket_is_rejected(sealed: bytes) -> None:
     server = ClusterSeal(KEY)
     print_ = make_credential(KEY, TILL).ticket_print
     with pytest.raises(BadDatagram):
@@ -101,25 +101,27 @@ def test_no_ticket_at_all(sealed: bytes) -> None:
 @pytest.mark.parametrize(
     ("server", "kind", "words"),
     [
-        (KeySeal(KEY), "version_mismatch", "knows no credentials: upgrade it"),
+        (KeySeal(KEY), "version_mismatch", "does not support credentials: upgrade it"),
         (
             ClusterSeal(OTHER),
             "wrong_key",
             f"this process has the key {KeySeal(KEY).key_print.hex()}",
         ),
-        (PlainSeal(), "wrong_key", "it has no key"),
+        (PlainSeal(), "wrong_key", "the peer has no key"),
     ],
     ids=["an earlier release", "another cluster's", "no key"],
 )
-def test_who_cannot_open_it_says_why(server: Seal, kind: str, words: str) -> None:
+def test_client_learns_why_server_rejects_its_credential(
+    server: Seal, kind: str, words: str
+) -> None:
     till = meet(server, credential_seal()).hosts["10.0.0.1", 2]
     (notice,) = [each for each in till.events if isinstance(each, Notice)]
     assert notice.kind == kind
     assert words in notice.detail
 
 
-def test_clients_that_hear_each_other_say_nothing() -> None:
-    """They look for servers by broadcast. Each answered that the other had the wrong key."""
+def test_client_broadcasts_cause_no_wrong_key_warnings() -> None:
+    """Clients search for servers by broadcast, so they receive each other's datagrams."""
     seals = [credential_seal(), credential_seal(), ClusterSeal(KEY)]
     for one in seals:
         for other in seals:
@@ -130,15 +132,14 @@ def test_clients_that_hear_each_other_say_nothing() -> None:
             assert [each for each in a.events + b.events if isinstance(each, Notice)] == []
 
 
-def test_what_somebody_was_given_says_how_they_seal() -> None:
+def test_seal_for_selects_seal_by_type_of_secret() -> None:
     assert isinstance(seal_for(None), PlainSeal)
     assert isinstance(seal_for(KEY), ClusterSeal)
     assert isinstance(seal_for(make_credential(KEY, TILL)), CredentialSeal)
 
 
-def test_what_was_for_an_earlier_process_says_nothing_of_keys() -> None:
-    """The next process at that address may have another credential: it took the server's for a
-    stranger, and gave up."""
+def test_datagram_for_previous_boot_causes_no_wrong_key_warning() -> None:
+    """A new client at the same address may have another credential, and must not give up."""
     network = meet(ClusterSeal(KEY), credential_seal())
     server, _ = network.hosts.values()
     (till,) = {each.peer for each in server.incoming}
@@ -150,11 +151,11 @@ def test_what_was_for_an_earlier_process_says_nothing_of_keys() -> None:
     assert [each for each in server.events + later.events if isinstance(each, Notice)] == []
 
 
-# --- several cluster keys ---------------------------------------------------------------------
+# --- key rotation -----------------------------------------------------------------------------
 
 
-def test_a_till_is_no_server_to_who_has_the_key() -> None:
-    """A client would else give it its commands, and the next cluster key."""
+def test_credential_holder_cannot_pose_as_server_to_a_client() -> None:
+    """Otherwise the client would send it commands, and even the next cluster key."""
     network = meet(seal_for(KEY), credential_seal())
     boss, till = network.hosts.values()
     assert boss.incoming == till.incoming == []
@@ -163,8 +164,7 @@ def test_a_till_is_no_server_to_who_has_the_key() -> None:
     assert "wrong_key" in stranger.notices()
 
 
-def test_more_tills_than_it_remembers(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Who was forgotten is read anew from its own ticket."""
+def test_evicted_ticket_is_decrypted_again(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(keyring, "_HOLDERS_KEPT", 1)
     network = Network(1)
     server = network.host(1, seal=ClusterSeal(KEY))
@@ -176,8 +176,8 @@ def test_more_tills_than_it_remembers(monkeypatch: pytest.MonkeyPatch) -> None:
     assert [each.claims and each.claims.name for each in server.incoming] == names
 
 
-def changed(network: Network, host: Host, *keys: bytes) -> None:
-    """This process has these keys from now on, and makes itself known."""
+def change_keys(network: Network, host: Host, *keys: bytes) -> None:
+    """Give the host these keys, and announce it to all other hosts."""
     host.endpoint.change_seals([ClusterSeal(key) for key in keys])
     for other in network.hosts.values():
         if other is not host:
@@ -186,16 +186,16 @@ def changed(network: Network, host: Host, *keys: bytes) -> None:
     network.run(SECOND)
 
 
-def test_servers_change_their_key_one_after_the_other() -> None:
-    """At every moment they understand each other, and in the end they speak under the new one."""
+def test_rolling_key_rotation_keeps_servers_connected() -> None:
+    """The servers can communicate at every step, and end up using the new key."""
     network = Network(1)
     a, b = [network.host(id, seal=ClusterSeal(KEY)) for id in (1, 2)]
-    a.greet(b)
+    a.connect_to(b)
     network.run(SECOND)
     steps = [(KEY, OTHER), (OTHER, KEY), (OTHER,)]
     for keys in steps:
         for host in (a, b):
-            changed(network, host, *keys)
+            change_keys(network, host, *keys)
             count = len(a.bodies), len(b.bodies)
             a.send(b, b"one")
             b.send(a, b"other")
@@ -207,14 +207,14 @@ def test_servers_change_their_key_one_after_the_other() -> None:
     assert a.resets() == b.resets() == []
 
 
-def test_who_has_only_the_old_key_is_answered_under_that() -> None:
+def test_client_with_old_key_gets_replies_under_that_key() -> None:
     network = Network(1)
     server = network.host(1, seal=ClusterSeal(KEY))
-    changed(network, server, OTHER, KEY)
+    change_keys(network, server, OTHER, KEY)
     old, new = network.host(2, seal=KeySeal(KEY)), network.host(3, seal=ClusterSeal(OTHER))
     till = network.host(4, seal=credential_seal())
     for client in (old, new, till):
-        client.greet(server)
+        client.connect_to(server)
         client.send(server, PAYLOAD)
     network.run(SECOND)
     assert server.bodies == [PAYLOAD] * 3
@@ -226,44 +226,44 @@ def test_who_has_only_the_old_key_is_answered_under_that() -> None:
     assert [client.bodies for client in (old, new, till)] == [[b"sold"]] * 3
     old_print, new_print = KeySeal(KEY).key_print, KeySeal(OTHER).key_print
     assert sorted([key for _, _, key, _ in speakers]) == sorted([old_print, old_print, new_print])
-    changed(network, server, KEY, OTHER)
+    change_keys(network, server, KEY, OTHER)
     assert server.resets() == []
-    changed(network, server, OTHER)
-    assert server.resets() == ["evicted"], "its credential is worth nothing any more"
+    change_keys(network, server, OTHER)
+    assert server.resets() == ["evicted"], "the credential was issued under the dropped key"
 
 
-def test_a_keyring_takes_no_step_that_cuts_it_off() -> None:
+def test_keyring_rejects_unsafe_rotation_steps() -> None:
     kept: list[list[bytes]] = []
     ring = Keyring([KEY], lambda keys: kept.append([*keys]))
     old, new = KeySeal(KEY).key_print, KeySeal(OTHER).key_print
     assert "add it first" in ring.use(new)
     assert "use another one first" in ring.drop(old)
-    assert "give the command again" in ring.add_untrusted(b"")
+    assert "run the command again" in ring.add_untrusted(b"")
     box = make_box(ring.offer(), OTHER)
     assert OTHER not in box
     for bad in (box[:-1], box[:31], bytes(80), b"\0" * 32 + box[32:]):
-        assert "give the command again" in ring.add_untrusted(bad)
+        assert "run the command again" in ring.add_untrusted(bad)
     assert "dropped permanently" in ring.add_untrusted(box, [KeySeal(OTHER).key_print])
     assert ring.add_untrusted(box) == ring.add_untrusted(make_box(ring.offer(), OTHER)) == ""
     assert ring.use(new) == ring.use(new) == ""
     assert ring.drop(old) == ring.drop(old) == ""
-    assert kept == [[KEY, OTHER], [OTHER, KEY], [OTHER]], "kept before it is in use, and once"
+    assert kept == [[KEY, OTHER], [OTHER, KEY], [OTHER]], "each change must be persisted once"
     assert ring.keys == [OTHER]
     for number in range(1, KEYS_MAX):
         assert ring.add_untrusted(make_box(ring.offer(), bytes([number]) * 32)) == ""
     assert "drop one first" in ring.add_untrusted(make_box(ring.offer(), KEY))
 
 
-def test_who_has_only_the_next_key_is_understood_again_after_a_lost_link() -> None:
-    """It was spoken to under the one before, which it could not open any more."""
+def test_peer_with_only_new_key_reconnects_after_link_loss() -> None:
+    """The other side must stop using the old key, which the peer has dropped."""
     network = Network(1)
     a, b = [network.host(id, seal=ClusterSeal(KEY)) for id in (1, 2)]
-    a.greet(b)
+    a.connect_to(b)
     network.run(SECOND)
     b.endpoint.change_seals([ClusterSeal(KEY), ClusterSeal(OTHER)])
     a.endpoint.change_seals([ClusterSeal(OTHER)])
     a.endpoint.forget(b.id)
-    a.greet(b)
+    a.connect_to(b)
     network.run(SECOND)
     a.send(b, b"one")
     b.send(a, b"other")
@@ -272,11 +272,11 @@ def test_who_has_only_the_next_key_is_understood_again_after_a_lost_link() -> No
     )
 
 
-def test_a_ticket_leaves_room_for_everything() -> None:
-    """In the smallest datagrams the longest claims do not: that is said at once."""
+def test_endpoint_rejects_datagram_size_too_small_for_ticket() -> None:
+    """The longest claims do not fit in the smallest datagrams, which must fail at startup."""
     short = credential_seal(make_claims("x", "till"))
     long = credential_seal(make_claims("x" * 40, "till", locations=["y" * 60, "z" * 60]))
     Network(1).host(1, seal=short, payload_bytes=576)
     Network(1).host(1, seal=long, payload_bytes=1_200)
-    with pytest.raises(ConfigError, match="datagrams of 576 bytes cannot be used"):
+    with pytest.raises(ConfigError, match="invalid datagram size: 576 bytes"):
         Network(1).host(1, seal=long, payload_bytes=576)

@@ -1,4 +1,4 @@
-"""One link, one direction at a time: what is sent when, and what is asked for when."""
+"""Tests of a link's sender and receiver in isolation: windows, acks and retransmission."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ NAK_US = TIMING.link_nak_us
 SEGMENT_BYTES = 100
 LIMITS = Limits(link_window_bytes=2_000, link_window_fragments=64, link_queue_bytes=50_000)
 ROOM_BYTES = SEGMENT_BYTES + DATA_BYTES
-"""Of a datagram that holds one whole segment."""
+"""Body size of a datagram that holds exactly one full segment."""
 FULL_WINDOW = LIMITS.link_window_bytes // SEGMENT_BYTES
 
 
@@ -81,7 +81,7 @@ def test_small_messages_share_a_segment() -> None:
     assert seqs(flush(sender, 0)) == [0]
 
 
-def test_never_more_than_the_window() -> None:
+def test_sender_respects_byte_window() -> None:
     sender = sender_with(100)
     assert seqs(flush(sender, 0)) == list(range(FULL_WINDOW))
     assert not flush(sender, 1)
@@ -89,31 +89,31 @@ def test_never_more_than_the_window() -> None:
     assert seqs(flush(sender, 2)) == [FULL_WINDOW, FULL_WINDOW + 1, FULL_WINDOW + 2]
 
 
-def test_the_window_counts_segments_too() -> None:
+def test_sender_respects_segment_window() -> None:
     sender = sender_with(100, evolve(LIMITS, link_window_fragments=7))
     assert seqs(flush(sender, 0)) == list(range(7))
 
 
-def test_a_message_that_the_queue_cannot_hold() -> None:
+def test_push_fails_if_queue_is_full() -> None:
     sender = LinkSender(1, context())
     assert sender.push(bytes(49_000))
     assert not sender.push(bytes(1_000))
     assert sender.push(bytes(900))
 
 
-def test_what_is_asked_for_is_sent_again_once() -> None:
+def test_requested_segments_are_retransmitted_once() -> None:
     sender = sender_with(10)
     flush(sender, 0)
     sender.on_ack(ack(2, (3, 2), (7, 1)), 1_000)
     sender.on_ack(ack(2, (3, 2)), 1_000)
     assert seqs(flush(sender, 1_000)) == [3, 4, 7]
     sender.on_ack(ack(2, (3, 2)), 1_200)
-    assert not flush(sender, 1_200), "the repetition may still be under way"
+    assert not flush(sender, 1_200), "the retransmission may still be in flight"
     sender.on_ack(ack(2, (3, 2)), 1_000 + NAK_US)
     assert seqs(flush(sender, 1_000 + NAK_US)) == [3, 4]
 
 
-def test_what_is_acknowledged_is_not_sent_again() -> None:
+def test_acknowledged_segments_are_not_retransmitted() -> None:
     sender = sender_with(10)
     flush(sender, 0)
     sender.on_ack(ack(2, (2, 3)), 1_000)
@@ -124,7 +124,7 @@ def test_what_is_acknowledged_is_not_sent_again() -> None:
 @pytest.mark.parametrize(
     "stale", [ack(11), ack(0, (0, 5)), ack(3, (7, 1)), ack(1 << 63, (0, 1 << 31)), ack(9, epoch=2)]
 )
-def test_impossible_and_overtaken_acknowledgements(stale: Ack) -> None:
+def test_sender_ignores_stale_and_invalid_acks(stale: Ack) -> None:
     sender = sender_with(10)
     flush(sender, 0)
     sender.on_ack(ack(5), 1)
@@ -136,13 +136,13 @@ def test_impossible_and_overtaken_acknowledgements(stale: Ack) -> None:
     assert sender.wake_at == NEVER
 
 
-def test_a_receiver_that_waits_for_an_abandoned_epoch_is_told() -> None:
+def test_ack_for_abandoned_epoch_triggers_announce() -> None:
     sender = LinkSender(2, context())
     sender.on_ack(ack(5, (5, 1), epoch=1), 0)
     assert flush(sender, 0) == [Announce(2, 0)]
 
 
-def test_a_silent_sender_announces_and_repeats_the_last() -> None:
+def test_idle_sender_sends_tail_loss_probe() -> None:
     sender = sender_with(3)
     flush(sender, 0)
     assert sender.wake_at == NAK_US
@@ -159,13 +159,13 @@ def test_segments_fill_the_rest_of_a_datagram() -> None:
     assert [len(chunk) - DATA_BYTES for chunk in chunks] == [25, 100, 100, 75]
 
 
-def test_no_sliver_of_a_segment_fills_the_rest_of_a_datagram() -> None:
+def test_segment_is_not_split_to_fill_a_tiny_space() -> None:
     sender = sender_with(3)
     chunks = sender.take_chunks(DATA_BYTES + 24, ROOM_BYTES, 0)
     assert [len(chunk) - DATA_BYTES for chunk in chunks] == [100, 100, 100]
 
 
-def test_what_is_repeated_takes_room_from_new_segments() -> None:
+def test_retransmissions_reduce_space_for_new_segments() -> None:
     sender = sender_with(1)
     flush(sender, 0)
     sender.on_deadline(NAK_US)
@@ -181,7 +181,7 @@ def test_what_is_repeated_takes_room_from_new_segments() -> None:
     ]
 
 
-def test_a_timeout_repeats_the_oldest_and_halves_the_window() -> None:
+def test_timeout_resends_oldest_segment_and_halves_window() -> None:
     sender = sender_with(100)
     flush(sender, 0)
     waits, now = [], 0
@@ -204,8 +204,8 @@ def test_a_timeout_repeats_the_oldest_and_halves_the_window() -> None:
     assert sender._window_bytes == LIMITS.link_window_bytes
 
 
-def repeating_a_window() -> tuple[LinkSender, int]:
-    """A whole window lost, and the window halved since to five segments: these were repeated."""
+def retransmitting_sender() -> tuple[LinkSender, int]:
+    """Return a sender that lost a full window, shrank it to five segments, and resent those."""
     sender = sender_with(100)
     flush(sender, 0)
     now = 0
@@ -219,16 +219,16 @@ def repeating_a_window() -> tuple[LinkSender, int]:
     return sender, now
 
 
-def test_repetitions_are_paced() -> None:
-    sender, now = repeating_a_window()
+def test_retransmissions_are_paced() -> None:
+    sender, now = retransmitting_sender()
     assert not flush(sender, now)
     resume_at = sender.wake_at
     assert resume_at == now + TIMING.link_ack_us
     assert seqs(flush(sender, resume_at)) == list(range(5, 10))
 
 
-def test_new_segments_do_not_wait_while_repetitions_pause() -> None:
-    sender, now = repeating_a_window()
+def test_new_segments_are_sent_while_retransmissions_pause() -> None:
+    sender, now = retransmitting_sender()
     sender.on_ack(ack(FULL_WINDOW - 2), now)
     first = FULL_WINDOW
     assert seqs(flush(sender, now)) == [first, first + 1, first + 2, first + 3]
@@ -237,7 +237,7 @@ def test_new_segments_do_not_wait_while_repetitions_pause() -> None:
     assert seqs(flush(sender, resume_at)) == [FULL_WINDOW - 2, FULL_WINDOW - 1]
 
 
-def test_slow_networks_get_patient_senders() -> None:
+def test_retransmission_timeout_grows_with_round_trip_time() -> None:
     sender = LinkSender(1, context())
     now = 0
     for number in range(20):
@@ -253,8 +253,8 @@ def test_slow_networks_get_patient_senders() -> None:
 # --- the receiver -----------------------------------------------------------------------------
 
 
-class Receiving:
-    """A receiver, fed one segment to a datagram; each segment is one message: its number."""
+class ReceiverHarness:
+    """Feeds a receiver one segment per datagram. Each segment's message is its own number."""
 
     def __init__(self, limits: Limits = LIMITS) -> None:
         self.link = LinkReceiver(1, context(limits))
@@ -280,12 +280,12 @@ class Receiving:
         return chunk
 
 
-def test_any_order_becomes_the_order() -> None:
+def test_receiver_reorders_shuffled_segments() -> None:
     random = Random(5)
     for _ in range(50):
         numbers = list(range(30)) * 2
         random.shuffle(numbers)
-        receiving = Receiving()
+        receiving = ReceiverHarness()
         receiving.take(*numbers)
         assert receiving.numbers == list(range(30))
         assert receiving.ack(0) == ack(30)
@@ -294,8 +294,8 @@ def test_any_order_becomes_the_order() -> None:
         assert receiving.link._order.early_bytes == 0
 
 
-def test_an_acknowledgement_waits_for_company() -> None:
-    receiving = Receiving()
+def test_receiver_delays_its_ack() -> None:
+    receiving = ReceiverHarness()
     receiving.take(0, now=100)
     receiving.take(1, now=200)
     assert receiving.link.ack_at < NEVER
@@ -305,16 +305,16 @@ def test_an_acknowledgement_waits_for_company() -> None:
     assert receiving.wake_at == NEVER
 
 
-def test_a_quarter_of_the_window_is_acknowledged_at_once() -> None:
-    receiving = Receiving(evolve(LIMITS, link_window_bytes=6 * 4 * 3))
+def test_receiver_acks_immediately_after_quarter_window() -> None:
+    receiving = ReceiverHarness(evolve(LIMITS, link_window_bytes=6 * 4 * 3))
     receiving.take(0, 1, now=100)
     assert receiving.wake_at != 100
     receiving.take(2, now=100)
     assert receiving.wake_at == 100
 
 
-def test_a_duplicate_is_acknowledged_again() -> None:
-    receiving = Receiving()
+def test_duplicate_segment_is_acknowledged_again() -> None:
+    receiving = ReceiverHarness()
     receiving.take(0)
     receiving.ack(0)
     receiving.take(0)
@@ -322,8 +322,8 @@ def test_a_duplicate_is_acknowledged_again() -> None:
     assert receiving.ack(0) == ack(1)
 
 
-def test_a_gap_is_asked_for_after_three_later_datagrams() -> None:
-    receiving = Receiving()
+def test_gap_is_requested_after_three_later_datagrams() -> None:
+    receiving = ReceiverHarness()
     receiving.take(0, 2, 3, now=10)
     assert receiving.ack(10) == ack(1)
     receiving.take(4, now=20)
@@ -331,8 +331,8 @@ def test_a_gap_is_asked_for_after_three_later_datagrams() -> None:
     assert receiving.ack(20) == ack(1, (1, 1))
 
 
-def test_or_after_a_time_and_then_ever_more_slowly() -> None:
-    receiving = Receiving()
+def test_gap_is_requested_after_timeout_with_backoff() -> None:
+    receiving = ReceiverHarness()
     receiving.take(0, 2, now=0)
     receiving.ack(0)
     asked_at = []
@@ -348,23 +348,23 @@ def test_or_after_a_time_and_then_ever_more_slowly() -> None:
     assert len(set(waits[3:])) > 1, "jitter"
 
 
-def test_a_filled_gap_is_not_asked_for() -> None:
-    receiving = Receiving()
+def test_filled_gap_is_not_requested() -> None:
+    receiving = ReceiverHarness()
     receiving.take(0, 2, 1)
     receiving.ack(0)
     assert receiving.wake_at == NEVER
 
 
-def test_gaps_that_are_filled_leave_nothing_behind() -> None:
-    receiving = Receiving()
+def test_filled_gaps_leave_no_state() -> None:
+    receiving = ReceiverHarness()
     for number in range(0, 1_000, 2):
         receiving.link.on_data(Data(1, number + 1, b"x"), 0, [])
         receiving.link.on_data(Data(1, number, b"x"), 0, [])
     assert not receiving.link._unasked
 
 
-def test_an_announcement_reveals_a_lost_tail_and_is_answered_at_once() -> None:
-    receiving = Receiving()
+def test_announce_reveals_lost_tail_and_is_acked_immediately() -> None:
+    receiving = ReceiverHarness()
     receiving.take(0)
     receiving.link.on_announce(Announce(1, 3), 50)
     assert receiving.wake_at == 50
@@ -374,8 +374,8 @@ def test_an_announcement_reveals_a_lost_tail_and_is_answered_at_once() -> None:
     assert receiving.ack(60) == ack(3)
 
 
-def test_many_gaps_are_named_in_turns() -> None:
-    receiving = Receiving(evolve(LIMITS, link_window_fragments=200))
+def test_many_gaps_are_split_across_acks() -> None:
+    receiving = ReceiverHarness(evolve(LIMITS, link_window_fragments=200))
     receiving.take(*range(1, 100, 2), now=0)
     receiving.ack(-1)
     first = receiving.ack(NAK_US)
@@ -384,9 +384,9 @@ def test_many_gaps_are_named_in_turns() -> None:
     assert second.missing == tuple((2 * i, 1) for i in range(RANGES_MAX, 50))
 
 
-def test_what_is_out_of_order_is_bounded() -> None:
+def test_reordering_buffer_is_bounded() -> None:
     limits = evolve(LIMITS, link_window_fragments=20, link_reorder_bytes=6 * 5)
-    receiving = Receiving(limits)
+    receiving = ReceiverHarness(limits)
     receiving.take(20, 60_000)
     receiving.link.on_announce(Announce(1, 1 << 40), 0)
     assert len(receiving.link._order.gaps) == 20
@@ -396,8 +396,8 @@ def test_what_is_out_of_order_is_bounded() -> None:
     assert receiving.numbers == list(range(20))
 
 
-def test_a_stream_that_cannot_be_read_is_refused() -> None:
-    receiving = Receiving()
+def test_receiver_rejects_unreadable_stream() -> None:
+    receiving = ReceiverHarness()
     receiving.link.on_data(Data(1, 0, b"\xff\xff\xff\xff"), 0, receiving.bodies)
     assert parse_chunks_untrusted(receiving.link.take_ack(0)) == [Refuse(1)]
     receiving.take(1)

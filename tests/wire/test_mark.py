@@ -1,4 +1,4 @@
-"""History marks, and the session ids that differ between histories."""
+"""Tests of history marks, and of session ids that differ between histories."""
 
 from distinv.wire.batch import opened_at, session_id, unique_session_id
 from distinv.wire.mark import Mark, decode_mark_untrusted

@@ -1,4 +1,4 @@
-"""A path that silently drops large datagrams, and loss that only looks like one."""
+"""Tests of paths that silently drop large datagrams, and of packet loss that looks similar."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def limit(network: Network, mtu: int) -> None:
 
 
 def chat(network: Network, a: Host, b: Host, seconds: int) -> None:
-    """Heartbeats and their answers, as between two servers."""
+    """Exchange heartbeats for a while, as two servers do."""
     for _ in range(seconds * 20):
         a.send_now(b, b"beat")
         b.send_now(a, b"beat")
@@ -37,9 +37,7 @@ def largest_datagram(network: Network, a: Host, b: Host) -> int:
 
 @pytest.mark.parametrize("payload_bytes", [1_200, 8_900])
 @pytest.mark.parametrize("mtu", [576, 700, 1_000, 1_227])
-def test_messages_pass_in_order_before_anybody_suspects_a_crash(
-    mtu: int, payload_bytes: int
-) -> None:
+def test_mtu_fallback_delivers_before_a_crash_is_suspected(mtu: int, payload_bytes: int) -> None:
     network = Network(mtu)
     a, b = pair(network, seal=KeySeal(bytes(32)), payload_bytes=payload_bytes)
     limit(network, mtu)
@@ -51,7 +49,7 @@ def test_messages_pass_in_order_before_anybody_suspects_a_crash(
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_a_path_may_shrink_in_the_middle_of_a_lossy_stream(seed: int) -> None:
+def test_stream_survives_mtu_drop_under_packet_loss(seed: int) -> None:
     network = Network(seed, ROUGH)
     a, b = pair(network)
     bodies = [network.random.randbytes(network.random.randrange(3_000)) for _ in range(40)]
@@ -64,7 +62,7 @@ def test_a_path_may_shrink_in_the_middle_of_a_lossy_stream(seed: int) -> None:
     assert network.run(60 * SECOND, lambda: b.bodies == bodies)
 
 
-def test_the_cause_is_reported_once_and_the_size_returns_with_the_path() -> None:
+def test_small_mtu_is_reported_once_and_size_recovers() -> None:
     network = Network(1)
     a, b = pair(network)
     limit(network, 1_220)
@@ -79,7 +77,7 @@ def test_the_cause_is_reported_once_and_the_size_returns_with_the_path() -> None
     assert largest_datagram(network, a, b) == 1_200
 
 
-def test_a_partition_is_not_taken_for_a_small_mtu() -> None:
+def test_partition_is_not_mistaken_for_small_mtu() -> None:
     network = Network(1)
     a, b = pair(network)
     limit(network, 0)
@@ -90,7 +88,7 @@ def test_a_partition_is_not_taken_for_a_small_mtu() -> None:
     assert (largest_datagram(network, a, b), a.notices()) == (1_200, [])
 
 
-def test_loss_is_not_taken_for_a_small_mtu() -> None:
+def test_packet_loss_is_not_mistaken_for_small_mtu() -> None:
     network = Network(1, ROUGH)
     a, b = pair(network)
     for _ in range(100):
@@ -100,7 +98,7 @@ def test_loss_is_not_taken_for_a_small_mtu() -> None:
     assert (largest_datagram(network, a, b), a.notices()) == (1_200, [])
 
 
-def test_an_unordered_message_is_not_limited_to_the_small_size() -> None:
+def test_unordered_message_is_not_limited_to_fallback_size() -> None:
     network = Network(1)
     a, b = pair(network)
     limit(network, 1_000)

@@ -1,4 +1,4 @@
-"""Sealing: what is opened is what was sealed, under the same key, once."""
+"""Tests of datagram encryption, authentication and replay protection."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ each_seal = pytest.mark.parametrize("seal", SEALS, ids=["plain", "key"])
 
 
 @each_seal
-def test_opens_what_it_sealed(seal: Seal) -> None:
+def test_seal_round_trips(seal: Seal) -> None:
     sealed = seal.seal(7, 1, HEADER, BODY)
     assert len(sealed) == len(BODY) + seal.overhead_bytes
     assert seal.open_untrusted(7, 1, HEADER, sealed) == BODY
@@ -32,17 +32,17 @@ def test_opens_what_it_sealed(seal: Seal) -> None:
 
 
 @each_seal
-def test_every_bit_counts(seal: Seal) -> None:
+def test_seal_detects_any_flipped_bit(seal: Seal) -> None:
     sealed = seal.seal(7, 1, HEADER, BODY)
-    for place in range(len(sealed) * 8):
+    for bit in range(len(sealed) * 8):
         damaged = bytearray(sealed)
-        damaged[place // 8] ^= 1 << place % 8
+        damaged[bit // 8] ^= 1 << bit % 8
         with pytest.raises(BadDatagram):
             seal.open_untrusted(7, 1, HEADER, bytes(damaged))
 
 
 @each_seal
-def test_the_header_is_bound_in(seal: Seal) -> None:
+def test_seal_authenticates_the_header(seal: Seal) -> None:
     sealed = seal.seal(7, 1, HEADER, BODY)
     with pytest.raises(BadDatagram):
         seal.open_untrusted(7, 1, b"headex", sealed)
@@ -50,12 +50,12 @@ def test_the_header_is_bound_in(seal: Seal) -> None:
 
 @each_seal
 @pytest.mark.parametrize("length", range(20))
-def test_too_short(seal: Seal, length: int) -> None:
+def test_seal_rejects_too_short_input(seal: Seal, length: int) -> None:
     with pytest.raises(BadDatagram):
         seal.open_untrusted(7, 1, HEADER, bytes(length))
 
 
-def test_a_key_binds_sender_and_counter() -> None:
+def test_key_seal_authenticates_boot_and_counter() -> None:
     seal = KeySeal(KEY)
     sealed = seal.seal(7, 1, HEADER, BODY)
     for boot, counter in ((8, 1), (7, 2)):
@@ -64,14 +64,14 @@ def test_a_key_binds_sender_and_counter() -> None:
     assert BODY not in sealed
 
 
-def test_another_key() -> None:
+def test_key_seal_rejects_data_under_another_key() -> None:
     ours, theirs = KeySeal(KEY), KeySeal(bytes(KEY_BYTES))
     assert ours.fingerprint != theirs.fingerprint
     with pytest.raises(BadDatagram):
         theirs.open_untrusted(7, 1, HEADER, ours.seal(7, 1, HEADER, BODY))
 
 
-def test_a_secret_has_32_bytes() -> None:
+def test_key_must_be_32_bytes_long() -> None:
     with pytest.raises(ConfigError, match="not 5"):
         KeySeal(b"short")
 
@@ -85,7 +85,7 @@ SEALED_ONCE = "2a78a7d339827dd495148c7b81aab7ca9ecfd496"
 FINGERPRINT_ONCE = "f9ca58c4"
 
 
-def test_forged_boots_do_not_push_real_ones_out() -> None:
+def test_forged_boot_ids_do_not_enter_subkey_cache() -> None:
     seal = KeySeal(KEY)
     sealed = seal.seal(7, 1, HEADER, BODY)
     for boot in range(100, 200):
@@ -94,7 +94,7 @@ def test_forged_boots_do_not_push_real_ones_out() -> None:
     assert list(seal._subkeys) == [7]
 
 
-def test_keys_of_processes_are_bounded_and_one_that_went_is_derived_again() -> None:
+def test_subkey_cache_is_bounded_and_rederives_evicted_keys() -> None:
     seal = KeySeal(KEY)
     first = seal.seal(1, 1, HEADER, BODY)
     for boot in range(2, _SUBKEYS_KEPT + 2):
@@ -109,7 +109,7 @@ def test_keys_of_processes_are_bounded_and_one_that_went_is_derived_again() -> N
 
 
 @given(st.lists(st.integers(1, 60), max_size=80), st.integers(0, 20))
-def test_replay_window_against_the_obvious(counters: list[int], floor: int) -> None:
+def test_replay_window_matches_reference_model(counters: list[int], floor: int) -> None:
     width = 16
     window = ReplayWindow(width, floor)
     seen: set[int] = set()

@@ -1,4 +1,4 @@
-"""The limits that all servers of a cluster must share, as they are sent and compared."""
+"""Tests of how a cluster's shared limits are encoded and compared."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from distinv.config import Limits, SharedLimits
 from distinv.wire.shared_limits import Limit, differences, told
 
 
-def test_what_differs_is_told_by_name_and_both_values() -> None:
+def test_differing_limits_are_described_with_both_values() -> None:
     assert told(Limits()) == ()
-    assert told(Limits(page_rows=5)) == (), "a server's own affair"
+    assert told(Limits(page_rows=5)) == (), "page_rows is not a shared limit"
     ours, theirs = told(Limits(keys_max=5)), told(Limits(counts_max=7, keys_max=6))
     assert differences(ours, ours) == ""
     assert differences(ours, theirs) == (
@@ -19,8 +19,8 @@ def test_what_differs_is_told_by_name_and_both_values() -> None:
     assert differences((), (Limit(99, 3),)) == "limit 99 is not set here and 3 there"
 
 
-def test_the_defaults_of_shared_limits_never_change() -> None:
-    """Who says nothing has them, whatever its release; and the order is that of the numbers."""
+def test_shared_limit_defaults_never_change() -> None:
+    """Every release assumes these values for omitted limits, and numbers them in this order."""
     assert asdict(SharedLimits()) == {
         "lines_per_command": 5_000,
         "quantity_max": 10**12,

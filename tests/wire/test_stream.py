@@ -1,4 +1,4 @@
-"""The stream: however it is cut, the same messages come out."""
+"""Tests that a stream yields the same messages however it is cut into segments."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from distinv.wire.stream import StreamReader, StreamWriter
 
 
 @given(st.lists(st.binary(max_size=40), max_size=20), st.lists(st.integers(1, 60), min_size=1))
-def test_any_cuts(messages: list[bytes], sizes: list[int]) -> None:
+def test_messages_survive_any_segmentation(messages: list[bytes], sizes: list[int]) -> None:
     writer, reader = StreamWriter(10_000), StreamReader(40)
     for message in messages:
         assert writer.push(message)
@@ -27,7 +27,7 @@ def test_any_cuts(messages: list[bytes], sizes: list[int]) -> None:
     assert all(type(body) is bytes for body in bodies)
 
 
-def test_the_queue_is_bounded() -> None:
+def test_stream_writer_is_bounded() -> None:
     writer = StreamWriter(100)
     assert writer.push(bytes(96))
     assert not writer.push(b"")
@@ -35,7 +35,7 @@ def test_the_queue_is_bounded() -> None:
     assert writer.push(b"")
 
 
-def test_a_message_beyond_the_bound_breaks_the_stream_before_it_is_kept() -> None:
+def test_oversized_message_breaks_stream_without_being_buffered() -> None:
     reader = StreamReader(10)
     bodies: list[bytes] = []
     reader.feed(b"\0\0\0\x02ok" + b"\0\0\0\x0bx", bodies)

@@ -1,4 +1,4 @@
-"""A link to a client that has gone rests, and loses nothing if the client comes back."""
+"""Tests that the link to a silent client is suspended, and resumes without losing data."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def datagrams_in(network: Network, seconds: int) -> int:
     return len(network.recorded)
 
 
-def test_repeating_to_a_silent_client_ends_until_it_is_heard() -> None:
+def test_retransmission_to_silent_client_pauses_until_it_returns() -> None:
     network, server, client = server_and_client()
     network.intercept = lambda *_: False
     server.send(client, b"reply")
@@ -32,7 +32,7 @@ def test_repeating_to_a_silent_client_ends_until_it_is_heard() -> None:
     assert server.resets() == []
 
 
-def test_repeating_to_a_silent_server_goes_on() -> None:
+def test_retransmission_to_silent_server_continues() -> None:
     network, server, client = server_and_client()
     network.intercept = lambda *_: False
     client.send(server, b"request")
@@ -41,26 +41,26 @@ def test_repeating_to_a_silent_server_goes_on() -> None:
     assert network.run(2 * SECOND, lambda: server.bodies == [b"request"])
 
 
-def test_a_suspended_client_that_forgot_the_server_is_greeted() -> None:
+def test_suspended_client_can_repeat_the_handshake() -> None:
     network, server, client = server_and_client()
     server.endpoint.suspend(client.id)
     client.endpoint.forget(server.id)
-    client.greet(server)
+    client.connect_to(server)
     assert network.run(SECOND, lambda: client.endpoint.connected(server.id))
 
 
-def test_unordered_messages_pass_a_suspended_link() -> None:
-    """A follower that has forwarded commands is a client of its leader, and needs heartbeats."""
+def test_unordered_messages_bypass_a_suspended_link() -> None:
+    """A follower that forwards commands counts as a client, but still needs heartbeats."""
     network, server, client = server_and_client()
     server.endpoint.suspend(client.id)
     server.send_now(client, b"heartbeat")
     assert network.run(SECOND, lambda: client.bodies == [b"heartbeat"])
 
 
-@pytest.mark.parametrize("owed", [False, True])
-def test_a_closing_endpoint_sends_the_acknowledgement_that_it_owes(owed: bool) -> None:
+@pytest.mark.parametrize("ack_pending", [False, True])
+def test_closing_endpoint_sends_pending_ack(ack_pending: bool) -> None:
     network, server, client = server_and_client()
-    if owed:
+    if ack_pending:
         server.send(client, b"reply")
         assert network.run(SECOND, lambda: bool(client.bodies))
     network.recorded = []
@@ -68,10 +68,10 @@ def test_a_closing_endpoint_sends_the_acknowledgement_that_it_owes(owed: bool) -
     client.turn()
     del network.hosts[client.address]
     network.run(5 * SECOND)
-    assert [source for source, _, _ in network.recorded] == [client.address] * owed
+    assert [source for source, _, _ in network.recorded] == [client.address] * ack_pending
 
 
-def test_an_unknown_peer_is_not_added_by_being_marked() -> None:
+def test_mark_client_and_suspend_ignore_unknown_peer() -> None:
     network = Network(1)
     server, client = network.host(1), network.host(2)
     server.endpoint.mark_client(client.id)
