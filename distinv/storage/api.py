@@ -1,11 +1,12 @@
-"""The extension point "storage": where a server's promises and its log survive a crash.
+"""The storage extension point: durable storage for a server's promises and log.
 
-Who calls: the runtime's executor. `recover` once at start, from the storage thread; `commit`
-from the storage thread, one call at a time; `read` from any thread, also while a commit runs.
-What may not happen: returning from `commit` before every record is durable; applying half of a
-commit after a crash; hiding a damaged record; giving up an entry before the base at or above it
-is durable. A failed `commit` is never tried again: the storage refuses every later call and the
-server stops.
+The runtime calls `recover` once at startup and then `commit`, one call at a time, both from the
+storage thread. It may call `read` from any thread, even during a commit.
+
+An implementation must never return from `commit` before every record is durable, recover part of a
+commit after a crash, hide a corrupt record, or discard an entry before a base at or above it is
+durable. A failed `commit` is never retried: the storage must reject all later calls, and the server
+stops.
 """
 
 from __future__ import annotations
@@ -21,53 +22,56 @@ from distinv.entry import Ballot, Entry, NodeId, Position, VoterSet
 
 
 class IdentityRecord(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """The first record of every data directory."""
+    """The server's id and cluster name. This is the first record in every data directory."""
 
     node: int
     cluster_name: str
 
 
 class PromiseRecord(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """The highest ballot promised; the last one counts."""
+    """The highest ballot promised so far. Each such record supersedes the previous one."""
 
     ballot: Ballot
 
 
 class EntryRecord(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """The log's next entry."""
+    """Appends an entry to the log."""
 
     entry: Entry
 
 
 class TruncateRecord(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """Every entry after `index` is gone. Never below the base."""
+    """Removes all entries after `index`, which is never below the base."""
 
     index: int
 
 
 class BirthRecord(msgspec.Struct, frozen=True, array_like=True, tag=5):
-    """The whole birth state after a step: the one proposal accepted, and those refused for ever."""
+    """The complete bootstrap state: the accepted proposal and the permanently rejected ones."""
 
     accepted: VoterSet | None
     refused: tuple[int, ...]
-    """Cluster ids of the proposals refused."""
+    """Cluster ids of the rejected proposals."""
 
 
 class BaseRecord(msgspec.Struct, frozen=True, array_like=True, tag=6):
-    """The log begins after `position`, and the rest is what it would be asked for up to there.
+    """Sets the log's base: the log now starts after `position`.
 
-    When the log holds that very position, the entries up to it are forgotten and those after it
-    stay: compaction. When it does not, because it ends below or went another way, every entry is
-    forgotten and the next one follows `position`: a snapshot was installed. A base lies above the
-    one before it; the same one again, equal in every field, changes nothing; any other does not
-    fit.
+    The other fields preserve the information that is still needed from the discarded entries.
+
+    If the log contains exactly this position, the entries up to it are discarded and later ones are
+    kept (compaction). If the log ends earlier or has diverged, all entries are discarded and the
+    next one follows `position` (snapshot installation).
+
+    Each base must be above the previous one. Repeating the current base, equal in every field, has
+    no effect. Any other base is invalid.
     """
 
     position: Position
     time_us: int
-    """Of the entry there."""
+    """Timestamp of the entry at `position`."""
     voters_index: int
-    """Where the committed voter set in force there stands in the log; at most `position.index`."""
+    """Index of the committed voter set in effect at `position`; at most `position.index`."""
     voters_ballot: Ballot
     voters: VoterSet
 
@@ -79,49 +83,65 @@ Record: TypeAlias = (
 
 @frozen
 class Recovered:
-    """What a data directory held."""
+    """The state recovered from a data directory."""
 
     node: NodeId | None
-    """None when the directory was blank."""
+    """The server's id, or None if the directory was empty."""
     cluster_name: str | None
     promised: Ballot
     entries: Sequence[Entry]
-    """From behind the base on (index 1 when there is none), without gaps; the hash chain is
-    verified. What a later `BaseRecord` forgets may be gone from here, too: a look at it raises
-    StorageError."""
+    """All entries after the base (from index 1 if there is none), with their hash chain verified.
+
+    Entries that a later `BaseRecord` discards may disappear from this sequence too. Accessing them
+    then raises StorageError.
+    """
     birth: BirthRecord
     torn: bool
-    """The last commit had not been written whole; it was dropped."""
+    """Whether the last commit was only partly written, and was therefore dropped."""
     base: BaseRecord | None = None
-    """The last one committed; None while the log has its first entry."""
+    """The latest base, or None if the log still starts at index 1."""
 
 
 class Storage(Protocol):
-    """One data directory, locked while it is open.
+    """The storage for one data directory, which stays locked while it is open.
 
-    One whose calls wait for nothing may have an attribute `in_memory = True`: then it is called on
-    the event loop instead of from a thread, and the server keeps its store in memory, too. If it
-    outlives its closing it has a method `set_aside()`, called behind `close` when the server's
-    cluster has dissolved: then the factory gives a blank one.
+    A storage that never blocks may set the attribute `in_memory = True`. It is then called on the
+    event loop instead of from a thread, and the server keeps its store in memory too. If its data
+    survives `close`, it must also have a method `set_aside()`. The server calls that after `close`
+    when its cluster has dissolved, and the factory must then return an empty storage.
     """
 
     def recover(self) -> Recovered:
-        """Read and verify everything. Raises CorruptLog, StorageError."""
+        """Read and verify all stored data, and return the recovered state.
+
+        Raises:
+            CorruptLog: The stored data is corrupt.
+            StorageError: The data cannot be read.
+        """
         ...
 
     def commit(self, records: Sequence[Record]) -> None:
-        """Make all records durable together, in order, or none. Raises StorageError, for good.
+        """Make the records durable, atomically and in order.
 
-        Without records, which comes every few seconds and once before `close`, it may find out that
-        it could not write any more.
+        The server also calls this with no records, every few seconds and once before `close`, so
+        that the storage can check that it is still writable.
+
+        Raises:
+            StorageError: The commit failed. All later calls must fail too.
         """
         ...
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
-        """Entries `first..last`, from the front, until about `max_bytes` (at least one).
+        """Return consecutive entries from `first` up to at most `last`.
 
-        Raises StorageError when they are not there, as those at or below the base are not, or do
-        not match their checksum. Entries forgotten meanwhile are there no more.
+        Args:
+            first: Index of the first entry to return.
+            last: Index of the last entry wanted (inclusive).
+            max_bytes: Approximate limit on the total size. At least one entry is always returned.
+
+        Raises:
+            StorageError: An entry fails its checksum or is not in the log. That includes entries at
+                or below the base, even if they were discarded during this call.
         """
         ...
 
@@ -130,7 +150,7 @@ class Storage(Protocol):
 
 @frozen
 class StorageContext:
-    """What a storage factory receives."""
+    """The argument passed to a storage factory."""
 
     data_dir: Path
 

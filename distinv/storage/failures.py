@@ -1,4 +1,4 @@
-"""What the storage says when it cannot go on: which file, what happened, what to do."""
+"""Fatal storage errors. Each message names the file, the problem and the remedy."""
 
 from __future__ import annotations
 
@@ -11,36 +11,36 @@ DISK_FULL = (errno.ENOSPC, errno.EDQUOT)
 
 
 def corrupt(path: Path, offset: int, what: str) -> CorruptLog:
-    """The error for damage at byte `offset` of `path`."""
+    """Return the error for corruption at byte `offset` of `path`."""
     return CorruptLog(
-        f"{path}, byte {offset}: {what}. The server must not vote with a damaged log, so it has"
-        " stopped. Keep the file. If the other servers of the cluster run, move this data"
-        " directory away and start with an empty one: it joins as a new server and copies"
-        " everything. Without them, restore the directory from a backup."
+        f"{path}, byte {offset}: {what}. The server has stopped, because it must not vote with a "
+        "damaged log. Keep the file. If the cluster's other servers are running, move this data "
+        "directory away and start with an empty one: the server then joins as a new server and "
+        "copies all data. Otherwise, restore the directory from a backup."
     )
 
 
-def out_of_place(path: Path) -> StorageError:
-    """The error for an open file that `path` does not name any more."""
+def file_moved(path: Path) -> StorageError:
+    """Return the error for an open file that is no longer at `path`."""
     return StorageError(
-        f"{path}: this file was removed, moved or replaced, or its volume unmounted, while the"
-        " server ran. It has stopped, since nothing that it writes would be found again. Put the"
-        " data directory back, or mount the volume, and start again. If it is lost, start with an"
-        " empty one: it joins as a new server and copies everything from the others. Without"
-        " them, restore a backup."
+        f"{path}: this file was removed, moved or replaced, or its volume unmounted, while the "
+        "server was running. The server has stopped, because further writes would be lost. Put "
+        "the data directory back or mount the volume, then restart. If the directory is lost, "
+        "start with an empty one: the server then joins as a new server and copies all data "
+        "from the others. If there are no others, restore a backup."
     )
 
 
 def disk_failure(path: Path, error: OSError) -> StorageError:
-    """The error for an operation on `path` that the system refused."""
+    """Return the error for a failed system call on `path`."""
     reason = error.strerror or str(error)
     if error.errno in DISK_FULL:
         return StorageError(
-            f"{path}: the disk is full ({reason}). Nothing acknowledged is lost; the server has"
-            " stopped. Free some space, then start it again."
+            f"{path}: the disk is full ({reason}). The server has stopped, and no acknowledged "
+            "write was lost. Free some space, then restart it."
         )
     return StorageError(
-        f"{path}: the system refused ({reason}). What was acknowledged before stands; the server"
-        " has stopped and trusts nothing it wrote since. Check the disk and the permissions,"
-        " then start it again: it verifies everything it finds."
+        f"{path}: a file operation failed ({reason}). The server has stopped. Acknowledged "
+        "writes remain valid, but later ones may be incomplete. Check the disk and the "
+        "permissions, then restart the server; it verifies all data at startup."
     )

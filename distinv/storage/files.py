@@ -1,6 +1,6 @@
-"""The few file operations the journal is made of, in one place, so that tests can make them fail.
+"""The file operations that the journal uses, gathered here so that tests can inject faults.
 
-Every method raises OSError and nothing else. Nothing here retries: a failed sync stays failed.
+The methods raise only OSError. They never retry, because a failed sync must stay failed.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-_sync_data = getattr(os, "fdatasync", os.fsync)  # a system without the former has the latter
+_sync_data = getattr(os, "fdatasync", os.fsync)  # Not every system has fdatasync.
 
 _ZEROS = bytes(1 << 20)
 
@@ -18,12 +18,12 @@ class Files:
     """The real file system."""
 
     def make_directory(self, path: Path) -> None:
-        """Make `path` and what it needs, durably."""
+        """Durably create the directory `path` and any missing parents."""
         if not path.parent.exists():
             self.make_directory(path.parent)
         path.mkdir(exist_ok=True)
         self.sync_directory(path)
-        with suppress(PermissionError):  # somebody else's: then it was there before
+        with suppress(PermissionError):  # A parent that we cannot open already existed.
             self.sync_directory(path.parent)
 
     def open(self, path: Path, flags: int) -> int:
@@ -39,34 +39,34 @@ class Files:
             written += os.pwrite(descriptor, data[written:], offset + written)
 
     def write_zeros(self, descriptor: int, offset: int, end: int) -> None:
-        """Fill `offset..end` with zeros that take up room on the disk."""
+        """Fill `offset..end` with zeros, so that the disk blocks are really allocated."""
         while offset < end:
             size = min(len(_ZEROS), end - offset)
             self.write(descriptor, _ZEROS[:size], offset)
             offset += size
 
     def read(self, descriptor: int, size_bytes: int, offset: int) -> bytes:
-        """`size_bytes` from `offset` on; fewer only at the end of the file."""
-        pieces = []
+        """Read `size_bytes` at `offset`. Returns fewer only at the end of the file."""
+        chunks = []
         while size_bytes > 0:
-            piece = os.pread(descriptor, size_bytes, offset)
-            if not piece:
+            chunk = os.pread(descriptor, size_bytes, offset)
+            if not chunk:
                 break
-            pieces.append(piece)
-            offset += len(piece)
-            size_bytes -= len(piece)
-        return b"".join(pieces)
+            chunks.append(chunk)
+            offset += len(chunk)
+            size_bytes -= len(chunk)
+        return b"".join(chunks)
 
     def sync_data(self, descriptor: int) -> None:
-        """Make the content durable; the file's size was made durable before."""
+        """Make the file's content durable. Its size must already be durable."""
         _sync_data(descriptor)
 
     def sync(self, descriptor: int) -> None:
-        """Make content and size durable."""
+        """Make the file's content and size durable."""
         os.fsync(descriptor)
 
     def sync_directory(self, path: Path) -> None:
-        """Make the names in a directory durable."""
+        """Make a directory's entries durable."""
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             os.fsync(descriptor)
@@ -74,11 +74,11 @@ class Files:
             os.close(descriptor)
 
     def read_durable(self, path: Path) -> bytes:
-        """All of a file, as the disk has it.
+        """Read a whole file from the disk rather than from the page cache.
 
-        What a killed process left in the page cache is made durable before anybody builds on it;
-        then the cache is dropped, as after a failed sync it may hold what the disk does not
-        (Rebello et al., ATC 2020).
+        First sync any data that a killed process left in the cache, so that it is safe to rely on.
+        Then drop the cache, because after a failed sync it may hold data that never reached the
+        disk (Rebello et al., ATC 2020).
         """
         descriptor = self.open(path, os.O_RDONLY)
         try:
@@ -90,7 +90,7 @@ class Files:
             self.close(descriptor)
 
     def identity(self, file: str | int) -> tuple[int, int] | None:
-        """What no other file has, of an open one or of the one with this name; None: no such."""
+        """Return the inode and device of a path or descriptor, or None if there is no such file."""
         try:
             found = os.stat(file)
         except (FileNotFoundError, NotADirectoryError):
@@ -101,7 +101,7 @@ class Files:
         os.replace(source, target)
 
     def remove(self, path: Path) -> None:
-        """Remove a file that may be gone already."""
+        """Remove a file if it exists."""
         path.unlink(missing_ok=True)
 
     def names(self, path: Path) -> list[str]:

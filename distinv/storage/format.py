@@ -1,36 +1,40 @@
-"""The journal's format on disk: pure functions between records and bytes.
+"""The journal's on-disk format, as pure functions that convert between records and bytes.
 
-Glossary, from the outside in:
+Terms, from the outermost structure inwards:
 
-segment   A file `journal/<number>.segment`: the *file head* in its first sector, then writes, then
-          zeros. It has its full size, in real zeros, before its first use, so that a commit
-          changes no metadata. Segments are numbered without gaps.
-sector    512 bytes: what a disk writes whole or not at all. Every sector carries a checksum, its
-          place in its write (`part`), the number of its write and the number of the complete
-          write before it (`previous`). Zeros mean: never written. **No sector is ever written
-          twice.**
-write     What one commit wrote: consecutive sectors of one segment. Its number is never reused.
-          A *write head* (length, hash) precedes its records; the hash covers the hash of the
-          write before, so that the writes form a chain. A write never spans segments: one that
-          does not fit begins the next, and one larger than a segment gets a segment to measure.
-record    A *record head* (checksum, length, the promise in force) and a message-pack body: one of
-          the records of `distinv.storage.api`, or an opening.
-opening   The first record of the first write of every segment: all that is not in the log, the
-          base among it. So the segments before it can be dropped whole, once the base is at or
-          above `before`, the end of the log when the segment began.
+segment   A file `journal/<number>.segment`: the *file head* in the first sector, then writes, then
+          zeros. It is zero-filled to its full size before first use, so that a commit changes no
+          file metadata. Segments are numbered consecutively.
+sector    512 bytes, the unit that a disk writes atomically. Every sector carries a checksum, its
+          position within its write (`part`), the number of its write, and the number of the
+          preceding complete write (`previous`). An all-zero sector was never written. **No sector
+          is ever written twice.**
+write     The consecutive sectors that one commit wrote. Write numbers are never reused. A *write
+          head* (length, hash) precedes the records. The hash covers the previous write's hash, so
+          the writes form a chain. A write never spans segments: if it does not fit, it starts the
+          next segment, which is enlarged if necessary.
+record    A *record head* (checksum, length, current promise) and a MessagePack body, which is
+          either an opening or one of the records in `distinv.storage.api`.
+opening   The first record of every segment. It repeats all state other than the entries, including
+          the base. Earlier segments can therefore be deleted once the base is at or above `before`,
+          the end of the log when this segment was started.
 
-Version 2 brought the base. Segments of version 1 are read, and never written to again: what they
-would be told next, a base perhaps, begins a segment of version 2. A program that reads version 1
-only refuses that one by its number.
+Version 2 added the base. Version 1 segments are read but never appended to: the next commit, which
+may contain a base, starts a version 2 segment. A release that reads only version 1 rejects that
+segment by its version number.
 
-How an end is told from damage (the rule of `distinv.storage.scan`). Let L be the last complete
-write. A sector behind it that names L as the write before belongs to a write that was never
-acknowledged, for nothing was ever built on it: a *torn* write, which is dropped; its sectors stay,
-and the next write, with a new number, goes behind them and names L as well. A sector that names
-another write before it proves that a complete write has lost sectors: *corruption*. So is every
-sector that is neither zero nor true to its checksum: a torn write misses sectors, it never damages
-them. What no journal can tell: that its last write, with nothing behind it, was lost by the disk
-after it had said otherwise.
+`distinv.storage.scan` distinguishes a torn write from corruption as follows. Let L be the last
+complete write.
+
+- A later sector whose `previous` is L belongs to a *torn* write. No other write builds on it, so it
+  was never acknowledged, and it is dropped. Its sectors stay on disk. The next write follows them,
+  with a new number and with L as its `previous`.
+- A later sector with any other `previous` proves that a complete write has lost sectors, which is
+  *corruption*.
+- A nonzero sector with a bad checksum is also corruption, because a torn write can omit sectors but
+  never damages them.
+
+No journal can detect that the disk lost its very last write after reporting it as durable.
 """
 
 from __future__ import annotations
@@ -53,13 +57,13 @@ _VERSIONS_READ = (1, 2)
 SECTOR_BYTES = 512
 
 _MAGIC = b"distinvJ"
-_FILE_HEAD = struct.Struct(">8sII")  # magic, version, checksum of both: the same in every version
-_SEGMENT_HEAD = struct.Struct(">QQ")  # number, size of the file in bytes
+_FILE_HEAD = struct.Struct(">8sII")  # magic, version, their checksum (same in every version)
+_SEGMENT_HEAD = struct.Struct(">QQ")  # segment number, file size in bytes
 _CHECKSUM = struct.Struct(">I")
-_SECTOR_HEAD = struct.Struct(">IQQ")  # part, write number, previous number; behind a checksum
-_SECTOR = struct.Struct(">IIQQ")  # both at once
-_WRITE_HEAD = struct.Struct(f">Q{HASH_BYTES}s")  # bytes of records, hash
-_RECORD_HEAD = struct.Struct(">IQQ")  # bytes of body, promised term and node; behind a checksum
+_SECTOR_HEAD = struct.Struct(">IQQ")  # after the checksum: part, write number, previous number
+_SECTOR = struct.Struct(">IIQQ")  # checksum and sector head together
+_WRITE_HEAD = struct.Struct(f">Q{HASH_BYTES}s")  # total size of the records, hash
+_RECORD_HEAD = struct.Struct(">IQQ")  # after the checksum: body size, promised term and node
 
 SECTOR_HEAD_BYTES = _CHECKSUM.size + _SECTOR_HEAD.size
 SECTOR_ROOM_BYTES = SECTOR_BYTES - SECTOR_HEAD_BYTES
@@ -72,17 +76,17 @@ _not_zero = re.compile(rb"[^\0]")
 
 
 class OpeningRecord(msgspec.Struct, frozen=True, array_like=True, tag=100):
-    """What was known when a segment began; the promise stands in the record's head."""
+    """The journal's state at the start of a segment. The promise is in the record head."""
 
     previous_hash: bytes
-    """Of the write before."""
+    """Hash of the previous write."""
     before: Position
-    """The end of the log."""
+    """The end of the log when the segment was started."""
     node: int | None
     cluster_name: str | None
     birth: BirthRecord
     base: BaseRecord | None = None
-    """In version 1 there was none, and no place for one."""
+    """Always None in format version 1, which had no base."""
 
 
 StoredRecord: TypeAlias = Record | OpeningRecord
@@ -92,7 +96,7 @@ _decoder: msgspec.msgpack.Decoder[StoredRecord] = msgspec.msgpack.Decoder(Stored
 
 
 class DamagedError(Exception):
-    """The bytes at `sector` of a segment (or of the piece read) are not what was written."""
+    """Corrupt data at `sector`, counted from the start of the segment or of the buffer read."""
 
     def __init__(self, sector: int, what: str) -> None:
         super().__init__(what)
@@ -100,7 +104,7 @@ class DamagedError(Exception):
 
 
 class UnknownVersionError(Exception):
-    """An undamaged file of another format; `version` says which."""
+    """The file is intact, but has the unsupported format version `version`."""
 
     def __init__(self, version: int) -> None:
         super().__init__(version)
@@ -114,7 +118,7 @@ class SectorHead(NamedTuple):
 
 
 class StoredWrite(NamedTuple):
-    """A complete write. Its hash is not verified yet: the chain is the caller's."""
+    """A complete write. The caller must still verify its hash against the chain."""
 
     head: SectorHead
     sectors: int
@@ -123,7 +127,7 @@ class StoredWrite(NamedTuple):
 
 
 class Stored(NamedTuple):
-    """A record as it was found in a write's body, at `offset`, with `size_bytes` in all."""
+    """A decoded record, with its offset and total size in the body of its write."""
 
     promised: Ballot
     record: StoredRecord
@@ -131,61 +135,61 @@ class Stored(NamedTuple):
     size_bytes: int
 
 
-# --- the file's head --------------------------------------------------------------------------
+# --- file head --------------------------------------------------------------------------------
 
 
 def encode_file_head(segment: int, size_bytes: int, version: int = FORMAT_VERSION) -> bytes:
-    """The first sector of segment `segment`, a file of `size_bytes`."""
+    """Return the first sector of a segment file with this number and size."""
     start = _FILE_HEAD.pack(_MAGIC, version, crc32(_MAGIC + version.to_bytes(4, "big")))
     return (start + _SEGMENT_HEAD.pack(segment, size_bytes)).ljust(SECTOR_BYTES, b"\0")
 
 
 def check_file_head(data: bytes, segment: int) -> int:
-    """The format's version in `data`, the file of segment `segment`.
+    """Validate the head of the segment file `data`, and return its format version.
 
-    Raises UnknownVersionError, and DamagedError for anything but that file.
+    Raises UnknownVersionError, or DamagedError if the head or the file size is wrong.
     """
     for version in _VERSIONS_READ:
         if data[:SECTOR_BYTES] == encode_file_head(segment, len(data), version):
             return version
     if len(data) >= _FILE_HEAD.size:
         magic, version, checksum = _FILE_HEAD.unpack_from(data)
-        true = crc32(magic + version.to_bytes(4, "big")) == checksum
-        if magic == _MAGIC and true and version not in _VERSIONS_READ:
+        is_valid = crc32(magic + version.to_bytes(4, "big")) == checksum
+        if magic == _MAGIC and is_valid and version not in _VERSIONS_READ:
             raise UnknownVersionError(version)
-    raise DamagedError(0, f"this is not segment {segment}, or its size has changed")
+    raise DamagedError(0, f"the file is not segment {segment}, or its size has changed")
 
 
 # --- records ----------------------------------------------------------------------------------
 
 
 def encode_record(record: StoredRecord, promised: Ballot) -> bytes:
-    """A record with its head, which repeats `promised`, the promise in force after it."""
+    """Encode a record and its head. `promised` is the promise in effect after the record."""
     body = _encoder.encode(record)
     head = _RECORD_HEAD.pack(len(body), promised.term, promised.node)
     return _CHECKSUM.pack(crc32(body, crc32(head))) + head + body
 
 
 def decode_record(data: bytes | memoryview) -> tuple[Ballot, StoredRecord, int]:
-    """The record at the front of `data` and its promise and size. Raises DamagedError."""
+    """Decode the first record in `data` into (promise, record, size). Raises DamagedError."""
     if len(data) < RECORD_HEAD_BYTES:
-        raise DamagedError(0, "a record is cut short")
+        raise DamagedError(0, "a record is truncated")
     (checksum,) = _CHECKSUM.unpack_from(data)
     length, term, node = _RECORD_HEAD.unpack_from(data, _CHECKSUM.size)
     size_bytes = RECORD_HEAD_BYTES + length
     if size_bytes > len(data):
-        raise DamagedError(0, "a record is cut short")
+        raise DamagedError(0, "a record is truncated")
     if crc32(data[_CHECKSUM.size : size_bytes]) != checksum:
-        raise DamagedError(0, "a record that was written whole does not match its checksum")
+        raise DamagedError(0, "a fully written record does not match its checksum")
     try:
         record = _decoder.decode(data[RECORD_HEAD_BYTES:size_bytes])
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-        raise DamagedError(0, f"a record cannot be read ({error})") from error
+        raise DamagedError(0, f"a record cannot be decoded ({error})") from error
     return Ballot(term, node), record, size_bytes
 
 
 def decode_records(body: bytes) -> Iterator[Stored]:
-    """The records of a write. Raises DamagedError."""
+    """Yield the records in the body of a write. Raises DamagedError."""
     view = memoryview(body)
     offset = 0
     while offset < len(body):
@@ -195,12 +199,12 @@ def decode_records(body: bytes) -> Iterator[Stored]:
 
 
 def decode_entry(data: bytes, index: int) -> Entry:
-    """The entry in the record `data`, which must be the one at `index`. Raises DamagedError."""
+    """Decode a record that must contain the entry at `index`. Raises DamagedError."""
     _, record, size_bytes = decode_record(data)
     if size_bytes != len(data) or not isinstance(record, EntryRecord):
-        raise DamagedError(0, "an entry was expected here")
+        raise DamagedError(0, "expected an entry record")
     if record.entry.index != index:
-        raise DamagedError(0, f"entry {index} was expected here, not entry {record.entry.index}")
+        raise DamagedError(0, f"expected entry {index}, but found entry {record.entry.index}")
     return record.entry
 
 
@@ -208,12 +212,12 @@ def decode_entry(data: bytes, index: int) -> Entry:
 
 
 def sectors_of(body_bytes: int) -> int:
-    """How many sectors a write with `body_bytes` of records takes."""
+    """Return the number of sectors needed for a write with `body_bytes` of records."""
     return -(-(WRITE_HEAD_BYTES + body_bytes) // SECTOR_ROOM_BYTES)
 
 
 def hash_of_write(previous_hash: bytes, number: int, previous: int, body: bytes) -> bytes:
-    """The chain's next link (BLAKE2b, 16 bytes)."""
+    """Return a write's hash (BLAKE2b, 16 bytes), chained to the hash of the previous write."""
     digest = hashlib.blake2b(previous_hash, digest_size=HASH_BYTES)
     digest.update(_SECTOR_HEAD.pack(0, number, previous))
     digest.update(body)
@@ -223,61 +227,61 @@ def hash_of_write(previous_hash: bytes, number: int, previous: int, body: bytes)
 def encode_write(
     number: int, previous: int, previous_hash: bytes, body: bytes
 ) -> tuple[bytes, bytes]:
-    """The sectors of write `number`, and its hash."""
+    """Return the encoded sectors of write `number`, and its hash."""
     digest = hash_of_write(previous_hash, number, previous, body)
     count = sectors_of(len(body))
     stream = (_WRITE_HEAD.pack(len(body), digest) + body).ljust(count * SECTOR_ROOM_BYTES, b"\0")
-    pieces: list[bytes] = []
+    chunks: list[bytes] = []
     for part in range(count):
         start = part * SECTOR_ROOM_BYTES
         content = _SECTOR_HEAD.pack(part, number, previous)
         content += stream[start : start + SECTOR_ROOM_BYTES]
-        pieces += (_CHECKSUM.pack(crc32(content)), content)
-    return b"".join(pieces), digest
+        chunks += (_CHECKSUM.pack(crc32(content)), content)
+    return b"".join(chunks), digest
 
 
-def record_place(start_sector: int, offset: int) -> int:
-    """Where in its file a record lies, at `offset` of the body of the write at `start_sector`."""
+def record_offset(start_sector: int, offset: int) -> int:
+    """Convert an offset in the body of the write at `start_sector` to a file offset."""
     sectors, rest = divmod(WRITE_HEAD_BYTES + offset, SECTOR_ROOM_BYTES)
     return (start_sector + sectors) * SECTOR_BYTES + SECTOR_HEAD_BYTES + rest
 
 
-def sectors_spanned(place: int, size_bytes: int) -> tuple[int, int]:
-    """The first sector, and the one after the last, of `size_bytes` of records at `place`."""
-    first, rest = divmod(place, SECTOR_BYTES)
+def sectors_spanned(file_offset: int, size_bytes: int) -> tuple[int, int]:
+    """Return the half-open range of sectors that `size_bytes` of records at this offset occupy."""
+    first, rest = divmod(file_offset, SECTOR_BYTES)
     return first, first - (-(rest - SECTOR_HEAD_BYTES + size_bytes) // SECTOR_ROOM_BYTES)
 
 
-def extract(data: bytes, place: int, size_bytes: int) -> bytes:
-    """`size_bytes` of records from `place` on in `data`, sector heads left out."""
-    at, rest = place, size_bytes
-    pieces = []
+def extract(data: bytes, file_offset: int, size_bytes: int) -> bytes:
+    """Return `size_bytes` of record data from this offset in `data`, skipping sector heads."""
+    at, rest = file_offset, size_bytes
+    chunks = []
     while rest > 0:
-        piece = data[at : at + min(rest, SECTOR_BYTES - at % SECTOR_BYTES)]
-        if not piece:
+        chunk = data[at : at + min(rest, SECTOR_BYTES - at % SECTOR_BYTES)]
+        if not chunk:
             raise DamagedError(at // SECTOR_BYTES, "the file ends in the middle of a record")
-        pieces.append(piece)
-        rest -= len(piece)
-        at += len(piece) + SECTOR_HEAD_BYTES
-    return b"".join(pieces)
+        chunks.append(chunk)
+        rest -= len(chunk)
+        at += len(chunk) + SECTOR_HEAD_BYTES
+    return b"".join(chunks)
 
 
 # --- sectors ----------------------------------------------------------------------------------
 
 
 def read_sector_head(data: bytes, sector: int) -> SectorHead | None:
-    """What `sector` says of itself; None where nothing was ever written. Raises DamagedError."""
+    """Return a sector's head, or None if it was never written. Raises DamagedError."""
     at = sector * SECTOR_BYTES
     checksum, part, number, previous = _SECTOR.unpack_from(data, at)
     if crc32(data[at + _CHECKSUM.size : at + SECTOR_BYTES]) == checksum:
         return SectorHead(part, number, previous)
     if data.startswith(_ZEROS, at):
         return None
-    raise DamagedError(sector, "a sector that was written whole does not match its checksum")
+    raise DamagedError(sector, "a fully written sector does not match its checksum")
 
 
 def next_written(data: bytes, sector: int) -> int | None:
-    """The first sector from `sector` on that is not all zeros."""
+    """Return the first nonzero sector at or after `sector`, or None."""
     at = sector * SECTOR_BYTES
     while data.startswith(_MANY_ZEROS, at):
         at += len(_MANY_ZEROS)
@@ -286,15 +290,15 @@ def next_written(data: bytes, sector: int) -> int | None:
 
 
 def read_write(data: bytes, sector: int, head: SectorHead) -> StoredWrite | None:
-    """The write whose first sector is `sector` with `head`; None when sectors of it are missing.
+    """Read the write that starts at `sector`, or return None if some of its sectors are missing.
 
-    Raises DamagedError when it is damaged or reaches beyond the segment.
+    Raises DamagedError if the write is corrupt or extends beyond the segment.
     """
     start = sector * SECTOR_BYTES + SECTOR_HEAD_BYTES
     length, digest = _WRITE_HEAD.unpack_from(data, start)
     count = sectors_of(length)
     if sector + count > len(data) // SECTOR_BYTES:
-        raise DamagedError(sector, "a write is longer than its segment")
+        raise DamagedError(sector, "a write extends beyond the end of its segment")
     complete = True
     for part in range(1, count):
         found = read_sector_head(data, sector + part)

@@ -1,6 +1,6 @@
-"""What a journal amounts to: where each entry lies on disk, and all that is not in the log.
+"""The journal's in-memory state: the disk location of each entry, and the log's metadata.
 
-Twelve bytes of memory per entry. Not thread-safe: the journal guards it.
+The index uses twelve bytes per entry. It is not thread-safe; the journal locks around it.
 """
 
 from __future__ import annotations
@@ -23,47 +23,50 @@ from distinv.storage.api import (
 )
 from distinv.storage.format import OpeningRecord
 
-NO_BIRTH = BirthRecord(None, ())
+NO_BOOTSTRAP = BirthRecord(None, ())
 
 _SEGMENT_SHIFT = 32
 
 
-class MisfitError(ValueError):
-    """A record that does not continue what is there."""
+class InconsistentRecordError(ValueError):
+    """A record is inconsistent with the existing log."""
 
 
 @define
-class Places:
-    """Where the records of consecutive entries lie: segment, byte in its file, size in bytes."""
+class Locations:
+    """Disk locations of consecutive entries: segment, file offset and size in bytes."""
 
-    _places: array[int] = field(factory=lambda: array("Q"))
+    _locations: array[int] = field(factory=lambda: array("Q"))
     _sizes: array[int] = field(factory=lambda: array("I"))
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._locations)
 
-    def add(self, segment: int, place: int, size_bytes: int) -> None:
-        self._places.append(segment << _SEGMENT_SHIFT | place)
+    def add(self, segment: int, file_offset: int, size_bytes: int) -> None:
+        self._locations.append(segment << _SEGMENT_SHIFT | file_offset)
         self._sizes.append(size_bytes)
 
     def cut(self, length: int) -> None:
-        del self._places[length:]
+        del self._locations[length:]
         del self._sizes[length:]
 
     def drop(self, count: int) -> None:
-        """Forget the first `count`; takes as long as copying the rest."""
-        del self._places[:count]
+        """Remove the first `count` locations. Takes time proportional to the number that remain."""
+        del self._locations[:count]
         del self._sizes[:count]
 
-    def part(self, start: int, stop: int) -> Places:
-        """A copy of those from `start` to before `stop`."""
-        return Places(self._places[start:stop], self._sizes[start:stop])
+    def part(self, start: int, stop: int) -> Locations:
+        """Return a copy of the slice `start:stop`."""
+        return Locations(self._locations[start:stop], self._sizes[start:stop])
 
-    def copy(self) -> Places:
+    def copy(self) -> Locations:
         return self.part(0, len(self))
 
     def within(self, start: int, stop: int, max_bytes: int) -> int:
-        """Up to where `start..stop` takes at most `max_bytes`, though at least one."""
+        """Return the end of the longest nonempty prefix of `start:stop` that fits in `max_bytes`.
+
+        The first entry is included even if it is larger.
+        """
         end, rest = start, max_bytes
         while end < stop and (end == start or self._sizes[end] <= rest):
             rest -= self._sizes[end]
@@ -71,10 +74,10 @@ class Places:
         return end
 
     def segment(self, at: int) -> int:
-        return self._places[at] >> _SEGMENT_SHIFT
+        return self._locations[at] >> _SEGMENT_SHIFT
 
-    def place(self, at: int) -> int:
-        return self._places[at] & (1 << _SEGMENT_SHIFT) - 1
+    def file_offset(self, at: int) -> int:
+        return self._locations[at] & (1 << _SEGMENT_SHIFT) - 1
 
     def size_bytes(self, at: int) -> int:
         return self._sizes[at]
@@ -82,7 +85,7 @@ class Places:
 
 @define
 class _Plan:
-    """What the log will be after some records of a commit that is not durable yet."""
+    """A dry run of a commit: the state of the log after some records that are not durable yet."""
 
     position_at: Callable[[int], Position]
     base: BaseRecord | None
@@ -90,13 +93,13 @@ class _Plan:
     last: Position
     node: int | None
     kept: int
-    """Up to here the entries are those on disk; the ones after are `added`."""
+    """Index of the last entry kept from disk. Later entries are in `added`."""
     added: list[Position] = field(factory=list)
 
     def take(self, record: Record) -> None:
-        """Raises MisfitError."""
+        """Apply a record to the plan. Raises MisfitError if it is inconsistent with the log."""
         if isinstance(record, EntryRecord):
-            self.last = _position_behind(self.last, record.entry)
+            self.last = _position_after(self.last, record.entry)
             self.added.append(self.last)
         elif isinstance(record, TruncateRecord):
             self.truncate(record.index)
@@ -104,12 +107,14 @@ class _Plan:
             self.rebase(record)
         elif isinstance(record, IdentityRecord):
             if self.node is not None:
-                raise MisfitError("the directory already has an identity")
+                raise InconsistentRecordError("the directory already has an identity")
             self.node = record.node
 
     def truncate(self, index: int) -> None:
         if not self.origin.index <= index <= self.last.index:
-            raise MisfitError(f"no entry {index} to truncate to")
+            raise InconsistentRecordError(
+                f"cannot truncate to index {index}, which is not in the log"
+            )
         self.last = self.position(index)
         del self.added[max(0, index - self.kept) :]
         self.kept = min(self.kept, index)
@@ -119,10 +124,12 @@ class _Plan:
         if record == self.base:
             return
         if position.index <= present.index:
-            raise MisfitError(f"the base {position.index} is not above the one at {present.index}")
+            raise InconsistentRecordError(
+                f"the new base {position.index} is not above the current base {present.index}"
+            )
         self.base = record
         if position.index < self.origin.index:
-            return  # in a scan, that begins behind it: it was compaction, or this goes astray
+            return  # The scan started after this base. Unless it was a compaction, it fails later.
         if position.index <= self.last.index and self.position(position.index) == position:
             del self.added[: max(0, position.index - self.kept)]
             self.kept = max(self.kept, position.index)
@@ -140,42 +147,45 @@ class _Plan:
         return self.added[index - self.kept - 1] if index > self.kept else self.position_at(index)
 
 
-def _position_behind(last: Position, entry: Entry) -> Position:
+def _position_after(last: Position, entry: Entry) -> Position:
     try:
         if follows(last, (entry,)):
             return entry.position
-    except struct.error as error:  # from a damaged disk, or a bug above
-        raise MisfitError(f"entry {entry.index} has a number that has no place in it") from error
-    raise MisfitError(f"entry {entry.index} does not follow {last.index}")
+    except struct.error as error:  # Caused by disk corruption or a bug in the caller.
+        raise InconsistentRecordError(
+            f"entry {entry.index} contains a number that is out of range"
+        ) from error
+    raise InconsistentRecordError(f"entry {entry.index} does not follow entry {last.index}")
 
 
 @define
 class JournalState:
-    """The state after some write. The log has the entries after the base, up to `last`."""
+    """The journal's state after a write. The log holds the entries after the base, up to `last`."""
 
     base: BaseRecord | None = None
     origin: Position = ORIGIN
-    """The known entries follow this: the base's position, but for a scan under way (`opened`)."""
+    """Position before the first known entry: the base, except during a scan (see `opened`)."""
     last: Position = ORIGIN
     promised: Ballot = NO_BALLOT
     node: int | None = None
     cluster_name: str | None = None
-    birth: BirthRecord = NO_BIRTH
-    places: Places = field(factory=Places)
-    """That of entry `origin.index + 1` first."""
+    birth: BirthRecord = NO_BOOTSTRAP
+    places: Locations = field(factory=Locations)
+    """Locations of the entries, starting with entry `origin.index + 1`."""
     starts: list[tuple[int, int]] = field(factory=list)
-    """Segments that the journal could begin with, each with the index before its entries.
+    """Segments that the journal could start with, as ascending (segment, preceding index) pairs.
 
-    Both ascend. One is missing here when the log was shorter, since, than when it began: it does
-    not tell by itself what the log was then. The first one is needed, what lies before it is not.
+    A segment is omitted if the log was later truncated to before its start, because the log cannot
+    be rebuilt from that segment alone. Segments before the first pair are no longer needed.
     """
 
     @classmethod
     def opened(cls, opening: OpeningRecord, promised: Ballot) -> JournalState:
-        """The state at the beginning of the oldest segment.
+        """Return the state at the start of the oldest segment.
 
-        Between the base that it knows and its own entries some may be missing: then a later base
-        has forgotten them, or they are lost. A scan knows which at its end (`is_anchored`).
+        Entries between the opening's base and the segment's first entry may be missing, either
+        because a later base discarded them or because they are lost. At the end of the scan,
+        `is_anchored` shows which is the case.
         """
         return cls(
             base=opening.base,
@@ -193,22 +203,22 @@ class JournalState:
         return self.origin == position_of(self.base)
 
     def opening(self, previous_hash: bytes) -> OpeningRecord:
-        """What a segment says that begins here."""
+        """Return the opening record for a segment that starts in this state."""
         return OpeningRecord(
             previous_hash, self.last, self.node, self.cluster_name, self.birth, self.base
         )
 
     def begin(self, segment: int) -> None:
-        """The next records are in that segment, behind its opening."""
+        """Record that the following records are stored in `segment`."""
         self.starts.append((segment, self.last.index))
         self._forget_starts()
 
     def plan(
         self, records: Sequence[Record], position_at: Callable[[int], Position]
     ) -> list[Position]:
-        """Where the log ends after each of `records`. Raises MisfitError, changes nothing.
+        """Validate `records` without applying them, and return the end of the log after each one.
 
-        `position_at` tells the position of an entry that is already in the log.
+        `position_at` returns the position of an existing entry. Raises MisfitError.
         """
         plan = _Plan(position_at, self.base, self.origin, self.last, self.node, self.last.index)
         ends: list[Position] = []
@@ -217,11 +227,13 @@ class JournalState:
             ends.append(plan.last)
         return ends
 
-    def apply(self, record: Record, end: Position, segment: int, place: int, size: int) -> None:
-        """Take in a record of a durable write; `end` is where the log ends after it."""
+    def apply(
+        self, record: Record, end: Position, segment: int, file_offset: int, size: int
+    ) -> None:
+        """Apply a record from a durable write. `end` is the end of the log after the record."""
         self.last = end
         if isinstance(record, EntryRecord):
-            self.places.add(segment, place, size)
+            self.places.add(segment, file_offset, size)
         elif isinstance(record, TruncateRecord):
             self.places.cut(record.index - self.origin.index)
             self._forget_starts()
@@ -238,7 +250,7 @@ class JournalState:
         self.base = record
         forgotten = record.position.index - self.origin.index
         if self.last == record.position:
-            self.places = Places()
+            self.places = Locations()
         elif forgotten > 0:
             self.places.drop(forgotten)
         if forgotten >= 0:
@@ -246,7 +258,7 @@ class JournalState:
         self._forget_starts()
 
     def _forget_starts(self) -> None:
-        """Forget those that are none any more, and those that the base makes superfluous."""
+        """Drop the `starts` that a truncation has invalidated or the base has made obsolete."""
         starts, end, base = self.starts, self.last.index, position_of(self.base).index
         while starts[-1][1] > end:
             starts.pop()
@@ -255,5 +267,5 @@ class JournalState:
 
 
 def position_of(base: BaseRecord | None) -> Position:
-    """The place before the first entry of a log with that base."""
+    """Return the position before the first entry of a log with this base."""
     return ORIGIN if base is None else base.position

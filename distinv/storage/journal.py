@@ -1,14 +1,13 @@
-"""The built-in storage: an append-only journal in segment files, one sync per commit.
+"""The built-in storage: an append-only write-ahead log in segment files, with one sync per commit.
 
-The format, its glossary and the rule for torn ends: `distinv.storage.format`. Reading it all back:
-`distinv.storage.scan`. Recovery writes nothing into existing segments; the next commit goes behind
-whatever is there.
+`distinv.storage.format` describes the file format and how torn writes are detected, and
+`distinv.storage.scan` reads the journal back. Recovery never modifies existing segments; the next
+commit is appended after any data that is already there.
 
-Compaction: a `BaseRecord` is a record like any other. Once it is durable, the segments that hold
-nothing but what it forgot are unlinked, the oldest first, beside the commits that follow; what a
-crash leaves of them goes after the first commit of the next run. They are not used again: every
-sector that is not zero is taken at its word, so a file would have to be filled with zeros first,
-as a new one is.
+For compaction, a `BaseRecord` is committed like any other record. Once it is durable, a background
+thread unlinks the segments that hold only discarded entries, oldest first. Any that survive a crash
+are unlinked after the first commit of the next run. Segment files are not recycled: recovery trusts
+every nonzero sector, so a reused file would have to be zero-filled just like a new one.
 """
 
 from __future__ import annotations
@@ -26,13 +25,13 @@ from distinv.config import Limits
 from distinv.entry import NO_HASH, Entry, NodeId, Position
 from distinv.errors import StorageError
 from distinv.storage.api import PromiseRecord, Record, Recovered, StorageContext
-from distinv.storage.failures import DISK_FULL, disk_failure, out_of_place
+from distinv.storage.failures import DISK_FULL, disk_failure, file_moved
 from distinv.storage.files import Files
 from distinv.storage.format import (
     SECTOR_BYTES,
     encode_record,
     encode_write,
-    record_place,
+    record_offset,
     sectors_of,
 )
 from distinv.storage.index import JournalState
@@ -54,15 +53,18 @@ def _whole_sectors(size_bytes: int) -> int:
 
 
 def journal_storage(context: StorageContext) -> Journal:
-    """The storage factory of the built-in journal."""
+    """Create the built-in journal. This function is a `StorageFactory`."""
     return Journal(context.data_dir)
 
 
 @define(eq=False)
 class Journal:
-    """Implements `distinv.storage.api.Storage` in `data_dir`, which is locked from `recover` on.
+    """The built-in, file-based implementation of `distinv.storage.api.Storage`.
 
-    `segment_bytes`, rounded up to whole sectors, is what is filled with zeros ahead.
+    Args:
+        data_dir: The data directory. It is locked from `recover` until `close`.
+        segment_bytes: Size of each preallocated segment file, rounded up to whole sectors.
+        files: The file operations to use. Tests replace them to inject faults.
     """
 
     data_dir: Path = field(converter=Path)
@@ -74,40 +76,42 @@ class Journal:
     files: Files = field(factory=Files, kw_only=True)
 
     _mutex: threading.Lock = field(init=False, factory=threading.Lock)
-    """Guards what `read` looks at: `_state` and `_refusal`."""
+    """Protects `_state` and `_failure`, which `read` accesses from other threads."""
     _state: JournalState = field(init=False, factory=JournalState)
-    _refusal: str = field(init=False, default="the journal was not recovered yet")
-    """Why every call is refused; empty while it works."""
+    _failure: str = field(init=False, default="recover() has not been called yet")
+    """The error message for all further calls, or empty while the journal is usable."""
     _lock: int | None = field(init=False, default=None)
     _helpers: ThreadPoolExecutor | None = field(init=False, default=None)
-    """Two threads beside the commits: zero-filling a segment takes as long as a hundred of them,
-    and unlinking those before a base, in one run, is not to wait for that, nor the other way."""
+    """Two background threads, so that zero-filling and unlinking never wait for each other.
+
+    Zero-filling a segment takes as long as a hundred commits.
+    """
     _segment: Segment | None = field(init=False, default=None)
     _is_opened: bool = field(init=False, default=False)
-    """Whether the segment has a complete write, so an opening."""
+    """Whether the current segment has a complete write, and therefore an opening record."""
     _spare: Future[Segment] | None = field(init=False, default=None)
-    """The next segment, perhaps still in the making."""
+    """The next segment, which may still be being preallocated."""
     _oldest: int = field(init=False, default=0)
-    """The first segment that is not unlinked, nor about to be."""
+    """The oldest segment that has not been unlinked or scheduled for unlinking."""
     _dropping: Future[None] | None = field(init=False, default=None)
-    """One run at a time, so that segments go in their order."""
+    """The running unlink job. Only one runs at a time, so segments are removed in order."""
     _number: int = field(init=False, default=0)
-    """The highest write number ever given, to a torn write too."""
+    """The highest write number used so far, including torn writes."""
     _last_number: int = field(init=False, default=0)
     _last_hash: bytes = field(init=False, default=NO_HASH)
-    """Of the last complete write."""
+    """Number and hash of the last complete write."""
 
     @property
     def directory(self) -> Path:
-        """Where the segments are."""
+        """The directory that contains the segment files."""
         return self.data_dir / "journal"
 
-    # --- start and end ------------------------------------------------------------------------
+    # --- opening and closing ------------------------------------------------------------------
 
     def recover(self) -> Recovered:
-        """See Storage. Also raises StorageError when another server uses the directory."""
+        """See `Storage.recover`. Also raises StorageError if another server uses the directory."""
         if self._lock is not None:
-            raise StorageError("the journal is recovered once")
+            raise StorageError("recover() was already called")
         try:
             return self._recover()
         except OSError as error:
@@ -124,7 +128,7 @@ class Journal:
         remove_unfinished(self.files, self.directory)
         found = scan(self.files, self.directory)
         state = found.state
-        self._go_on(found)
+        self._resume(found)
         return Recovered(
             node=None if state.node is None else NodeId(state.node),
             cluster_name=state.cluster_name,
@@ -141,8 +145,8 @@ class Journal:
             base=state.base,
         )
 
-    def _go_on(self, found: Scan) -> None:
-        """Get ready to write behind all that is there."""
+    def _resume(self, found: Scan) -> None:
+        """Prepare to append after the existing data."""
         self._helpers = ThreadPoolExecutor(2, "distinv-journal-helper")
         if found.segment:
             self._segment = open_segment(self.files, self.directory, found.segment, found.sector)
@@ -157,12 +161,12 @@ class Journal:
         self._number = found.highest_number
         self._last_number, self._last_hash = found.last_number, found.last_hash
         with self._mutex:
-            self._state, self._refusal = found.state, ""
+            self._state, self._failure = found.state, ""
 
     def close(self) -> None:
-        """Release files and lock; wait for the helpers. Every later call is refused."""
+        """Wait for background work, then release the files and the lock. Later calls fail."""
         with self._mutex:
-            self._refusal = self._refusal or "the journal is closed"
+            self._failure = self._failure or "the journal is closed"
         if self._helpers is not None:
             self._helpers.shutdown()
         if self._spare is not None and self._spare.exception() is None:
@@ -176,25 +180,25 @@ class Journal:
     # --- reading ------------------------------------------------------------------------------
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
-        """See Storage."""
+        """See `Storage.read`."""
         with self._mutex:
             self._check_usable()
             before = self._check_there(first, last)
-            places = self._state.places
-            stop = places.within(first - before - 1, last - before, max_bytes)
-            places = places.part(first - before - 1, stop)
+            locations = self._state.places
+            stop = locations.within(first - before - 1, last - before, max_bytes)
+            locations = locations.part(first - before - 1, stop)
         try:
-            return read_entries(self.files, self.directory, first, places)
+            return read_entries(self.files, self.directory, first, locations)
         except StorageError:
             with self._mutex:
-                self._check_there(first, last)  # forgotten meanwhile, and its file is gone
+                self._check_there(first, last)  # Compaction may have removed the file meanwhile.
             raise
 
     def _check_there(self, first: int, last: int) -> int:
-        """The index before the log, which has these entries. Raises StorageError."""
+        """Return the index before the log's first entry. Raises StorageError if out of range."""
         before, end = self._state.origin.index, self._state.last.index
         if not before < first <= last <= end:
-            raise StorageError(f"entries {first}..{last} are not in the log {before + 1}..{end}")
+            raise StorageError(f"entries {first}..{last} are not in the log ({before + 1}..{end})")
         return before
 
     def _position_at(self, index: int) -> Position:
@@ -203,31 +207,31 @@ class Journal:
     # --- writing ------------------------------------------------------------------------------
 
     def commit(self, records: Sequence[Record]) -> None:
-        """See Storage. What was written under another name, or none, is not durable."""
-        with self._failing_for_good():
+        """See `Storage.commit`. Also fails if the segment file has been moved or deleted."""
+        with self._fail_permanently_on_error():
             if records:
                 self._commit(records)
             else:
                 self._check_lock()
             segment = self._segment
-            assert segment is not None, "usable means there is one"
+            assert segment is not None, "a usable journal has a segment"
             if self.files.identity(str(segment.path)) != segment.identity:
-                raise out_of_place(segment.path)
+                raise file_moved(segment.path)
 
     def _check_lock(self) -> None:
-        """Raises StorageError when another server could take the directory for free."""
-        assert self._lock is not None, "usable means locked"
+        """Raise StorageError if the lock file was removed or replaced, which defeats the lock."""
+        assert self._lock is not None, "a usable journal holds the lock"
         path = self.data_dir / LOCK_FILE
         if self.files.identity(str(path)) != self.files.identity(self._lock):
-            raise out_of_place(path)
+            raise file_moved(path)
 
     def _commit(self, records: Sequence[Record]) -> None:
-        self._end_dropping()
+        self._collect_drop_result()
         ends = self._state.plan(records, self._position_at)
-        pieces = self._encode(records)
-        segment, opening = self._room_for(sum(map(len, pieces)))
+        chunks = self._encode(records)
+        segment, opening = self._segment_for(sum(map(len, chunks)))
         number = self._number + 1
-        body = opening + b"".join(pieces)
+        body = opening + b"".join(chunks)
         content, digest = encode_write(number, self._last_number, self._last_hash, body)
         self.files.write(segment.descriptor, content, segment.sector * SECTOR_BYTES)
         self.files.sync_data(segment.descriptor)
@@ -235,30 +239,30 @@ class Journal:
         with self._mutex:
             if opening:
                 self._state.begin(segment.number)
-            for record, end, piece in zip(records, ends, pieces, strict=True):
-                place = record_place(segment.sector, offset)
-                self._state.apply(record, end, segment.number, place, len(piece))
-                offset += len(piece)
+            for record, end, chunk in zip(records, ends, chunks, strict=True):
+                file_offset = record_offset(segment.sector, offset)
+                self._state.apply(record, end, segment.number, file_offset, len(chunk))
+                offset += len(chunk)
         segment.sector += len(content) // SECTOR_BYTES
         self._is_opened = True
         self._number = self._last_number = number
         self._last_hash = digest
         self._prepare_ahead(segment)
-        self._drop_behind()
+        self._drop_obsolete_segments()
 
     def _encode(self, records: Sequence[Record]) -> list[bytes]:
         promised = self._state.promised
-        pieces = []
+        chunks = []
         for record in records:
             if isinstance(record, PromiseRecord):
                 promised = record.ballot
-            pieces.append(encode_record(record, promised))
-        return pieces
+            chunks.append(encode_record(record, promised))
+        return chunks
 
-    def _room_for(self, records_bytes: int) -> tuple[Segment, bytes]:
-        """A segment with room for so many bytes of records, and the opening to put before them."""
+    def _segment_for(self, records_bytes: int) -> tuple[Segment, bytes]:
+        """Return a segment with space for the records, and any opening record to write first."""
         segment = self._segment
-        assert segment is not None, "usable means there is one"
+        assert segment is not None, "a usable journal has a segment"
         if self._is_opened and sectors_of(records_bytes) <= segment.sectors_left:
             return segment, b""
         opening = encode_record(self._state.opening(self._last_hash), self._state.promised)
@@ -268,7 +272,7 @@ class Journal:
         return segment, opening
 
     def _next_segment(self, current: Segment, sectors: int) -> Segment:
-        """Leave `current`, which is durable, for one with room for `sectors`."""
+        """Close `current`, which is durable, and switch to a segment with `sectors` free."""
         size_bytes = max(self.segment_bytes, (1 + sectors) * SECTOR_BYTES)
         if size_bytes > SEGMENT_BYTES_MAX:
             raise StorageError(f"a commit of {size_bytes} bytes is too large for the journal")
@@ -281,7 +285,7 @@ class Journal:
         return segment
 
     def _take_spare(self, sectors: int) -> Segment | None:
-        """The prepared segment, if there is one with enough room."""
+        """Return the preallocated segment, or None if there is none that is large enough."""
         spare, self._spare = self._spare, None
         if spare is None:
             return None
@@ -290,7 +294,8 @@ class Journal:
         except OSError as error:
             if error.errno not in DISK_FULL:
                 raise
-            return None  # by now there may be room again; if not, it is said before any write
+            # Space may have been freed since. If not, the retry fails before any write.
+            return None
         if sectors <= segment.sectors_left:
             return segment
         self.files.close(segment.descriptor)
@@ -302,8 +307,8 @@ class Journal:
                 prepare_segment, self.files, self.directory, segment.number + 1, self.segment_bytes
             )
 
-    def _drop_behind(self) -> None:
-        """Have those segments unlinked that the base has made superfluous."""
+    def _drop_obsolete_segments(self) -> None:
+        """Start unlinking the segments that the base has made obsolete."""
         if self._state.base is None or self._dropping is not None or self._helpers is None:
             return
         oldest, _ = self._state.starts[0]
@@ -313,37 +318,37 @@ class Journal:
             )
             self._oldest = oldest
 
-    def _end_dropping(self) -> None:
-        """Raises OSError when segments could not be unlinked: then the next commit is the last."""
+    def _collect_drop_result(self) -> None:
+        """Collect a finished unlink job. If it failed, its OSError fails this commit."""
         if self._dropping is not None and self._dropping.done():
             self._dropping.result()
             self._dropping = None
 
-    # --- refusing -----------------------------------------------------------------------------
+    # --- failure handling ---------------------------------------------------------------------
 
     def _check_usable(self) -> None:
-        if self._refusal:
-            raise StorageError(self._refusal)
+        if self._failure:
+            raise StorageError(self._failure)
 
     @contextmanager
-    def _failing_for_good(self) -> Iterator[None]:
-        """Whatever goes wrong in here is a StorageError, and so is every call after it."""
+    def _fail_permanently_on_error(self) -> Iterator[None]:
+        """Convert any error in the block to a StorageError, and make all later calls fail too."""
         self._check_usable()
         try:
             yield
         except StorageError as error:
-            self._refuse(str(error))
+            self._fail(str(error))
             raise
         except OSError as error:
             failure = disk_failure(self.directory, error)
-            self._refuse(str(failure))
+            self._fail(str(failure))
             raise failure from error
         except BaseException as error:
-            self._refuse(f"{self.directory}: a commit was cut off by {error!r}")
+            self._fail(f"{self.directory}: a commit was interrupted by {error!r}")
             if isinstance(error, Exception):
-                raise StorageError(self._refusal) from error
+                raise StorageError(self._failure) from error
             raise
 
-    def _refuse(self, why: str) -> None:
+    def _fail(self, reason: str) -> None:
         with self._mutex:
-            self._refusal = why
+            self._failure = reason

@@ -1,4 +1,4 @@
-"""One server per data directory."""
+"""File locking that ensures that only one server uses a data directory."""
 
 from __future__ import annotations
 
@@ -18,10 +18,10 @@ LOCK_FILE = "lock"
 
 
 def lock_directory(directory: Path) -> int:
-    """Lock `directory` until the returned descriptor is closed or this process ends.
+    """Lock `directory` until the returned descriptor is closed or this process exits.
 
-    Raises StorageError, naming the process, when another one holds it, or when the disk has no
-    locks; OSError.
+    Raises StorageError if another process holds the lock or the file system does not support locks,
+    and OSError for other failures.
     """
     require_posix()
     path = directory / LOCK_FILE
@@ -37,25 +37,25 @@ def lock_directory(directory: Path) -> int:
 
 
 def _lock(directory: Path, descriptor: int, kind: int) -> None:
-    """Raises StorageError."""
+    """Take the lock without blocking, or raise StorageError."""
     try:
         fcntl.flock(descriptor, kind | fcntl.LOCK_NB)
     except BlockingIOError as error:
         holder = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
         raise StorageError(
-            f"{directory} is in use by a running server (pid {holder}). Stop it first, or give"
-            " this server a data directory of its own."
+            f"{directory} is in use by a running server (pid {holder}). Stop it first, or give "
+            "this server its own data directory."
         ) from error
     except OSError as error:
         raise StorageError(
-            f"{directory} cannot be locked: {error}. A server's data belongs on a local disk: "
-            "network file systems often have no locks."
+            f"{directory} cannot be locked: {error}. Keep a server's data on a local disk; "
+            "network file systems often do not support locks."
         ) from error
 
 
 @contextmanager
 def locked(directory: Path) -> Iterator[None]:
-    """Raises what `lock_directory` does."""
+    """Hold the directory's lock for the duration of the block; see `lock_directory`."""
     descriptor = lock_directory(directory)
     try:
         yield
@@ -65,11 +65,11 @@ def locked(directory: Path) -> Iterator[None]:
 
 @contextmanager
 def looked_at(directory: Path) -> Iterator[None]:
-    """As `locked`, for who only reads: nothing is written, the disk may be read-only."""
+    """Hold a shared lock for reading. Writes nothing, so it works on a read-only disk."""
     require_posix()
     try:
         descriptor = os.open(directory / LOCK_FILE, os.O_RDONLY | os.O_CLOEXEC)
-    except FileNotFoundError:  # no server has ever run here
+    except FileNotFoundError:  # No server has ever run here.
         yield
         return
     try:

@@ -1,8 +1,8 @@
-"""A storage in memory whose durability is a step of its own, so that a simulator can crash it.
+"""An in-memory storage with a separate sync step, so that a simulator can crash it mid-commit.
 
-The same contract as the journal's, and nothing shared with its code: each is the other's oracle
-in the tests. All records are immutable values, so nothing is copied and nothing can be changed
-behind the storage's back. Not thread-safe; deterministic.
+It has the same contract as the journal but shares no code with it, so tests can check each against
+the other. Records are immutable and therefore need no defensive copies. The storage is
+deterministic and not thread-safe.
 """
 
 from __future__ import annotations
@@ -27,19 +27,19 @@ from distinv.storage.api import (
     TruncateRecord,
 )
 
-_NO_BIRTH = BirthRecord(None, ())
+_NO_BOOTSTRAP = BirthRecord(None, ())
 
 
 @define
 class _Image:
-    """The state after some commits."""
+    """The stored state after a sequence of commits."""
 
     base: BaseRecord | None = None
     identity: IdentityRecord | None = None
     promised: Ballot = NO_BALLOT
-    birth: BirthRecord = _NO_BIRTH
+    birth: BirthRecord = _NO_BOOTSTRAP
     entries: list[Entry] = Factory(list)
-    """Those after the base."""
+    """The entries after the base."""
 
     def apply(self, record: Record) -> None:
         if isinstance(record, EntryRecord):
@@ -57,7 +57,7 @@ class _Image:
             self.identity = record
 
     def check(self, record: Record) -> None:
-        """Raise StorageError for a record that does not fit."""
+        """Raise StorageError if the record is inconsistent with the existing log."""
         if isinstance(record, EntryRecord):
             fits = follows(self.last, (record.entry,))
         elif isinstance(record, TruncateRecord):
@@ -69,7 +69,7 @@ class _Image:
         else:
             fits = True
         if not fits:
-            raise StorageError(f"the records cannot be kept: {record!r} does not fit")
+            raise StorageError(f"cannot store {record!r}: inconsistent with the existing log")
 
     @property
     def before(self) -> Position:
@@ -80,18 +80,18 @@ class _Image:
         return self.entries[-1].position if self.entries else self.before
 
     def part(self, first: int, last: int) -> list[Entry]:
-        """Entries `first..last`, which are there."""
+        """Return the entries `first..last`, which must exist."""
         return self.entries[first - self.before.index - 1 : last - self.before.index]
 
     def position(self, index: int) -> Position | None:
-        """None where the log has no entry, nor its base."""
+        """Return the position of the entry or base at `index`, or None if there is none."""
         if index == self.before.index:
             return self.before
         is_there = self.before.index < index <= self.last.index
         return self.part(index, index)[0].position if is_there else None
 
     def entries_after(self, position: Position) -> list[Entry]:
-        """None at all when that is not on this log."""
+        """Return the entries after `position`, or an empty list if it is not in this log."""
         if self.position(position.index) != position:
             return []
         return self.part(position.index + 1, self.last.index)
@@ -102,29 +102,30 @@ class _Image:
 
 @define(eq=False)
 class MemoryStorage:
-    """Implements `distinv.storage.api.Storage`.
+    """An in-memory implementation of `distinv.storage.api.Storage`.
 
-    A commit is `stage`, then `make_durable`; `crash` loses what is only staged. After `crash`,
-    `fail` or `close` calls are refused; `recover` opens the storage again after a crash or close.
+    A commit consists of `stage` followed by `make_durable`, and `crash` loses commits that are only
+    staged. After `crash`, `fail` or `close`, calls raise StorageError. `recover` reopens the
+    storage after a crash or close.
     """
 
     in_memory: ClassVar[bool] = True
 
     _durable: _Image = field(init=False, factory=_Image)
     _written: _Image = field(init=False, factory=_Image)
-    """What is durable when everything staged is: staged records are checked against it."""
+    """The state including all staged commits. New records are validated against it."""
     _staged: deque[tuple[int, tuple[Record, ...]]] = field(init=False, factory=deque)
-    _ticket: int = field(init=False, default=0)
+    _last_ticket: int = field(init=False, default=0)
     _torn: bool = field(init=False, default=False)
-    _refusal: str = field(init=False, default="the storage was not recovered yet")
+    _failure: str = field(init=False, default="recover() has not been called yet")
 
     def recover(self) -> Recovered:
-        """See Storage."""
-        if not self._refusal:
-            raise StorageError("the storage is recovered once")
+        """See `Storage.recover`."""
+        if not self._failure:
+            raise StorageError("recover() was already called")
         if not follows(self._durable.before, self._durable.entries):
             raise CorruptLog("a stored entry does not match its hash")
-        self._refusal = ""
+        self._failure = ""
         identity = self._durable.identity
         return Recovered(
             node=None if identity is None else NodeId(identity.node),
@@ -137,7 +138,7 @@ class MemoryStorage:
         )
 
     def stage(self, records: Sequence[Record]) -> int:
-        """Begin a commit; it is durable after `make_durable` of the ticket returned."""
+        """Begin a commit, and return the ticket to pass to `make_durable`."""
         self._check_usable()
         records = tuple(records)
         try:
@@ -145,28 +146,28 @@ class MemoryStorage:
                 self._written.check(record)
                 self._written.apply(record)
         except StorageError as error:
-            self._refusal = str(error)
+            self._failure = str(error)
             raise
-        self._ticket += 1
-        self._staged.append((self._ticket, records))
-        return self._ticket
+        self._last_ticket += 1
+        self._staged.append((self._last_ticket, records))
+        return self._last_ticket
 
     def make_durable(self, ticket: int) -> None:
-        """End every commit staged up to `ticket`, in order."""
+        """Complete all commits staged up to and including `ticket`, in order."""
         self._check_usable()
         while self._staged and self._staged[0][0] <= ticket:
-            self._end_first()
+            self._complete_oldest()
 
     def commit(self, records: Sequence[Record]) -> None:
-        """See Storage."""
+        """See `Storage.commit`."""
         self.make_durable(self.stage(records))
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
-        """See Storage. Only what is durable is there."""
+        """See `Storage.read`. Only durable entries can be read."""
         self._check_usable()
         before, end = self.base_index, self.last_index
         if not before < first <= last <= end:
-            raise StorageError(f"entries {first}..{last} are not in the log {before + 1}..{end}")
+            raise StorageError(f"entries {first}..{last} are not in the log ({before + 1}..{end})")
         found: list[Entry] = []
         rest = max_bytes
         for entry in self._durable.part(first, last):
@@ -176,65 +177,70 @@ class MemoryStorage:
             found.append(entry)
         previous = self._durable.position(first - 1)
         if previous is None or not follows(previous, found):
-            raise CorruptLog(f"an entry of {first}..{last} does not match its hash")
+            raise CorruptLog(f"an entry in {first}..{last} does not match its hash")
         return found
 
     def close(self) -> None:
-        """A clean end: what is only staged is lost, as in a crash."""
+        """Close the storage. Commits that are only staged are lost, as in a crash."""
         self.crash()
-        self._refusal = "the storage is closed"
+        self._failure = "the storage is closed"
 
-    # --- faults -------------------------------------------------------------------------------
+    # --- fault injection ----------------------------------------------------------------------
 
     def crash(self, kept: int = 0, *, torn: bool = False) -> None:
-        """Lose what is staged, but for the first `kept` commits; each is kept whole or lost.
+        """Simulate a crash that loses staged commits. Each commit is kept or lost as a whole.
 
-        `torn` makes `recover` report that the first lost one had reached the disk in part.
+        Args:
+            kept: Number of staged commits that survive, oldest first.
+            torn: Make `recover` report that the first lost commit was partly written.
         """
         for _ in range(min(kept, len(self._staged))):
-            self._end_first()
+            self._complete_oldest()
         self._torn = self._torn or (torn and any(records for _, records in self._staged))
         self._staged.clear()
         self._written = self._durable.copy()
-        self._refusal = "the storage has crashed"
+        self._failure = "the storage has crashed"
 
     @property
     def base_index(self) -> int:
-        """After which the durable log begins; 0 while it has its first entry."""
+        """Index after which the durable log starts, or 0 if it has not been compacted."""
         return self._durable.before.index
 
     @property
     def last_index(self) -> int:
-        """Where the durable log ends."""
+        """Index of the last durable entry."""
         return self._durable.last.index
 
     def flip(self, index: int) -> None:
-        """Flip the first bit of the durable entry's payload, or of its time when it has none.
+        """Corrupt a durable entry by flipping a bit in its payload (or its time, if it is empty).
 
-        Raises IndexError when there is no entry at `index`.
+        Raises:
+            IndexError: There is no entry at `index`.
         """
         at = index - self.base_index - 1
         if at < 0:
             raise IndexError(f"entry {index} is not above the base {self.base_index}")
         entry = self._durable.entries[at]
         if entry.payload:
-            rotten = replace(entry, payload=bytes((entry.payload[0] ^ 0x80,)) + entry.payload[1:])
+            corrupted = replace(
+                entry, payload=bytes((entry.payload[0] ^ 0x80,)) + entry.payload[1:]
+            )
         else:
-            rotten = replace(entry, time_us=entry.time_us ^ 1)
-        self._durable.entries[at] = rotten
+            corrupted = replace(entry, time_us=entry.time_us ^ 1)
+        self._durable.entries[at] = corrupted
 
     def fail(self, why: str = "the disk failed") -> None:
-        """From now on every call is refused, as after a failed sync; `crash` before `recover`."""
-        self._refusal = why
+        """Make all calls fail, as after a failed sync. To reopen, call `crash`, then `recover`."""
+        self._failure = why
 
-    # --- inside -------------------------------------------------------------------------------
+    # --- internals ----------------------------------------------------------------------------
 
-    def _end_first(self) -> None:
+    def _complete_oldest(self) -> None:
         _, records = self._staged.popleft()
         for record in records:
             self._durable.apply(record)
-            self._torn = False  # as in the journal: told until something follows it
+            self._torn = False  # Like the journal, report a torn write only until the next one.
 
     def _check_usable(self) -> None:
-        if self._refusal:
-            raise StorageError(self._refusal)
+        if self._failure:
+            raise StorageError(self._failure)

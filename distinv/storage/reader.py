@@ -1,7 +1,7 @@
-"""Reading entries back by their places, from any thread, beside a running commit.
+"""Reading entries by disk location, from any thread and concurrently with commits.
 
-Files are opened for each call: a commit never touches what lies before it, but that segments below
-a base are unlinked, and no descriptor outlives its segment.
+This is safe because a commit never modifies earlier data; it can only unlink segments below the
+base. Files are opened per call, so that no descriptor keeps an unlinked segment alive.
 """
 
 from __future__ import annotations
@@ -23,43 +23,43 @@ from distinv.storage.format import (
     extract,
     sectors_spanned,
 )
-from distinv.storage.index import Places
+from distinv.storage.index import Locations
 from distinv.storage.segments import segment_path
 
 _GAP_BYTES = 64 << 10
-"""Reading this much for nothing costs about as much as another system call and a seek."""
+"""Reading this many unneeded bytes costs about as much as another system call and a seek."""
 
 
-def read_entries(files: Files, directory: Path, first: int, places: Places) -> list[Entry]:
-    """The entries at `places`, the first of which has index `first`.
+def read_entries(files: Files, directory: Path, first: int, locations: Locations) -> list[Entry]:
+    """Read the entries at the given locations. The first one has index `first`.
 
-    Raises CorruptLog when one is not what was written, StorageError when it cannot be read.
+    Raises CorruptLog if an entry is corrupt, and StorageError if it cannot be read.
     """
     entries: list[Entry] = []
     start = 0
-    while start < len(places):
-        stop = _end_of_run(places, start)
-        entries += _read_run(files, directory, first + start, places.part(start, stop))
+    while start < len(locations):
+        stop = _end_of_run(locations, start)
+        entries += _read_run(files, directory, first + start, locations.part(start, stop))
         start = stop
     return entries
 
 
-def _end_of_run(places: Places, start: int) -> int:
-    """Up to where the entries lie in one file, one close behind the other."""
+def _end_of_run(locations: Locations, start: int) -> int:
+    """Return the end of the run of entries that lie close together in one file."""
     at = start + 1
-    while at < len(places) and places.segment(at) == places.segment(start):
-        end_of_previous = places.place(at - 1) + places.size_bytes(at - 1)
-        if places.place(at) > end_of_previous + _GAP_BYTES:
+    while at < len(locations) and locations.segment(at) == locations.segment(start):
+        end_of_previous = locations.file_offset(at - 1) + locations.size_bytes(at - 1)
+        if locations.file_offset(at) > end_of_previous + _GAP_BYTES:
             break
         at += 1
     return at
 
 
-def _read_run(files: Files, directory: Path, first: int, places: Places) -> list[Entry]:
-    path = segment_path(directory, places.segment(0))
-    final = len(places) - 1
-    start, _ = sectors_spanned(places.place(0), places.size_bytes(0))
-    _, stop = sectors_spanned(places.place(final), places.size_bytes(final))
+def _read_run(files: Files, directory: Path, first: int, locations: Locations) -> list[Entry]:
+    path = segment_path(directory, locations.segment(0))
+    final = len(locations) - 1
+    start, _ = sectors_spanned(locations.file_offset(0), locations.size_bytes(0))
+    _, stop = sectors_spanned(locations.file_offset(final), locations.size_bytes(final))
     origin = start * SECTOR_BYTES
     try:
         descriptor = files.open(path, os.O_RDONLY)
@@ -70,32 +70,32 @@ def _read_run(files: Files, directory: Path, first: int, places: Places) -> list
     except OSError as error:
         raise disk_failure(path, error) from error
     entries = []
-    for at in range(len(places)):
-        place = places.place(at)
+    for at in range(len(locations)):
+        file_offset = locations.file_offset(at)
         try:
-            record = extract(data, place - origin, places.size_bytes(at))
+            record = extract(data, file_offset - origin, locations.size_bytes(at))
             entries.append(decode_entry(record, first + at))
         except DamagedError as error:
-            raise corrupt(path, place, str(error)) from error
+            raise corrupt(path, file_offset, str(error)) from error
     return entries
 
 
 @frozen(eq=False)
 class StoredEntries(Sequence[Entry]):
-    """The log as it was when recovered, read from disk as it is looked at.
+    """A lazy view of the log as of recovery, which reads entries from disk on access.
 
-    Later commits do not change it, but for a base: what it forgets goes from the disk, and looking
-    at it raises StorageError. Every look may raise that, or CorruptLog.
+    Later commits do not affect the view, except that entries discarded by a new base may be deleted
+    from disk. Any access may raise StorageError or CorruptLog.
     """
 
     _files: Files
     _directory: Path
     _first: int
-    _places: Places
+    _locations: Locations
     _step_bytes: int
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._locations)
 
     @overload
     def __getitem__(self, at: int) -> Entry: ...
@@ -113,10 +113,10 @@ class StoredEntries(Sequence[Entry]):
     def __iter__(self) -> Iterator[Entry]:
         start = 0
         while start < len(self):
-            stop = self._places.within(start, len(self), self._step_bytes)
+            stop = self._locations.within(start, len(self), self._step_bytes)
             yield from self._read(start, stop)
             start = stop
 
     def _read(self, start: int, stop: int) -> list[Entry]:
-        places = self._places.part(start, stop)
-        return read_entries(self._files, self._directory, self._first + start, places)
+        locations = self._locations.part(start, stop)
+        return read_entries(self._files, self._directory, self._first + start, locations)

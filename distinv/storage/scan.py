@@ -1,12 +1,12 @@
-"""Reading a whole journal: every sector is looked at, nothing is written.
+"""A read-only scan that verifies every sector of a journal.
 
-The rule that tells a torn end from damage stands in `distinv.storage.format`.
+See `distinv.storage.format` for how a torn write is distinguished from corruption.
 
-Compaction unlinks segments from the front, and a crash may stop it halfway. What is left then may
-begin with one that does not tell by itself what the log was: while it was written, the log was cut
-back to before its beginning. Such a scan goes *astray*, and begins anew with the next segment. No
-entry is lost by that, for in the end the base must be at or above the beginning of the segment
-that the scan began with.
+Compaction unlinks the oldest segments, and a crash may interrupt it. The log then may not be
+recoverable from the oldest remaining segment, if it was truncated to before that segment's start
+while the segment was in use. In that case the scan restarts from the next segment. This cannot hide
+lost entries, because the final base must be at or above the start of the first segment that was
+scanned.
 """
 
 from __future__ import annotations
@@ -36,9 +36,9 @@ from distinv.storage.format import (
     next_written,
     read_sector_head,
     read_write,
-    record_place,
+    record_offset,
 )
-from distinv.storage.index import JournalState, MisfitError, position_of
+from distinv.storage.index import InconsistentRecordError, JournalState, position_of
 from distinv.storage.reader import read_entries
 from distinv.storage.segments import segment_numbers, segment_path
 
@@ -51,26 +51,26 @@ class TornWrite(NamedTuple):
 
 @define
 class Scan:
-    """What a journal holds, and where it goes on."""
+    """The result of a scan: the journal's state, and where to continue writing."""
 
     oldest: int = 0
-    """The first segment there is, needed or not; 0 when there is none."""
+    """The oldest segment on disk, even if it is obsolete; 0 if there is none."""
     state: JournalState = field(factory=JournalState)
     last_number: int = 0
-    """Of the last complete write; 0 when there is none."""
+    """Number of the last complete write, or 0 if there is none."""
     last_hash: bytes = NO_HASH
     highest_number: int = 0
-    """Of any write, torn ones too: numbers are never reused."""
+    """The highest write number, including torn writes, since numbers are never reused."""
     segment: int = 0
-    """The one to go on in; 0 when there is none."""
+    """The segment in which to continue writing, or 0 if there is none."""
     sector: int = 1
-    """The first one in it that was never written, nor any after it; its end in an old format."""
+    """The sector after the last written one. For a segment in an old format, its end."""
     is_opened: bool = False
-    """Whether that segment has a complete write."""
+    """Whether the current segment has a complete write."""
     unused: int = 0
-    """The last segment, if it is prepared in this format and never used; else 0."""
+    """The last segment, if it is preallocated in the current format and unused; otherwise 0."""
     torn: TornWrite | None = None
-    """The latest torn write behind the last complete one."""
+    """The latest torn write after the last complete one."""
 
 
 def scan(files: Files, directory: Path) -> Scan:
@@ -84,7 +84,7 @@ def scan(files: Files, directory: Path) -> Scan:
     for first in numbers:
         try:
             found = _Scanner(files, directory, first).run(numbers[-1])
-        except _AstrayError:
+        except _WrongStartError:
             continue
         found.oldest = numbers[0]
         return found
@@ -93,11 +93,11 @@ def scan(files: Files, directory: Path) -> Scan:
 
 def _beginning_missing(directory: Path, oldest: int, what: str) -> CorruptLog:
     path = segment_path(directory, max(1, oldest - 1))
-    return corrupt(path, 0, f"the file is missing, and {what} with it")
+    return corrupt(path, 0, f"the file is missing, so the journal lacks {what}")
 
 
-class _AstrayError(Exception):
-    """What is read does not fit to the beginning, whose own beginning is not known."""
+class _WrongStartError(Exception):
+    """The scan hit an inconsistency that may be due to starting at the wrong segment."""
 
 
 @define
@@ -120,9 +120,9 @@ class _Scanner:
                 raise disk_failure(path, error) from error
             except UnknownVersionError as error:
                 raise StorageError(
-                    f"{path} has format {error.version}, this program reads 1 to {FORMAT_VERSION}."
-                    " Use the version of distinv that wrote it, or move the data directory away"
-                    " and start with an empty one: it joins as a new server."
+                    f"{path} has format {error.version}, but this release supports only 1 to "
+                    f"{FORMAT_VERSION}. Use the version of distinv that wrote it, or move the "
+                    "data directory away and start with an empty one to join as a new server."
                 ) from error
             except DamagedError as error:
                 raise corrupt(path, error.sector * SECTOR_BYTES, str(error)) from error
@@ -130,10 +130,10 @@ class _Scanner:
         return self.found
 
     def check_beginning(self) -> None:
-        """Whether only what the base has forgotten is missing."""
+        """Raise CorruptLog unless all missing entries were discarded by the base."""
         state, found = self.found.state, self.found
         if self.oldest > 1 and not found.last_number:
-            what = "all that was written"
+            what = "all of its records"
         elif not state.is_anchored:
             what = f"entries {position_of(state.base).index + 1}..{state.origin.index}"
         else:
@@ -157,9 +157,9 @@ class _Scanner:
             found.sector = len(data) // SECTOR_BYTES
 
     def read_at(self, data: bytes, sector: int) -> int:
-        """Take in what begins at `sector`. Return how many sectors it took."""
+        """Process the write that starts at `sector`, and return the number of sectors consumed."""
         head = read_sector_head(data, sector)
-        assert head is not None, "looked at because it is not zero"
+        assert head is not None, "the caller skips zero sectors"
         self.check_head(head, sector)
         write = read_write(data, sector, head) if head.part == 0 else None
         if write is None:
@@ -170,20 +170,20 @@ class _Scanner:
         return write.sectors
 
     def check_head(self, head: SectorHead, sector: int) -> None:
-        """Whether a sector may stand behind what was read so far: see the rule."""
+        """Raise DamagedError unless this sector may follow the writes that were read so far."""
         found = self.found
         if head.previous != found.last_number and not self.follows_what_was_dropped():
             raise DamagedError(
                 sector,
-                f"write {head.previous} is incomplete or missing, and write {head.number} was"
-                " built on it",
+                f"write {head.previous} is incomplete or missing, but write {head.number} "
+                "depends on it",
             )
         known = found.torn == TornWrite(self.segment, sector - head.part, head.number)
         if head.number <= found.highest_number and not known:
-            raise DamagedError(sector, f"a sector of write {head.number} is in a wrong place")
+            raise DamagedError(sector, f"a sector of write {head.number} is out of order")
 
     def follows_what_was_dropped(self) -> bool:
-        """Whether the writes before went with their segments, as far as can be told here."""
+        """Return whether the preceding writes may have been in segments that were unlinked."""
         return self.oldest > 1 and not self.found.last_number
 
     def take(self, write: StoredWrite, sector: int) -> None:
@@ -193,7 +193,7 @@ class _Scanner:
         previous_hash = self.check_opening(stored[0], sector)
         number, previous = write.head.number, write.head.previous
         if hash_of_write(previous_hash, number, previous, write.body) != write.hash:
-            raise DamagedError(sector, f"write {number} does not continue the chain of writes")
+            raise DamagedError(sector, f"write {number} breaks the hash chain")
         self.apply(stored, sector)
         found.last_number, found.last_hash = number, write.hash
         found.highest_number = number
@@ -205,21 +205,21 @@ class _Scanner:
             stored.extend(decode_records(write.body))
         except DamagedError as error:
             offset = stored[-1].offset + stored[-1].size_bytes if stored else 0
-            place = record_place(sector, offset)
-            raise DamagedError(place // SECTOR_BYTES, str(error)) from error
+            file_offset = record_offset(sector, offset)
+            raise DamagedError(file_offset // SECTOR_BYTES, str(error)) from error
         if not stored:
-            raise DamagedError(sector, "a write without records")
+            raise DamagedError(sector, "a write contains no records")
         return stored
 
     def check_opening(self, first: Stored, sector: int) -> bytes:
-        """The hash of the write before, after checking that segments begin with an opening."""
+        """Validate the segment's opening record, and return the previous write's hash."""
         found, record = self.found, first.record
         if not isinstance(record, OpeningRecord):
             if found.is_opened:
                 return found.last_hash
-            raise DamagedError(sector, "the segment does not begin with its opening")
+            raise DamagedError(sector, "the segment does not start with an opening record")
         is_first = not found.last_number
-        if is_first:  # taken at its word; `check_beginning` asks what it leaves out
+        if is_first:  # Trust it for now; `check_beginning` checks for missing entries later.
             found.state = JournalState.opened(record, first.promised)
         fits = (
             not found.is_opened
@@ -228,15 +228,17 @@ class _Scanner:
             and (is_first or record.previous_hash == found.last_hash)
         )
         if not fits:
-            raise self.misfit(sector, "the opening does not continue the segment before")
+            raise self.inconsistency_error(
+                sector, "the opening record does not match the previous segment"
+            )
         found.state.begin(self.segment)
         return record.previous_hash
 
-    def misfit(self, sector: int, what: str) -> Exception:
-        """What to raise for undamaged content in a wrong place."""
+    def inconsistency_error(self, sector: int, what: str) -> Exception:
+        """Return the exception to raise for a record that is intact but inconsistent."""
         if self.found.state.is_anchored:
             return DamagedError(sector, what)
-        return _AstrayError()
+        return _WrongStartError()
 
     def apply(self, stored: list[Stored], sector: int) -> None:
         state = self.found.state
@@ -247,16 +249,18 @@ class _Scanner:
                 records.append(item.record)
         try:
             ends = state.plan(records, self.position_at)
-        except MisfitError as error:
-            raise self.misfit(sector, f"a record does not fit: {error}") from error
+        except InconsistentRecordError as error:
+            raise self.inconsistency_error(
+                sector, f"a record is inconsistent with the log: {error}"
+            ) from error
         for item, record, end in zip(items, records, ends, strict=True):
-            place = record_place(sector, item.offset)
-            state.apply(record, end, self.segment, place, item.size_bytes)
+            file_offset = record_offset(sector, item.offset)
+            state.apply(record, end, self.segment, file_offset, item.size_bytes)
             if item.promised != state.promised:
-                raise DamagedError(sector, "a record repeats another promise than the one given")
+                raise DamagedError(sector, "a record's head does not match the current promise")
 
     def position_at(self, index: int) -> Position:
-        places = self.found.state.places
+        locations = self.found.state.places
         at = index - self.found.state.origin.index - 1
-        part = places.part(at, at + 1)
+        part = locations.part(at, at + 1)
         return read_entries(self.files, self.directory, index, part)[0].position

@@ -1,4 +1,4 @@
-"""Segment files: their names, and how one is made before it is needed."""
+"""Naming, preallocation and removal of segment files."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from distinv.storage.format import SECTOR_BYTES, encode_file_head
 _NAME = re.compile(r"(\d{10})\.segment")
 _UNFINISHED = "next.unfinished"
 SEGMENT_BYTES_MAX = 1 << 32
-"""A place within a segment takes 32 bits of the index."""
+"""The in-memory index stores offsets within a segment in 32 bits."""
 
 
 @define
@@ -26,9 +26,9 @@ class Segment:
     descriptor: int
     size_bytes: int
     identity: tuple[int, int] | None
-    """Of the open file: see `Files.identity`."""
+    """Identity of the open file; see `Files.identity`."""
     sector: int = 1
-    """Where the next write goes; the file's head has sector 0."""
+    """The sector at which the next write starts. Sector 0 holds the file head."""
 
     @property
     def sectors_left(self) -> int:
@@ -44,13 +44,13 @@ def segment_path(directory: Path, number: int) -> Path:
 
 
 def segment_numbers(files: Files, directory: Path) -> list[int]:
-    """The segments in `directory`, the oldest first."""
+    """Return the numbers of the segments in `directory`, oldest first."""
     matches = (_NAME.fullmatch(name) for name in files.names(directory))
     return sorted(int(match[1]) for match in matches if match)
 
 
 def open_segment(files: Files, directory: Path, number: int, sector: int) -> Segment:
-    """Open an existing segment, to go on at `sector`."""
+    """Open an existing segment to continue writing at `sector`."""
     path = segment_path(directory, number)
     descriptor = files.open(path, os.O_RDWR)
     size_bytes = os.fstat(descriptor).st_size
@@ -58,10 +58,10 @@ def open_segment(files: Files, directory: Path, number: int, sector: int) -> Seg
 
 
 def prepare_segment(files: Files, directory: Path, number: int, size_bytes: int) -> Segment:
-    """Make segment `number` with real zeros, durably, in place of an unused one of that number.
+    """Durably create a zero-filled segment, replacing any unused one with the same number.
 
-    It gets its name only when it is whole, so every segment file has its head and its full size.
-    Raises OSError and leaves nothing behind.
+    The file is renamed into place once it is complete, so every segment has its head and its full
+    size. On failure, removes the partial file and raises OSError.
     """
     path, unfinished = segment_path(directory, number), directory / _UNFINISHED
     descriptor = files.open(unfinished, os.O_RDWR | os.O_CREAT | os.O_TRUNC)
@@ -79,9 +79,9 @@ def prepare_segment(files: Files, directory: Path, number: int, size_bytes: int)
 
 
 def drop_segments(files: Files, directory: Path, numbers: range) -> None:
-    """Unlink these segments, the oldest first, each durably before the next.
+    """Unlink these segments, oldest first, syncing the directory after each one.
 
-    So no crash leaves a gap between those that are left. Raises OSError.
+    A crash therefore cannot leave a gap between the remaining segments. Raises OSError.
     """
     for number in numbers:
         files.remove(segment_path(directory, number))
@@ -89,5 +89,5 @@ def drop_segments(files: Files, directory: Path, numbers: range) -> None:
 
 
 def remove_unfinished(files: Files, directory: Path) -> None:
-    """Remove what a crash left of a segment in the making."""
+    """Remove a partly created segment that a crash left over."""
     files.remove(directory / _UNFINISHED)

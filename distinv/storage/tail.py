@@ -32,19 +32,19 @@ from distinv.storage.segments import segment_numbers, segment_path
 @frozen
 class Tail:
     entries: tuple[Entry, ...]
-    """Consecutive. The last ones may be uncommitted."""
+    """Consecutive entries, the last of which may be uncommitted."""
     node: int | None
-    """The id of the journal's server."""
+    """Id of the server that owns the journal."""
     error: Exception | None
-    """Why entries may be missing. A write in progress can look like damage."""
+    """The error that may have left entries unread. A write in progress can look like corruption."""
 
 
 def read_tail(directory: Path, after: Position) -> Tail:
-    """The entries that follow `after` in the journal in `directory`, as far as it is readable."""
+    """Return the readable entries that follow `after` in the journal in `directory`."""
     records: list[StoredRecord] = []
     error: Exception | None = None
     try:
-        # Newest first: once a segment is in use, the ones before it no longer change.
+        # Read the newest segment first: once a segment is in use, earlier ones no longer change.
         for number in reversed(segment_numbers(Files(), directory)):
             earlier: list[StoredRecord] = []
             try:
@@ -55,8 +55,8 @@ def read_tail(directory: Path, after: Position) -> Tail:
             first = earlier[0] if earlier else None
             if isinstance(first, OpeningRecord) and first.before.index <= after.index:
                 break
-    except OSError as refusal:
-        error = refusal
+    except OSError as os_error:
+        error = os_error
     node, entries = None, list[Entry]()
     for record in records:
         if isinstance(record, OpeningRecord | IdentityRecord):
@@ -71,11 +71,11 @@ def read_tail(directory: Path, after: Position) -> Tail:
 
 
 def _records(path: Path, number: int) -> Iterator[StoredRecord]:
-    """The records of a segment's complete writes."""
+    """Yield the records of a segment's complete writes."""
     with path.open("rb") as file:
         data = file.read()
-        with suppress(OSError):  # a read-only file system may refuse
-            os.fsync(file.fileno())  # its server may not have synced the last write
+        with suppress(OSError):  # The sync may fail on a read-only file system.
+            os.fsync(file.fileno())  # The server may not have synced its last write.
     check_file_head(data, number)
     sector = next_written(data, 1)
     while sector is not None:

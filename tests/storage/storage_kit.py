@@ -1,4 +1,4 @@
-"""What the storage tests share: journals, and file systems that misbehave on command."""
+"""Shared helpers for storage tests: small journals and fault-injecting file systems."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ SMALL_SEGMENT = 8 * SECTOR_BYTES
 
 
 class QuickFiles(Files):
-    """A disk on which nothing needs to be synced: these tests crash processes, not machines."""
+    """File operations that skip syncs, since these tests crash processes, not machines."""
 
     def sync(self, descriptor: int) -> None:
         pass
@@ -32,10 +32,10 @@ class QuickFiles(Files):
 
 @define(eq=False)
 class CrashingFiles(QuickFiles):
-    """Once armed, the next commit writes only those of its sectors that `survives` picks."""
+    """Simulates a torn write: a commit writes only the sectors that `survives` selects."""
 
     survives: Callable[[int], bool] | None = None
-    """Is told the place of a sector in its write."""
+    """Called with the position of each sector within its write."""
     sectors_lost: int = 0
     sectors_kept: int = 0
 
@@ -56,7 +56,7 @@ class CrashingFiles(QuickFiles):
 
 @define(eq=False)
 class KeepingFiles(CrashingFiles):
-    """Segments are never removed: a test does that afterwards, up to where it crashes."""
+    """Records segment removals without performing them, so a test can stop after any of them."""
 
     removed: list[Path] = field(factory=list)
 
@@ -69,7 +69,7 @@ class KeepingFiles(CrashingFiles):
 
 @define(eq=False)
 class FailingFiles(QuickFiles):
-    """Operations named in `failing` raise an OSError with that number; all are noted in `calls`."""
+    """Fails the operations in `failing` with the given errno, and records all calls in `calls`."""
 
     failing: dict[str, int] = field(factory=dict)
     calls: list[tuple[str, object]] = field(factory=list)
@@ -112,18 +112,18 @@ def journal(path: Path, files: Files | None = None, segment_bytes: int = SMALL_S
 
 
 def reopened(path: Path, segment_bytes: int = SMALL_SEGMENT) -> tuple[Journal, Recovered]:
-    """A journal that goes on in `path`, and what was there."""
+    """Open the journal in `path`, and return it with its recovered state."""
     storage = journal(path, segment_bytes=segment_bytes)
     return storage, storage.recover()
 
 
 def segment_names(path: Path) -> list[int]:
-    """The numbers of the segment files in a data directory."""
+    """Return the numbers of the segment files in a data directory."""
     return [int(file.stem) for file in sorted((path / "journal").glob("*.segment"))]
 
 
-def look(path: Path) -> tuple[Contents, bool]:
-    """What a journal holds, and whether its end is torn."""
+def read_back(path: Path) -> tuple[Contents, bool]:
+    """Return a journal's contents, and whether its last write is torn."""
     storage, recovered = reopened(path)
     try:
         return contents_of(recovered), recovered.torn

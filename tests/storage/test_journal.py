@@ -1,4 +1,4 @@
-"""The journal's own business: segments, large entries, reading beside a commit."""
+"""Tests specific to the journal: segments, large entries, and reads during commits."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from zlib import crc32
 
 import msgspec
 import pytest
-from storage_kit import SMALL_SEGMENT, QuickFiles, journal, look, reopened
+from storage_kit import SMALL_SEGMENT, QuickFiles, journal, read_back, reopened
 
 from distinv.entry import HASH_BYTES, NO_BALLOT, NO_HASH, Ballot, Entry
 from distinv.errors import CorruptLog, StorageError
@@ -28,21 +28,21 @@ from distinv.testing.conformance.written import BIRTH, IDENTITY, PROMISE, log_of
 
 
 def segments(path: Path) -> list[int]:
-    """The sizes of the segment files."""
+    """Return the sizes of the segment files."""
     return [file.stat().st_size for file in sorted((path / "journal").iterdir())]
 
 
-def test_with_its_defaults(tmp_path: Path) -> None:
+def test_journal_works_with_default_settings(tmp_path: Path) -> None:
     storage = journal_storage(StorageContext(data_dir=tmp_path))
     storage.recover()
     entries = log_of(b"x" * 10_000, b"")
     storage.commit([IDENTITY, PROMISE, *records_of(entries)])
     storage.close()
     assert segments(tmp_path) == [8 << 20]
-    assert list(look(tmp_path)[0].entries) == entries
+    assert list(read_back(tmp_path)[0].entries) == entries
 
 
-def test_segments_follow_one_another(tmp_path: Path) -> None:
+def test_journal_spans_many_segments(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
     storage.commit([IDENTITY, PROMISE, BIRTH])
     entries = log_of(*(bytes([size % 251]) * (size * 7 % 1_900) for size in range(150)))
@@ -60,8 +60,8 @@ def test_segments_follow_one_another(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("payload_bytes", [2_900, 3_000, 3_100, 3_500, 4_096, 5_000, 4 << 20])
-def test_an_entry_larger_than_a_segment(payload_bytes: int, tmp_path: Path) -> None:
-    """At the beginning, behind others, twice, and with small ones behind it."""
+def test_entry_larger_than_a_segment_is_stored(payload_bytes: int, tmp_path: Path) -> None:
+    """Large entries come first, after a small one, twice in a row, and before small ones."""
     large = os.urandom(payload_bytes)
     entries = log_of(large, b"small", large, large, b"small", b"small")
     storage, _ = reopened(tmp_path)
@@ -74,10 +74,10 @@ def test_an_entry_larger_than_a_segment(payload_bytes: int, tmp_path: Path) -> N
     more = log_of(b"more", after=entries[-1].position)
     storage.commit(records_of(more))
     storage.close()
-    assert look(tmp_path)[0].entries == (*entries, *more)
+    assert read_back(tmp_path)[0].entries == (*entries, *more)
 
 
-def test_every_size_around_the_edge_of_a_sector_and_a_segment(tmp_path: Path) -> None:
+def test_entry_sizes_near_sector_and_segment_boundaries(tmp_path: Path) -> None:
     entries: list[Entry] = []
     for size in [*range(340, 420), *range(3_080, 3_280, 8)]:
         after = entries[-1].position if entries else log_of(b"")[0].position
@@ -94,7 +94,7 @@ def test_every_size_around_the_edge_of_a_sector_and_a_segment(tmp_path: Path) ->
     storage.close()
 
 
-def test_a_restart_uses_the_segment_prepared_before(tmp_path: Path) -> None:
+def test_restart_reuses_preallocated_segment(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
     entries = log_of(b"x" * 2_000, b"y" * 2_000)
     storage.commit(records_of(entries[:1]))
@@ -106,10 +106,10 @@ def test_a_restart_uses_the_segment_prepared_before(tmp_path: Path) -> None:
     storage.commit(records_of(entries[1:]))
     storage.close()
     assert prepared.stat().st_ino == inode
-    assert list(look(tmp_path)[0].entries) == entries
+    assert list(read_back(tmp_path)[0].entries) == entries
 
 
-def test_numbers_go_up_by_one(tmp_path: Path) -> None:
+def test_write_numbers_are_consecutive_across_restarts(tmp_path: Path) -> None:
     for count in range(1, 20):
         storage, _ = reopened(tmp_path)
         storage.commit([PROMISE])
@@ -118,16 +118,16 @@ def test_numbers_go_up_by_one(tmp_path: Path) -> None:
         assert (found.last_number, found.highest_number) == (count, count)
 
 
-def test_looking_at_a_journal_changes_nothing(tmp_path: Path) -> None:
+def test_recovery_does_not_modify_the_journal(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
     storage.commit([IDENTITY, PROMISE, *records_of(log_of(b"x" * 2_000, b"y" * 2_000))])
     storage.close()
     before = {file: file.read_bytes() for file in (tmp_path / "journal").iterdir()}
-    look(tmp_path)
+    read_back(tmp_path)
     assert before == {file: file.read_bytes() for file in (tmp_path / "journal").iterdir()}
 
 
-def test_damage_after_recovery_is_found_by_reading(tmp_path: Path) -> None:
+def test_read_detects_corruption_after_recovery(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
     entries = log_of(b"a" * 600, b"b" * 600, b"c" * 600)
     storage.commit(records_of(entries))
@@ -148,8 +148,7 @@ def test_damage_after_recovery_is_found_by_reading(tmp_path: Path) -> None:
     storage.close()
 
 
-def test_reading_beside_commits(tmp_path: Path) -> None:
-    """Whatever is read while the log grows is what was written."""
+def test_reads_concurrent_with_commits_return_correct_entries(tmp_path: Path) -> None:
     entries = log_of(*(bytes([number % 256]) * (number * 13 % 1_200) for number in range(400)))
     storage = journal(tmp_path)
     storage.recover()
@@ -183,7 +182,7 @@ def test_reading_beside_commits(tmp_path: Path) -> None:
     storage.close()
 
 
-def test_truncating_across_segments(tmp_path: Path) -> None:
+def test_truncation_across_segments_survives_restart(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
     old = log_of(*(b"x" * 1_000 for _ in range(20)))
     for entry in old:
@@ -194,26 +193,26 @@ def test_truncating_across_segments(tmp_path: Path) -> None:
         storage.commit(records_of([entry]))
     assert storage.read(1, 11, 1 << 20) == [*old[:5], *new]
     storage.close()
-    assert look(tmp_path)[0].entries == (*old[:5], *new)
+    assert read_back(tmp_path)[0].entries == (*old[:5], *new)
 
 
 def _record(body: bytes) -> bytes:
-    """`body` as a record with a true checksum."""
+    """Wrap `body` in a record with a valid checksum."""
     head = struct.pack(">IQQ", len(body), 0, 0)
     return struct.pack(">I", crc32(body, crc32(head))) + head + body
 
 
 _ENTRY = Entry(1, Ballot(0, 0), 0, 300, b"", bytes(HASH_BYTES))
 FORGED = {
-    "text that is none": b"\x93\x01\x05\xa2\xff\xfe",
-    "nested without end": b"\x91" * 100_000,
-    "a number that does not fit": msgspec.msgpack.encode(EntryRecord(_ENTRY)),
+    "invalid UTF-8": b"\x93\x01\x05\xa2\xff\xfe",
+    "nested too deeply": b"\x91" * 100_000,
+    "number out of range": msgspec.msgpack.encode(EntryRecord(_ENTRY)),
 }
 
 
 @pytest.mark.parametrize("body", FORGED.values(), ids=FORGED)
-def test_a_record_that_nobody_wrote_stops_the_start(body: bytes, tmp_path: Path) -> None:
-    """Under true checksums all the way: the decoder's own errors once came through."""
+def test_undecodable_record_fails_recovery(body: bytes, tmp_path: Path) -> None:
+    """All checksums are valid, and the decoder's own exceptions must become CorruptLog."""
     opening = encode_record(JournalState().opening(NO_HASH), NO_BALLOT)
     write, _ = encode_write(1, 0, NO_HASH, opening + _record(body))
     size_bytes = SECTOR_BYTES + len(write)

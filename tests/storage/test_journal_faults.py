@@ -1,4 +1,4 @@
-"""Full disks, failing syncs, a second server, foreign formats: the journal stops and says why."""
+"""Tests that disk faults, lock conflicts and bad formats stop the journal with a clear error."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from storage_kit import SMALL_SEGMENT, FailingFiles, journal, look, reopened
+from storage_kit import SMALL_SEGMENT, FailingFiles, journal, read_back, reopened
 
 from distinv.errors import CorruptLog, StorageError
 from distinv.storage.api import Record
@@ -20,7 +20,7 @@ from distinv.storage.journal import Journal
 from distinv.testing.conformance.written import IDENTITY, PROMISE, log_of, records_of
 
 
-def refuses_everything(storage: Journal) -> bool:
+def rejects_all_calls(storage: Journal) -> bool:
     with pytest.raises(StorageError):
         storage.commit([PROMISE])
     with pytest.raises(StorageError):
@@ -31,22 +31,22 @@ def refuses_everything(storage: Journal) -> bool:
 
 
 @pytest.mark.parametrize("operation", ["write", "sync_data"])
-def test_a_failed_commit_is_never_tried_again(operation: str, tmp_path: Path) -> None:
+def test_failed_commit_is_never_retried(operation: str, tmp_path: Path) -> None:
     files = FailingFiles()
     storage = journal(tmp_path, files)
     storage.recover()
     first = log_of(b"a")
     storage.commit([IDENTITY, *records_of(first)])
     files.failing[operation] = errno.EIO
-    with pytest.raises(StorageError, match="the system refused"):
+    with pytest.raises(StorageError, match="a file operation failed"):
         storage.commit([PROMISE])
     files.failing.clear()
     files.calls.clear()
-    assert refuses_everything(storage)
-    assert files.calls == [], "the disk is left alone"
+    assert rejects_all_calls(storage)
+    assert files.calls == [], "the disk must not be accessed again"
     storage.close()
-    found, _ = look(tmp_path)
-    assert list(found.entries) == first, "what was acknowledged is there"
+    found, _ = read_back(tmp_path)
+    assert list(found.entries) == first, "acknowledged entries must survive"
 
 
 def remove(directory: Path) -> None:
@@ -57,7 +57,7 @@ def move(directory: Path) -> None:
     directory.rename(directory.parent / "elsewhere")
 
 
-def put_back_an_older_copy(directory: Path) -> None:
+def restore_an_older_copy(directory: Path) -> None:
     shutil.copytree(directory, directory.parent / "copy")
     shutil.rmtree(directory)
     (directory.parent / "copy").rename(directory)
@@ -74,25 +74,25 @@ def put_a_file_in_its_place(directory: Path) -> None:
 
 @pytest.mark.parametrize(
     "happens",
-    [remove, move, put_back_an_older_copy, remove_the_segments, put_a_file_in_its_place],
+    [remove, move, restore_an_older_copy, remove_the_segments, put_a_file_in_its_place],
 )
 @pytest.mark.parametrize("records", [[PROMISE], []])
-def test_nothing_is_durable_that_no_start_would_find(
+def test_commit_fails_if_data_directory_was_moved_or_deleted(
     happens: Callable[[Path], None], records: list[Record], tmp_path: Path
 ) -> None:
-    """The system wrote on into files that had no name any more, and everything was confirmed."""
+    """Writes to an unlinked file succeed, but must not be acknowledged as durable."""
     storage = journal(tmp_path / "node")
     storage.recover()
     storage.commit([IDENTITY])
     happens(tmp_path / "node")
     with pytest.raises(StorageError, match="removed, moved or replaced"):
         storage.commit(records)
-    assert refuses_everything(storage)
+    assert rejects_all_calls(storage)
     storage.close()
 
 
-def test_a_lock_that_is_removed_lets_nobody_else_in_for_long(tmp_path: Path) -> None:
-    """Somebody took it for a leftover, and the next server could have the same directory."""
+def test_deleted_lock_file_stops_the_journal(tmp_path: Path) -> None:
+    """Without the lock file, a second server could open the same directory."""
     storage = journal(tmp_path)
     storage.recover()
     (tmp_path / "lock").unlink()
@@ -101,16 +101,16 @@ def test_a_lock_that_is_removed_lets_nobody_else_in_for_long(tmp_path: Path) -> 
     storage.close()
 
 
-def test_an_unwritable_record_stops_the_journal(tmp_path: Path) -> None:
-    """A number that has no place in the format is a bug of the caller: stop before the disk."""
+def test_unencodable_record_stops_the_journal(tmp_path: Path) -> None:
+    """An out-of-range number is a bug in the caller, and must fail before anything is written."""
     storage = journal(tmp_path)
     storage.recover()
     storage.commit([IDENTITY])
-    with pytest.raises(StorageError, match="cut off"):
+    with pytest.raises(StorageError, match="was interrupted"):
         storage.commit([PROMISE, type(PROMISE)(type(PROMISE.ballot)(-1, 0))])
-    assert refuses_everything(storage)
+    assert rejects_all_calls(storage)
     storage.close()
-    assert look(tmp_path)[0].node == IDENTITY.node
+    assert read_back(tmp_path)[0].node == IDENTITY.node
 
 
 def test_every_commit_is_synced_before_it_returns(tmp_path: Path) -> None:
@@ -127,7 +127,7 @@ def test_every_commit_is_synced_before_it_returns(tmp_path: Path) -> None:
     storage.close()
 
 
-def test_a_segment_is_whole_and_has_its_name_before_it_is_used(tmp_path: Path) -> None:
+def test_segment_is_complete_and_renamed_before_use(tmp_path: Path) -> None:
     files = FailingFiles()
     storage = journal(tmp_path, files)
     storage.recover()
@@ -149,23 +149,23 @@ def test_a_segment_is_whole_and_has_its_name_before_it_is_used(tmp_path: Path) -
     assert names.count("write_zeros") > 4
 
 
-def test_what_is_found_is_made_durable_before_anybody_builds_on_it(tmp_path: Path) -> None:
+def test_recovery_syncs_existing_data_before_using_it(tmp_path: Path) -> None:
     """A killed process may have left its last write in the page cache only."""
     storage, _ = reopened(tmp_path)
     storage.commit([IDENTITY, PROMISE])
     storage.close()
     for operation in ("sync", "sync_directory"):
         files = FailingFiles(failing={operation: errno.EIO})
-        with pytest.raises(StorageError, match="the system refused"):
+        with pytest.raises(StorageError, match="a file operation failed"):
             journal(tmp_path, files).recover()
-    assert look(tmp_path)[0].node == IDENTITY.node
+    assert read_back(tmp_path)[0].node == IDENTITY.node
 
 
 # --- a full disk ------------------------------------------------------------------------------
 
 
 def fill(storage: Journal, number: int) -> tuple[int, str]:
-    """Commit up to `number` entries; how many were acknowledged, and what was said then."""
+    """Commit up to `number` entries; return how many succeeded and the error message, if any."""
     entries = log_of(*(b"x" * 1_000 for _ in range(number)))
     for done, entry in enumerate(entries):
         try:
@@ -175,15 +175,15 @@ def fill(storage: Journal, number: int) -> tuple[int, str]:
     return number, ""
 
 
-def test_a_full_disk_is_noticed_before_anything_is_acknowledged(tmp_path: Path) -> None:
+def test_full_disk_fails_commit_without_losing_acknowledged_data(tmp_path: Path) -> None:
     files = FailingFiles()
     storage = journal(tmp_path, files)
     storage.recover()
     files.failing["write_zeros"] = errno.ENOSPC
-    acknowledged, why = fill(storage, 20)
+    acknowledged, message = fill(storage, 20)
     assert 0 < acknowledged < 20
-    assert "the disk is full" in why
-    assert refuses_everything(storage)
+    assert "the disk is full" in message
+    assert rejects_all_calls(storage)
     storage.close()
     assert sorted(os.listdir(tmp_path / "journal")) == ["0000000001.segment"]
     storage, recovered = reopened(tmp_path)
@@ -193,11 +193,11 @@ def test_a_full_disk_is_noticed_before_anything_is_acknowledged(tmp_path: Path) 
     for entry in rest:
         storage.commit(records_of([entry]))
     storage.close()
-    assert list(look(tmp_path)[0].entries[acknowledged:]) == rest
+    assert list(read_back(tmp_path)[0].entries[acknowledged:]) == rest
 
 
 class FullOnce(FailingFiles):
-    """A disk that is full for one file, then has room again."""
+    """A disk that is full for one preallocation, and then has space again."""
 
     def write_zeros(self, descriptor: int, offset: int, end: int) -> None:
         try:
@@ -206,8 +206,8 @@ class FullOnce(FailingFiles):
             self.failing.pop("write_zeros", None)
 
 
-def test_room_made_in_time_is_enough(tmp_path: Path) -> None:
-    """Preparing a segment ahead failed, but when it is needed there is room: nothing stops."""
+def test_preallocation_is_retried_after_disk_was_full(tmp_path: Path) -> None:
+    """The journal keeps working if space is available by the time the segment is needed."""
     files = FullOnce()
     storage = journal(tmp_path, files)
     storage.recover()
@@ -215,47 +215,47 @@ def test_room_made_in_time_is_enough(tmp_path: Path) -> None:
     assert fill(storage, 20) == (20, "")
     assert "write_zeros" not in files.failing
     storage.close()
-    assert len(look(tmp_path)[0].entries) == 20
+    assert len(read_back(tmp_path)[0].entries) == 20
 
 
-def test_a_failed_sync_of_a_segment_in_the_making_is_not_tried_again(tmp_path: Path) -> None:
+def test_failed_sync_during_preallocation_is_not_retried(tmp_path: Path) -> None:
     files = FailingFiles()
     storage = journal(tmp_path, files)
     storage.recover()
     files.failing["sync"] = errno.EIO
-    acknowledged, why = fill(storage, 20)
+    acknowledged, message = fill(storage, 20)
     assert 0 < acknowledged < 20
-    assert "the system refused" in why
-    assert [name for name, _ in files.calls].count("sync") == 2, "one segment made, one not"
-    assert refuses_everything(storage)
+    assert "a file operation failed" in message
+    assert [name for name, _ in files.calls].count("sync") == 2, "one success and one failure"
+    assert rejects_all_calls(storage)
     storage.close()
 
 
 @pytest.fixture
 def tiny_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 96 kB."""
+    """Mount a 96 kB file system."""
     if os.geteuid() != 0:
-        pytest.skip("mounting a tiny file system takes root")
+        pytest.skip("mounting a file system requires root")
     path = tmp_path / "disk"
     path.mkdir()
     command = ["mount", "-t", "tmpfs", "-o", "size=96k", "tmpfs", str(path)]
     if subprocess.run(command, check=False, capture_output=True).returncode:
-        pytest.skip("this machine lets nobody mount a file system")
+        pytest.skip("this machine does not allow mounting a file system")
     yield path
     subprocess.run(["umount", str(path)], check=True)
 
 
-def test_a_disk_that_is_really_full(tiny_disk: Path) -> None:
+def test_journal_recovers_from_a_real_full_disk(tiny_disk: Path) -> None:
     segment_bytes = 4 * SMALL_SEGMENT
     storage = journal(tiny_disk, Files(), segment_bytes)
     storage.recover()
-    acknowledged, why = fill(storage, 500)
+    acknowledged, message = fill(storage, 500)
     assert 20 < acknowledged < 500
-    assert "the disk is full" in why
-    assert refuses_everything(storage)
+    assert "the disk is full" in message
+    assert rejects_all_calls(storage)
     storage.close()
     storage = journal(tiny_disk, Files(), segment_bytes)
-    assert len(storage.recover().entries) == acknowledged, "it can be read while it is full"
+    assert len(storage.recover().entries) == acknowledged, "a full disk must stay readable"
     storage.close()
     subprocess.run(["mount", "-o", "remount,size=4m", str(tiny_disk)], check=True)
     storage = journal(tiny_disk, Files(), segment_bytes)
@@ -264,13 +264,13 @@ def test_a_disk_that_is_really_full(tiny_disk: Path) -> None:
     for entry in more:
         storage.commit(records_of([entry]))
     storage.close()
-    assert len(look(tiny_disk)[0].entries) == acknowledged + 50
+    assert len(read_back(tiny_disk)[0].entries) == acknowledged + 50
 
 
-# --- who may use a directory ------------------------------------------------------------------
+# --- opening a data directory -----------------------------------------------------------------
 
 
-def test_a_directory_has_one_server(tmp_path: Path) -> None:
+def test_second_server_cannot_open_locked_directory(tmp_path: Path) -> None:
     storage = journal(tmp_path)
     storage.recover()
     storage.commit([IDENTITY])
@@ -284,7 +284,7 @@ def test_a_directory_has_one_server(tmp_path: Path) -> None:
     second.close()
 
 
-def test_the_lock_goes_when_recovery_fails(tmp_path: Path) -> None:
+def test_lock_is_released_when_recovery_fails(tmp_path: Path) -> None:
     storage = journal(tmp_path)
     storage.recover()
     storage.close()
@@ -298,7 +298,7 @@ def test_the_lock_goes_when_recovery_fails(tmp_path: Path) -> None:
     reopened(tmp_path)[0].close()
 
 
-def test_another_format_is_named_with_the_way_forward(tmp_path: Path) -> None:
+def test_unsupported_format_is_not_reported_as_corruption(tmp_path: Path) -> None:
     storage = journal(tmp_path)
     storage.recover()
     storage.commit([IDENTITY])
@@ -307,12 +307,14 @@ def test_another_format_is_named_with_the_way_forward(tmp_path: Path) -> None:
     data = segment.read_bytes()
     head = data[:8] + (3).to_bytes(4, "big")
     segment.write_bytes(head + zlib.crc32(head).to_bytes(4, "big") + data[16:])
-    with pytest.raises(StorageError, match="has format 3, this program reads 1 to 2") as caught:
+    with pytest.raises(
+        StorageError, match="has format 3, but this release supports only 1 to 2"
+    ) as caught:
         reopened(tmp_path)
     assert not isinstance(caught.value, CorruptLog)
 
 
-def test_a_directory_that_cannot_be_made(tmp_path: Path) -> None:
+def test_recover_fails_if_directory_cannot_be_created(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("in the way")
     with pytest.raises(StorageError, match="file"):
         reopened(tmp_path / "file" / "data")
@@ -320,19 +322,19 @@ def test_a_directory_that_cannot_be_made(tmp_path: Path) -> None:
         reopened(tmp_path / "file")
 
 
-def test_missing_directories_are_made(tmp_path: Path) -> None:
+def test_missing_directories_are_created(tmp_path: Path) -> None:
     path = tmp_path / "a" / "b"
     storage, _ = reopened(path)
     storage.commit([IDENTITY])
     storage.close()
-    assert look(path)[0][0] == IDENTITY.node
+    assert read_back(path)[0][0] == IDENTITY.node
 
 
-def test_a_segment_half_made_is_swept_away(tmp_path: Path) -> None:
+def test_recovery_removes_unfinished_segment(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
     storage.commit([IDENTITY])
     storage.close()
     unfinished = tmp_path / "journal" / "next.unfinished"
     unfinished.write_bytes(b"\0" * 100)
-    assert look(tmp_path)[0].node == IDENTITY.node
+    assert read_back(tmp_path)[0].node == IDENTITY.node
     assert not unfinished.exists()

@@ -1,4 +1,4 @@
-"""A process that is killed in the middle of its commits loses nothing it acknowledged."""
+"""Tests that a process killed while committing loses no acknowledged data."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from storage_kit import look, reopened, segment_names
+from storage_kit import read_back, reopened, segment_names
 
 from distinv.testing.conformance.written import IDENTITY, compacting, log_of, records_of
 
@@ -41,7 +41,7 @@ for number, (records, _) in enumerate(compacting(3_000)):
 
 
 def killed(path: Path, program: str, acknowledged: int) -> int:
-    """Kill a writer once it has said that number; the last one that it said."""
+    """Kill a writer once it has acknowledged this commit; return the last one it acknowledged."""
     here = Path(__file__).parent
     with subprocess.Popen(
         [sys.executable, "-c", program, str(path)],
@@ -58,24 +58,26 @@ def killed(path: Path, program: str, acknowledged: int) -> int:
 
 
 @pytest.mark.parametrize("acknowledged", [1, 100])
-def test_killed(acknowledged: int, tmp_path: Path) -> None:
+def test_killed_writer_loses_no_acknowledged_entries(acknowledged: int, tmp_path: Path) -> None:
     last = killed(tmp_path, WRITER, acknowledged)
-    found, _ = look(tmp_path)
+    found, _ = read_back(tmp_path)
     assert found.node == IDENTITY.node
-    assert len(found.entries) in (last, last + 1), "the one under way may be there or not"
+    assert len(found.entries) in (last, last + 1), "the last commit may or may not survive"
     storage, recovered = reopened(tmp_path)
     assert tuple(recovered.entries) == found.entries
     storage.close()
 
 
 @pytest.mark.parametrize("acknowledged", [30, 150])
-def test_killed_while_it_drops_segments(acknowledged: int, tmp_path: Path) -> None:
+def test_writer_killed_during_compaction_loses_no_entries(
+    acknowledged: int, tmp_path: Path
+) -> None:
     last = killed(tmp_path, COMPACTING_WRITER, acknowledged)
     possible = [expected for _, expected in compacting(last + 1)[last:]]
-    found, _ = look(tmp_path)
-    assert found in possible, "the one under way may be there or not"
+    found, _ = read_back(tmp_path)
+    assert found in possible, "the last commit may or may not survive"
     storage, _ = reopened(tmp_path)
     storage.commit(records_of(log_of(b"on", after=found.entries[-1].position)))
     storage.close()
-    assert len(look(tmp_path)[0].entries) == len(found.entries) + 1
+    assert len(read_back(tmp_path)[0].entries) == len(found.entries) + 1
     assert segment_names(tmp_path)[0] > 1

@@ -1,4 +1,4 @@
-"""Commits cut off by a crash: sectors reach the disk in any order, or not at all."""
+"""Tests of torn writes, in which only some of a commit's sectors reach the disk."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from zlib import crc32
 
 import msgspec
 import pytest
-from storage_kit import CrashingFiles, journal, look, reopened
+from storage_kit import CrashingFiles, journal, read_back, reopened
 
 from distinv.entry import NO_BALLOT, ORIGIN, Ballot, Entry, Position
 from distinv.errors import CorruptLog, StorageError
@@ -34,7 +34,7 @@ from distinv.testing.conformance.written import (
 )
 
 Prepare = Callable[[Path, CrashingFiles], list[Record]]
-"""Writes what comes before the last commit; returns the records of that."""
+"""Writes the commits that precede the crash, and returns the records of the one to tear."""
 
 
 def as_the_first_write(path: Path, files: CrashingFiles) -> list[Record]:
@@ -72,12 +72,12 @@ def larger_than_a_segment(path: Path, files: CrashingFiles) -> list[Record]:
 
 
 def members(subset: int) -> Callable[[int], bool]:
-    """Whether the bit of a sector is set."""
+    """Return a predicate that selects the sectors whose bits are set in `subset`."""
     return lambda part: subset >> part % 24 & 1 == 1
 
 
 def crash(path: Path, files: CrashingFiles, last: list[Record], kept: Callable[[int], bool]) -> int:
-    """Commit `last` so that only some of its sectors are written; how many it has in all."""
+    """Commit `last`, writing only some of its sectors. Return its total number of sectors."""
     storage = journal(path, files)
     storage.recover()
     files.survives = kept
@@ -92,8 +92,8 @@ CASES = [as_the_first_write, within_a_segment, as_the_first_of_a_segment, larger
 
 
 @pytest.mark.parametrize("prepare", CASES)
-def test_a_commit_is_there_whole_or_not_at_all(prepare: Prepare, tmp_path: Path) -> None:
-    """Every subset of the sectors of the last write, or many where there are too many."""
+def test_commit_is_atomic_under_torn_writes(prepare: Prepare, tmp_path: Path) -> None:
+    """Try every subset of the last write's sectors, or a sample if there are too many."""
     random = Random(5)
 
     def outcome(name: str, kept: Callable[[int], bool]) -> tuple[Path, int]:
@@ -104,8 +104,8 @@ def test_a_commit_is_there_whole_or_not_at_all(prepare: Prepare, tmp_path: Path)
 
     before, count = outcome("before", lambda part: False)
     after, _ = outcome("after", lambda part: True)
-    state_before, torn_before = look(before)
-    state_after, torn_after = look(after)
+    state_before, torn_before = read_back(before)
+    state_after, torn_after = read_back(after)
     assert state_before != state_after
     assert not torn_before, "no sector of the last write was found"
     assert not torn_after
@@ -113,31 +113,31 @@ def test_a_commit_is_there_whole_or_not_at_all(prepare: Prepare, tmp_path: Path)
     subsets = every if len(every) <= 64 else random.sample(every, 64)
     for subset in subsets:
         path, _ = outcome(f"subset-{subset}", members(subset))
-        assert look(path) == (state_before, True), f"sectors {subset:b}"
+        assert read_back(path) == (state_before, True), f"sectors {subset:b}"
 
 
 @pytest.mark.parametrize("prepare", CASES)
-def test_the_journal_goes_on_after_a_torn_write(prepare: Prepare, tmp_path: Path) -> None:
-    """Torn again and again, with a complete write in between: only complete ones are there."""
+def test_journal_remains_usable_after_torn_writes(prepare: Prepare, tmp_path: Path) -> None:
+    """Torn and complete writes alternate, and only the complete ones are recovered."""
     random = Random(7)
     files = CrashingFiles()
     last = prepare(tmp_path, files)
-    expected, is_torn = look(tmp_path)
+    expected, is_torn = read_back(tmp_path)
     highest = 0
     for _ in range(12):
         crash(tmp_path, files, last, members(random.getrandbits(24) & ~random.choice((1, 2))))
-        found, still_torn = look(tmp_path)
+        found, still_torn = read_back(tmp_path)
         assert found == expected
         is_torn = is_torn or files.sectors_kept > 0
         assert still_torn == is_torn
         seen = scan(files, tmp_path / "journal")
-        assert seen.highest_number >= highest, "a number was forgotten"
+        assert seen.highest_number >= highest, "a write number was forgotten"
         highest = seen.highest_number
         if random.random() < 0.5:
             storage, _ = reopened(tmp_path)
             storage.commit([PromiseRecord(Ballot(20, highest))])
             storage.close()
-            expected, is_torn = look(tmp_path)
+            expected, is_torn = read_back(tmp_path)
             assert expected.promised == Ballot(20, highest)
             assert not is_torn
             assert scan(files, tmp_path / "journal").last_number == highest + 1
@@ -145,11 +145,11 @@ def test_the_journal_goes_on_after_a_torn_write(prepare: Prepare, tmp_path: Path
     storage, _ = reopened(tmp_path)
     storage.commit(last)
     storage.close()
-    assert look(tmp_path)[0].entries != expected.entries
+    assert read_back(tmp_path)[0].entries != expected.entries
 
 
 def test_no_sector_is_ever_written_twice(tmp_path: Path) -> None:
-    """Recovery after a torn write leaves every byte that is there as it is."""
+    """Recovering from a torn write and committing again leaves existing sectors unchanged."""
     files = CrashingFiles()
     last = within_a_segment(tmp_path, files)
     crash(tmp_path, files, last, lambda part: part in (1, 3))
@@ -165,12 +165,12 @@ def test_no_sector_is_ever_written_twice(tmp_path: Path) -> None:
         assert not any(sector) or sector == changed[start : start + SECTOR_BYTES]
 
 
-# --- damage is not a torn end -----------------------------------------------------------------
+# --- corruption is not mistaken for a torn write ----------------------------------------------
 
 
 @pytest.fixture(scope="module")
 def three_segments() -> dict[str, bytes]:
-    """The files of a journal with every kind of record and a torn write in the middle."""
+    """Return the files of a three-segment journal that has a torn write in the middle."""
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory)
         files = CrashingFiles()
@@ -187,7 +187,7 @@ def three_segments() -> dict[str, bytes]:
 
 
 class FixedFiles(Files):
-    """A directory in memory that can only be read."""
+    """A read-only directory in memory."""
 
     def __init__(self, contents: dict[str, bytes]) -> None:
         self.contents = dict(contents)
@@ -208,19 +208,19 @@ def verdict(contents: dict[str, bytes]) -> str:
         found = scan(FixedFiles(contents), Path("journal"))
     except CorruptLog as error:
         return "corrupt" if says_where_and_what_to_do(error) else str(error)
-    return "torn" if found.torn else f"whole up to {found.last_number}"
+    return "torn" if found.torn else f"intact up to {found.last_number}"
 
 
-def test_the_undamaged_journal_is_whole(three_segments: dict[str, bytes]) -> None:
-    assert verdict(three_segments) == "whole up to 6"
+def test_undamaged_journal_is_intact(three_segments: dict[str, bytes]) -> None:
+    assert verdict(three_segments) == "intact up to 6"
 
 
-def test_any_flipped_bit_is_found(three_segments: dict[str, bytes]) -> None:
-    """In used and unused parts, in the last write and in the remains of a torn one."""
+def test_any_flipped_bit_is_detected(three_segments: dict[str, bytes]) -> None:
+    """This includes unused sectors, the last write, and the remains of a torn write."""
     for name, data in three_segments.items():
         for at in range(len(data)):
             if at % 64 and not any(data[at - at % SECTOR_BYTES :][:SECTOR_BYTES]):
-                continue  # of what was never written, a few will do
+                continue  # A sample is enough for sectors that were never written.
             flipped = bytearray(data)
             flipped[at] ^= 1 << at % 8
             assert verdict({**three_segments, name: bytes(flipped)}) == "corrupt", (name, at)
@@ -243,20 +243,20 @@ def with_sector(
     return {**contents, name: data[:at] + what + data[at + SECTOR_BYTES :]}
 
 
-def test_a_lost_sector_of_an_earlier_write_is_found(three_segments: dict[str, bytes]) -> None:
+def test_lost_sector_of_earlier_write_is_detected(three_segments: dict[str, bytes]) -> None:
     outcomes = [
         verdict(with_sector(three_segments, where, bytes(SECTOR_BYTES)))
         for where in written_sectors(three_segments)
     ]
     remains_of_the_torn_write = 1
-    assert outcomes[1] == "whole up to 6"
+    assert outcomes[1] == "intact up to 6"
     del outcomes[remains_of_the_torn_write]
-    assert outcomes[-1] == "whole up to 5", "a lost last write of one sector cannot be told"
+    assert outcomes[-1] == "intact up to 5", "a lost one-sector final write is undetectable"
     assert set(outcomes[:-1]) == {"corrupt"}
 
 
-def test_a_lost_sector_before_a_torn_write_is_found(tmp_path: Path) -> None:
-    """The torn write itself is the proof that the one before it was complete."""
+def test_lost_sector_before_torn_write_is_detected(tmp_path: Path) -> None:
+    """The torn write proves that the previous write had been complete."""
     files = CrashingFiles()
     last = within_a_segment(tmp_path, files)
     before = {file.name: file.read_bytes() for file in (tmp_path / "journal").iterdir()}
@@ -268,7 +268,7 @@ def test_a_lost_sector_before_a_torn_write_is_found(tmp_path: Path) -> None:
     assert verdict(with_sector(torn, complete[0], bytes(SECTOR_BYTES))) == "corrupt"
 
 
-def test_a_sector_in_a_wrong_place_is_found(three_segments: dict[str, bytes]) -> None:
+def test_misplaced_sector_is_detected(three_segments: dict[str, bytes]) -> None:
     places = written_sectors(three_segments)
     for where in places:
         for other, at in places:
@@ -277,7 +277,7 @@ def test_a_sector_in_a_wrong_place_is_found(three_segments: dict[str, bytes]) ->
                 assert verdict(with_sector(three_segments, where, what)) == "corrupt"
 
 
-def test_a_sector_behind_the_end_that_belongs_elsewhere_is_found(
+def test_misplaced_sector_after_last_write_is_detected(
     three_segments: dict[str, bytes],
 ) -> None:
     *_, (last, end) = written_sectors(three_segments)
@@ -288,7 +288,7 @@ def test_a_sector_behind_the_end_that_belongs_elsewhere_is_found(
 
 
 def forged(path: Path, write: Callable[[Scan], bytes]) -> str:
-    """The verdict when `write` stands behind the last complete write of a journal."""
+    """Append a forged write to a valid journal, and return the verdict of a scan."""
     storage = journal(path)
     storage.recover()
     storage.commit([IDENTITY, PROMISE])
@@ -304,55 +304,55 @@ BIRTH_BYTES = encode_record(BIRTH, PROMISE.ballot)
 
 
 def record_around(body: bytes) -> bytes:
-    """A record that is true to its checksum, whatever its body."""
+    """Wrap any body in a record with a valid checksum."""
     head = len(body).to_bytes(4, "big") + encode_record(BIRTH, BALLOT)[8:24]
     return crc32(head + body).to_bytes(4, "big") + head + body
 
 
-def test_a_true_write_is_accepted(tmp_path: Path) -> None:
-    """The forger can write: what the other forgeries are refused for is what is wrong in them."""
+def test_valid_forged_write_is_accepted(tmp_path: Path) -> None:
+    """A control case, which shows that the other forgeries fail only because of their content."""
     assert (
         forged(tmp_path, lambda found: encode_write(2, 1, found.last_hash, BIRTH_BYTES)[0])
-        == "whole up to 2"
+        == "intact up to 2"
     )
 
 
 @pytest.mark.parametrize(
     ("what", "previous", "body"),
     [
-        ("another chain", bytes(16), BIRTH_BYTES),
-        ("another promise", None, encode_record(BIRTH, Ballot(9, 9))),
+        ("wrong previous hash", bytes(16), BIRTH_BYTES),
+        ("wrong promise", None, encode_record(BIRTH, Ballot(9, 9))),
         (
-            "an entry that does not follow",
+            "non-consecutive entry",
             None,
             encode_record(records_of(log_of(b"a", b"b"))[1], BALLOT),
         ),
         (
-            "an entry with too large a number",
+            "number out of range",
             None,
             encode_record(EntryRecord(Entry(1, BALLOT, 0, 300, b"", bytes(16))), BALLOT),
         ),
         ("a base before the log", None, encode_record(base_at(ORIGIN), BALLOT)),
-        ("a record cut short", None, BIRTH_BYTES + BIRTH_BYTES[:20]),
-        ("a record cut shorter", None, BIRTH_BYTES + BIRTH_BYTES[:40]),
-        ("a text that is none", None, record_around(b"\x93\x01\x07\xa1\xff")),
-        ("an array in an array in …", None, record_around(b"\x93\x04\x00" + b"\x91" * 1_500)),
+        ("truncated record head", None, BIRTH_BYTES + BIRTH_BYTES[:20]),
+        ("truncated record body", None, BIRTH_BYTES + BIRTH_BYTES[:40]),
+        ("invalid UTF-8", None, record_around(b"\x93\x01\x07\xa1\xff")),
+        ("nested too deeply", None, record_around(b"\x93\x04\x00" + b"\x91" * 1_500)),
         ("a record with a wrong checksum", None, BIRTH_BYTES[:-1] + b"?"),
         ("no record", None, b""),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
-def test_a_whole_write_with_wrong_content_is_found(
+def test_complete_write_with_invalid_content_is_detected(
     what: str, previous: bytes | None, body: bytes, tmp_path: Path
 ) -> None:
-    """True to its sectors' checksums, which is what a bug or a mixed-up file would leave."""
+    """The sector checksums are valid, as they would be after a bug or a mix-up of files."""
     assert (
         forged(tmp_path, lambda found: encode_write(2, 1, previous or found.last_hash, body)[0])
         == "corrupt"
     )
 
 
-def test_an_opening_in_the_middle_is_found(tmp_path: Path) -> None:
+def test_opening_in_middle_of_segment_is_detected(tmp_path: Path) -> None:
     def write(found: Scan) -> bytes:
         opening = encode_record(found.state.opening(found.last_hash), BALLOT)
         return encode_write(2, 1, found.last_hash, opening + BIRTH_BYTES)[0]
@@ -360,7 +360,7 @@ def test_an_opening_in_the_middle_is_found(tmp_path: Path) -> None:
     assert forged(tmp_path, write) == "corrupt"
 
 
-def test_a_write_longer_than_its_segment_is_found(tmp_path: Path) -> None:
+def test_write_longer_than_its_segment_is_detected(tmp_path: Path) -> None:
     many = encode_record(records_of(log_of(b"x" * 5_000))[0], BALLOT)
     first = slice(0, SECTOR_BYTES)
     assert (
@@ -370,7 +370,7 @@ def test_a_write_longer_than_its_segment_is_found(tmp_path: Path) -> None:
 
 
 def second_segment(path: Path, promised: Ballot, **changes: object) -> str:
-    """The verdict on a second segment whose opening has these changes, and is true otherwise."""
+    """Return the verdict on a second segment whose opening is valid apart from `changes`."""
     storage = journal(path)
     storage.recover()
     storage.commit([IDENTITY, PROMISE])
@@ -384,8 +384,8 @@ def second_segment(path: Path, promised: Ballot, **changes: object) -> str:
     return verdict({"0000000001.segment": first, "0000000002.segment": second})
 
 
-def test_a_true_opening_is_accepted(tmp_path: Path) -> None:
-    assert second_segment(tmp_path, BALLOT) == "whole up to 2"
+def test_valid_opening_is_accepted(tmp_path: Path) -> None:
+    assert second_segment(tmp_path, BALLOT) == "intact up to 2"
 
 
 @pytest.mark.parametrize(
@@ -399,18 +399,18 @@ def test_a_true_opening_is_accepted(tmp_path: Path) -> None:
         {"base": base_at(Position(1, BALLOT, bytes(16)))},
     ],
 )
-def test_a_segment_with_a_wrong_opening_is_found(
+def test_segment_with_mismatched_opening_is_detected(
     changes: dict[str, object], tmp_path: Path
 ) -> None:
-    """The file of another journal in the place of the second segment."""
+    """This simulates a second segment that was copied from another journal."""
     assert second_segment(tmp_path, BALLOT, **changes) == "corrupt"
 
 
-def test_an_opening_with_another_promise_is_found(tmp_path: Path) -> None:
+def test_opening_with_wrong_promise_is_detected(tmp_path: Path) -> None:
     assert second_segment(tmp_path, Ballot(2, 7)) == "corrupt"
 
 
-def test_a_segment_without_an_opening_is_found(tmp_path: Path) -> None:
+def test_segment_without_opening_is_detected(tmp_path: Path) -> None:
     first = journal(tmp_path)
     first.recover()
     first.close()
@@ -421,22 +421,22 @@ def test_a_segment_without_an_opening_is_found(tmp_path: Path) -> None:
     assert verdict(contents) == "corrupt"
 
 
-def test_an_opening_tells_all_that_is_not_in_the_log(tmp_path: Path) -> None:
-    """Before the first entry nothing but the opening is needed: what compaction builds on."""
+def test_opening_preserves_all_state_except_entries(tmp_path: Path) -> None:
+    """Compaction relies on this: earlier segments without entries can be deleted."""
     storage = journal(tmp_path)
     storage.recover()
     storage.commit([IDENTITY, PROMISE, BIRTH])
     for number in range(40):
         storage.commit([PromiseRecord(Ballot(10, number))])
     storage.close()
-    expected, _ = look(tmp_path)
+    expected, _ = read_back(tmp_path)
     oldest = tmp_path / "journal" / "0000000001.segment"
     assert expected.promised == Ballot(10, 39)
     oldest.unlink()
-    assert look(tmp_path) == (expected, False)
+    assert read_back(tmp_path) == (expected, False)
 
 
-def test_a_missing_or_shortened_file_is_found(three_segments: dict[str, bytes]) -> None:
+def test_missing_truncated_or_swapped_segment_is_detected(three_segments: dict[str, bytes]) -> None:
     first, second, third = sorted(three_segments)
     assert verdict({first: three_segments[first], third: three_segments[third]}) == "corrupt"
     for name in (first, second, third):
@@ -451,7 +451,7 @@ def test_a_missing_or_shortened_file_is_found(three_segments: dict[str, bytes]) 
     assert verdict(swapped) == "corrupt"
 
 
-def test_a_missing_beginning_is_found(tmp_path: Path) -> None:
+def test_missing_first_segment_is_detected(tmp_path: Path) -> None:
     storage = journal(tmp_path)
     storage.recover()
     entries = log_of(*(bytes([number]) * 900 for number in range(12)))
@@ -463,7 +463,7 @@ def test_a_missing_beginning_is_found(tmp_path: Path) -> None:
         reopened(tmp_path)
 
 
-def test_a_damaged_journal_is_refused_and_left_alone(tmp_path: Path) -> None:
+def test_corrupt_journal_is_rejected_and_left_unchanged(tmp_path: Path) -> None:
     storage = journal(tmp_path)
     storage.recover()
     storage.commit([IDENTITY, PROMISE])

@@ -1,4 +1,4 @@
-"""Directories of format version 1, which knew no base: read, and gone on with in version 2."""
+"""Tests that journals in format version 1 are read, and then continued in version 2."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from pathlib import Path
 
 import msgspec
 import pytest
-from storage_kit import SMALL_SEGMENT, journal, look, reopened, segment_names
+from storage_kit import SMALL_SEGMENT, journal, read_back, reopened, segment_names
 
 from distinv.entry import NO_BALLOT, NO_HASH, ORIGIN, Position
 from distinv.errors import CorruptLog
@@ -34,7 +34,7 @@ WHOLE = (IDENTITY.node, BALLOT, tuple(ENTRIES), BIRTH, None)
 
 
 class FirstOpening(msgspec.Struct, frozen=True, array_like=True, tag=100):
-    """What a segment of version 1 opens with."""
+    """The opening record of a version 1 segment."""
 
     previous_hash: bytes
     before: Position
@@ -50,7 +50,7 @@ def segment_of_version_1(number: int, *writes: bytes, cut: int = 0) -> bytes:
 
 
 def directory_of_version_1(path: Path, *, torn: bool = False) -> None:
-    """Two segments in use, and a third prepared."""
+    """Create a version 1 journal with two used segments and a preallocated third."""
     opening = FirstOpening(NO_HASH, ORIGIN, None, None, BirthRecord(None, ()))
     body = encode_record(opening, NO_BALLOT) + encode_record(IDENTITY, NO_BALLOT)
     body += b"".join(encode_record(each, BALLOT) for each in (PROMISE, BIRTH))
@@ -86,18 +86,18 @@ def versions(path: Path) -> list[int]:
 
 
 @pytest.mark.parametrize("torn", [False, True])
-def test_a_directory_of_version_1_is_read_and_left_alone(torn: bool, tmp_path: Path) -> None:
+def test_version_1_journal_is_read_without_modification(torn: bool, tmp_path: Path) -> None:
     directory_of_version_1(tmp_path, torn=torn)
     before = {file: file.read_bytes() for file in (tmp_path / "journal").iterdir()}
-    found, is_torn = look(tmp_path)
+    found, is_torn = read_back(tmp_path)
     assert (found.node, found.promised, found.entries, found.birth, found.base) == WHOLE
     assert is_torn == torn
     assert before == {file: file.read_bytes() for file in (tmp_path / "journal").iterdir()}
 
 
 @pytest.mark.parametrize("torn", [False, True])
-def test_it_goes_on_in_version_2(torn: bool, tmp_path: Path) -> None:
-    """Nothing more is written to the old segments; what was prepared is prepared anew."""
+def test_version_1_journal_is_continued_in_version_2(torn: bool, tmp_path: Path) -> None:
+    """The old segments are not written to again, and the preallocated one is recreated."""
     directory_of_version_1(tmp_path, torn=torn)
     old = [file_of(tmp_path, number).read_bytes() for number in (1, 2)]
     storage, recovered = reopened(tmp_path)
@@ -106,17 +106,17 @@ def test_it_goes_on_in_version_2(torn: bool, tmp_path: Path) -> None:
     storage.close()
     assert versions(tmp_path)[:3] == [1, 1, 2]
     assert [file_of(tmp_path, number).read_bytes() for number in (1, 2)] == old
-    assert look(tmp_path)[0].entries == (*ENTRIES, *more[:1])
+    assert read_back(tmp_path)[0].entries == (*ENTRIES, *more[:1])
     storage, recovered = reopened(tmp_path)
     assert not recovered.torn
     storage.commit(records_of(more[1:]))
     assert storage.read(1, 5, 10_000) == [*ENTRIES, *more]
     storage.close()
-    assert look(tmp_path)[0].entries == (*ENTRIES, *more)
+    assert read_back(tmp_path)[0].entries == (*ENTRIES, *more)
 
 
 @pytest.mark.parametrize("at", [1, 3])
-def test_it_is_compacted(at: int, tmp_path: Path) -> None:
+def test_version_1_journal_can_be_compacted(at: int, tmp_path: Path) -> None:
     directory_of_version_1(tmp_path)
     storage, _ = reopened(tmp_path)
     base = base_at(ENTRIES[at - 1].position)
@@ -128,10 +128,10 @@ def test_it_is_compacted(at: int, tmp_path: Path) -> None:
     assert (found.base, found.entries, found.birth) == (base, tuple(ENTRIES[at:]), BIRTH)
     storage.commit(records_of(log_of(b"d", after=ENTRIES[-1].position)))
     storage.close()
-    assert [entry.index for entry in look(tmp_path)[0].entries] == list(range(at + 1, 5))
+    assert [entry.index for entry in read_back(tmp_path)[0].entries] == list(range(at + 1, 5))
 
 
-def test_one_that_was_never_used(tmp_path: Path) -> None:
+def test_empty_version_1_journal_is_upgraded(tmp_path: Path) -> None:
     (tmp_path / "journal").mkdir()
     file_of(tmp_path, 1).write_bytes(segment_of_version_1(1))
     storage = journal(tmp_path)
@@ -139,23 +139,23 @@ def test_one_that_was_never_used(tmp_path: Path) -> None:
     storage.commit([IDENTITY])
     storage.close()
     assert versions(tmp_path)[0] == 2
-    assert look(tmp_path)[0].node == IDENTITY.node
+    assert read_back(tmp_path)[0].node == IDENTITY.node
 
 
-def test_one_whose_first_write_is_torn(tmp_path: Path) -> None:
+def test_version_1_journal_with_torn_first_write_is_upgraded(tmp_path: Path) -> None:
     (tmp_path / "journal").mkdir()
     opening = FirstOpening(NO_HASH, ORIGIN, None, None, BirthRecord(None, ()))
     write, _ = encode_write(1, 0, NO_HASH, encode_record(opening, NO_BALLOT) + bytes(600))
     file_of(tmp_path, 1).write_bytes(segment_of_version_1(1, write, cut=SECTOR_BYTES))
-    assert look(tmp_path)[1], "torn"
+    assert read_back(tmp_path)[1], "torn"
     storage, _ = reopened(tmp_path)
     storage.commit([IDENTITY])
     storage.close()
-    found, torn = look(tmp_path)
+    found, torn = read_back(tmp_path)
     assert (found.node, torn, versions(tmp_path)[:2]) == (IDENTITY.node, False, [1, 2])
 
 
-def test_a_flipped_bit_in_it_is_found(tmp_path: Path) -> None:
+def test_flipped_bit_in_version_1_journal_is_detected(tmp_path: Path) -> None:
     directory_of_version_1(tmp_path)
     for number in (1, 2, 3):
         data = file_of(tmp_path, number).read_bytes()
@@ -163,6 +163,6 @@ def test_a_flipped_bit_in_it_is_found(tmp_path: Path) -> None:
             flipped = data[:at] + bytes((data[at] ^ 1 << at % 8,)) + data[at + 1 :]
             file_of(tmp_path, number).write_bytes(flipped)
             with pytest.raises(CorruptLog):
-                look(tmp_path)
+                read_back(tmp_path)
         file_of(tmp_path, number).write_bytes(data)
-    assert look(tmp_path)[0].entries == tuple(ENTRIES)
+    assert read_back(tmp_path)[0].entries == tuple(ENTRIES)

@@ -1,4 +1,4 @@
-"""What is said when a data directory or a store cannot be locked."""
+"""Tests of the errors raised when a data directory or store cannot be locked."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ def _open_store(directory: Path) -> None:
 
 
 @pytest.mark.parametrize("take", [lock_directory_and_close, _open_store])
-def test_a_disk_without_locks_is_not_said_to_be_in_use(
+def test_missing_lock_support_is_not_reported_as_in_use(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, take: Callable[[Path], None]
 ) -> None:
-    """The story: a network file system had no locks, and people looked for another server."""
+    """On a network file system without locks, users must not go looking for another server."""
     take(tmp_path)
 
     def refuse(descriptor: int, kind: int) -> None:
@@ -38,7 +38,7 @@ def test_a_disk_without_locks_is_not_said_to_be_in_use(
         take(tmp_path)
 
 
-def test_a_directory_is_looked_at_only_while_nobody_writes_to_it(tmp_path: Path) -> None:
+def test_shared_lock_fails_while_a_server_holds_the_directory(tmp_path: Path) -> None:
     with looked_at(tmp_path):
         pass
     held = lock_directory(tmp_path)

@@ -1,4 +1,4 @@
-"""The two steps of the storage in memory, and the faults a simulator gives it."""
+"""Tests of MemoryStorage's two-step commit and of its fault injection."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def storage() -> MemoryStorage:
     return storage
 
 
-def test_staged_is_not_durable(storage: MemoryStorage) -> None:
+def test_staged_commit_is_lost_in_a_crash(storage: MemoryStorage) -> None:
     storage.stage([IDENTITY, PROMISE])
     storage.crash()
     recovered = storage.recover()
@@ -34,7 +34,7 @@ def test_staged_is_not_durable(storage: MemoryStorage) -> None:
     assert not recovered.torn
 
 
-def test_staged_after_a_restart_is_not_durable(storage: MemoryStorage) -> None:
+def test_commit_staged_after_restart_is_lost_in_a_crash(storage: MemoryStorage) -> None:
     storage.commit([IDENTITY])
     storage.crash()
     storage.recover()
@@ -45,7 +45,7 @@ def test_staged_after_a_restart_is_not_durable(storage: MemoryStorage) -> None:
     assert list(recovered.entries) == []
 
 
-def test_tickets_end_in_order(storage: MemoryStorage) -> None:
+def test_staged_commits_become_durable_in_order(storage: MemoryStorage) -> None:
     entries = log_of(b"a", b"b", b"c")
     tickets = [storage.stage(records_of([entry])) for entry in entries]
     assert tickets == sorted(set(tickets))
@@ -58,7 +58,7 @@ def test_tickets_end_in_order(storage: MemoryStorage) -> None:
     assert list(storage.recover().entries) == entries[:2]
 
 
-def test_a_crash_may_keep_some_whole_commits(storage: MemoryStorage) -> None:
+def test_crash_can_keep_some_staged_commits(storage: MemoryStorage) -> None:
     entries = log_of(b"a", b"b", b"c", b"d")
     for entry in entries:
         storage.stage([PromiseRecord(Ballot(entry.index, 1)), *records_of([entry])])
@@ -69,7 +69,7 @@ def test_a_crash_may_keep_some_whole_commits(storage: MemoryStorage) -> None:
     assert recovered.torn
 
 
-def test_a_torn_end_is_reported_until_something_follows_it(storage: MemoryStorage) -> None:
+def test_torn_write_is_reported_until_the_next_commit(storage: MemoryStorage) -> None:
     storage.stage([IDENTITY])
     storage.crash(torn=True)
     assert storage.recover().torn
@@ -77,10 +77,10 @@ def test_a_torn_end_is_reported_until_something_follows_it(storage: MemoryStorag
     assert storage.recover().torn
     storage.commit([IDENTITY])
     storage.crash(torn=True)
-    assert not storage.recover().torn, "nothing was under way"
+    assert not storage.recover().torn, "no commit was in progress"
 
 
-def test_what_was_lost_can_be_written_anew(storage: MemoryStorage) -> None:
+def test_lost_staged_commit_does_not_affect_later_commits(storage: MemoryStorage) -> None:
     old = log_of(b"a", b"b")
     storage.commit(records_of(old))
     storage.stage([TruncateRecord(1), *records_of(log_of(b"lost", after=old[0].position))])
@@ -91,7 +91,7 @@ def test_what_was_lost_can_be_written_anew(storage: MemoryStorage) -> None:
     assert storage.read(1, 3, 100) == [*old, *new]
 
 
-def test_what_was_recovered_does_not_change(storage: MemoryStorage) -> None:
+def test_recovered_state_is_unaffected_by_later_commits(storage: MemoryStorage) -> None:
     storage.commit([PROMISE, *records_of(log_of(b"a"))])
     storage.crash()
     recovered = storage.recover()
@@ -100,7 +100,7 @@ def test_what_was_recovered_does_not_change(storage: MemoryStorage) -> None:
     assert recovered.promised == BALLOT
 
 
-def test_a_staged_base_forgets_nothing_yet(storage: MemoryStorage) -> None:
+def test_staged_base_discards_nothing_until_durable(storage: MemoryStorage) -> None:
     entries = log_of(b"a", b"b", b"c")
     storage.commit(records_of(entries))
     base = base_at(entries[1].position)
@@ -118,7 +118,7 @@ def test_a_staged_base_forgets_nothing_yet(storage: MemoryStorage) -> None:
     assert (recovered.base, list(recovered.entries)) == (base, [])
 
 
-def test_a_flipped_entry_behind_a_base_is_found(storage: MemoryStorage) -> None:
+def test_flipped_entry_after_a_base_is_detected(storage: MemoryStorage) -> None:
     entries = log_of(b"a", b"b", b"c", b"d")
     storage.commit([*records_of(entries), base_at(entries[1].position)])
     for gone in (0, 1, 2, 5):
@@ -133,7 +133,7 @@ def test_a_flipped_entry_behind_a_base_is_found(storage: MemoryStorage) -> None:
         storage.recover()
 
 
-def test_a_broken_disk_refuses_until_the_restart(storage: MemoryStorage) -> None:
+def test_failed_storage_rejects_calls_until_restart(storage: MemoryStorage) -> None:
     storage.commit([IDENTITY])
     ticket = storage.stage([PROMISE])
     storage.fail("the disk is full")

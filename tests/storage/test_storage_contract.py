@@ -1,4 +1,4 @@
-"""What every storage promises, shown on both built-in ones."""
+"""Tests of the Storage contract, run against both built-in storages."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from distinv.testing.conformance.written import (
 )
 
 Reopen = Callable[[], Storage]
-"""Closes the storage and gives the next one with the same content; recover is the test's."""
+"""Closes the storage and returns one with the same content. The test must call `recover`."""
 
 
 @pytest.fixture(params=["journal", "memory"])
@@ -48,7 +48,7 @@ def reopen(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Reopen]:
         storage.close()
 
 
-def test_a_blank_directory_holds_nothing(reopen: Reopen) -> None:
+def test_new_storage_is_empty(reopen: Reopen) -> None:
     recovered = reopen().recover()
     assert recovered.node is None
     assert recovered.cluster_name is None
@@ -58,7 +58,7 @@ def test_a_blank_directory_holds_nothing(reopen: Reopen) -> None:
     assert not recovered.torn
 
 
-def test_everything_committed_is_there_after_a_restart(reopen: Reopen) -> None:
+def test_committed_records_survive_a_restart(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
     entries = log_of(b"", b"one", b"x" * 700)
@@ -73,7 +73,7 @@ def test_everything_committed_is_there_after_a_restart(reopen: Reopen) -> None:
     assert not recovered.torn
 
 
-def test_the_last_promise_and_birth_count(reopen: Reopen) -> None:
+def test_latest_promise_and_bootstrap_record_win(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
     storage.commit([IDENTITY, PROMISE, PromiseRecord(Ballot(2**63 - 1, 2**63 - 1)), BIRTH])
@@ -83,7 +83,7 @@ def test_the_last_promise_and_birth_count(reopen: Reopen) -> None:
     assert recovered.birth == BirthRecord(None, (1,))
 
 
-def test_a_truncated_tail_is_replaced(reopen: Reopen) -> None:
+def test_truncated_entries_can_be_replaced(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
     old = log_of(b"a", b"b", b"c", b"d")
@@ -97,7 +97,7 @@ def test_a_truncated_tail_is_replaced(reopen: Reopen) -> None:
     assert list(recovered.entries) == [old[0], *new]
 
 
-def test_truncations_within_one_commit(reopen: Reopen) -> None:
+def test_one_commit_can_contain_several_truncations(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
     old = log_of(b"a", b"b", b"c")
@@ -108,10 +108,10 @@ def test_truncations_within_one_commit(reopen: Reopen) -> None:
         [
             TruncateRecord(2),
             *records_of(log_of(b"brief", after=old[1].position)),
-            TruncateRecord(2),  # to where this commit began
+            TruncateRecord(2),  # back to the previous truncation
             *records_of(middle),
-            TruncateRecord(5),  # nothing behind it
-            TruncateRecord(3),  # into what this commit wrote
+            TruncateRecord(5),  # at the end, so it has no effect
+            TruncateRecord(3),  # into entries from this commit
             *records_of(new),
         ]
     )
@@ -121,7 +121,7 @@ def test_truncations_within_one_commit(reopen: Reopen) -> None:
     assert list(reopen().recover().entries) == log_of(b"other")
 
 
-def test_read_stops_at_about_the_bytes_asked_for(reopen: Reopen) -> None:
+def test_read_respects_max_bytes(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
     entries = log_of(*(bytes([number]) * 1_000 for number in range(9)))
@@ -135,17 +135,17 @@ def test_read_stops_at_about_the_bytes_asked_for(reopen: Reopen) -> None:
 
 
 @pytest.mark.parametrize(("first", "last"), [(0, 1), (2, 1), (1, 3), (3, 3), (-1, -1)])
-def test_read_of_what_is_not_there(reopen: Reopen, first: int, last: int) -> None:
+def test_read_rejects_range_outside_the_log(reopen: Reopen, first: int, last: int) -> None:
     storage = reopen()
     storage.recover()
     storage.commit(records_of(log_of(b"a", b"b")))
     with pytest.raises(StorageError):
         storage.read(first, last, 100)
-    assert storage.read(1, 2, 1_000) == log_of(b"a", b"b"), "a refused read does no harm"
+    assert storage.read(1, 2, 1_000) == log_of(b"a", b"b"), "a failed read must be harmless"
 
 
 @pytest.mark.parametrize(("what", "misfit"), misfits().items())
-def test_a_record_that_does_not_fit_stops_the_storage(
+def test_inconsistent_record_stops_the_storage(
     reopen: Reopen, what: str, misfit: list[Record]
 ) -> None:
     storage = reopen()
@@ -163,7 +163,7 @@ def test_a_record_that_does_not_fit_stops_the_storage(
     assert recovered.promised == NO_BALLOT, "none of the commit's records were kept"
 
 
-def test_calls_before_recover_and_after_close_are_refused(reopen: Reopen) -> None:
+def test_calls_before_recover_and_after_close_are_rejected(reopen: Reopen) -> None:
     storage = reopen()
     with pytest.raises(StorageError):
         storage.commit([IDENTITY])
@@ -179,7 +179,7 @@ def test_calls_before_recover_and_after_close_are_refused(reopen: Reopen) -> Non
         storage.read(1, 1, 100)
 
 
-def test_a_commit_of_nothing_changes_nothing(reopen: Reopen) -> None:
+def test_empty_commit_changes_nothing(reopen: Reopen) -> None:
     storage = reopen()
     storage.recover()
     storage.commit([])

@@ -1,4 +1,4 @@
-"""The journal against the storage in memory: any commits, any crashes, the same content."""
+"""A stateful test that the journal and MemoryStorage agree after any commits and crashes."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ class JournalAndMemory(RuleBasedStateMachine):
         return self.log[-1].position if self.log else self.before
 
     def moved_base(self, kind: str, distance: int) -> BaseRecord | None:
-        """One that the log holds, or one of another history below or above its end."""
+        """Advance the model's base by a compaction or by a snapshot from another history."""
         if kind == "compact":
             keep = max(0, len(self.log) - distance)
             if not keep:
@@ -96,7 +96,7 @@ class JournalAndMemory(RuleBasedStateMachine):
         return self.base
 
     def records(self, chosen: list[tuple[str, object]]) -> list[Record]:
-        """Records that fit behind the log, and the log after them."""
+        """Build valid records for the chosen steps, and update the model log to match."""
         made: list[Record] = []
         for kind, value in chosen:
             if kind == "entry":
@@ -140,7 +140,7 @@ class JournalAndMemory(RuleBasedStateMachine):
     def crash(self, chosen: list[tuple[str, object]], subset: int) -> None:
         records = self.records(chosen)
         if not records:
-            return  # a compaction of nothing
+            return  # There was nothing to compact.
         self.files.survives = lambda part: subset >> part % 24 & 1 == 1
         with pytest.raises(StorageError, match="crashed while writing"):
             self.journal.commit(records)

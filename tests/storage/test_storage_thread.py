@@ -1,4 +1,7 @@
-"""The storage thread: order, group commit, failure, end. No test sleeps: commits wait at a gate."""
+"""Tests of the storage thread: ordering, group commit, failure and shutdown.
+
+Commits block until the test releases them, so no test has to sleep.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from storage_kit import journal, look
+from storage_kit import journal, read_back
 
 from distinv.entry import Entry
 from distinv.errors import StorageError
@@ -20,9 +23,9 @@ from distinv.testing.conformance.written import PROMISE, log_of, records_of
 
 
 class GatedStorage:
-    """Every commit says that it has begun, then waits for its outcome: an error or None.
+    """A storage whose commits signal that they have begun, then wait for an error or None.
 
-    But for those of nothing, which are there to look whether all is well.
+    Empty commits, which are only health checks, return immediately.
     """
 
     gone = False
@@ -47,20 +50,20 @@ class GatedStorage:
         self.memory.commit(records)
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
-        raise AssertionError("the thread does not read")
+        raise AssertionError("the thread must not read")
 
     def close(self) -> None:
-        raise AssertionError("the thread does not close the storage")
+        raise AssertionError("the thread must not close the storage")
 
 
-class Answers:
-    """What the thread reported, as it comes."""
+class Results:
+    """Collects the results that the storage thread reports."""
 
     def __init__(self) -> None:
         self.queue: queue.Queue[int | StorageError] = queue.Queue()
 
-    def __call__(self, answer: int | StorageError) -> None:
-        self.queue.put(answer)
+    def __call__(self, result: int | StorageError) -> None:
+        self.queue.put(result)
 
     def next(self) -> int | StorageError:
         return self.queue.get(timeout=10)
@@ -75,60 +78,60 @@ def gated() -> GatedStorage:
 
 
 @pytest.fixture
-def answers() -> Answers:
-    return Answers()
+def results() -> Results:
+    return Results()
 
 
-def test_what_waits_is_committed_together(gated: GatedStorage, answers: Answers) -> None:
+def test_queued_writes_are_committed_together(gated: GatedStorage, results: Results) -> None:
     first, second, third, fourth = records_of(log_of(b"a", b"b", b"c", b"d"))
-    thread = StorageThread(gated, answers)
+    thread = StorageThread(gated, results)
     thread.submit(1, [first])
     assert gated.begun.get(timeout=10) == [first]
     thread.submit(2, [second, PROMISE])
     thread.submit(3, [])
     thread.submit(7, [third])
     gated.outcomes.put(None)
-    assert answers.next() == 1
+    assert results.next() == 1
     assert gated.begun.get(timeout=10) == [second, PROMISE, third]
     thread.submit(8, [fourth])
     gated.outcomes.put(None)
-    assert answers.next() == 7
+    assert results.next() == 7
     assert gated.begun.get(timeout=10) == [fourth]
     gated.outcomes.put(None)
-    assert answers.next() == 8
+    assert results.next() == 8
     thread.close()
-    assert answers.rest() == []
+    assert results.rest() == []
     assert len(gated.memory.read(1, 4, 1_000)) == 4
 
 
-def test_nothing_to_write_is_answered_too(gated: GatedStorage, answers: Answers) -> None:
-    thread = StorageThread(gated, answers)
+def test_empty_write_is_acknowledged(gated: GatedStorage, results: Results) -> None:
+    thread = StorageThread(gated, results)
     thread.submit(5, [])
-    assert answers.next() == 5
+    assert results.next() == 5
     thread.close()
     assert gated.begun.empty()
 
 
-def test_it_looks_after_the_storage_when_nothing_is_written(
-    gated: GatedStorage, answers: Answers, monkeypatch: pytest.MonkeyPatch
+def test_idle_thread_checks_storage_health(
+    gated: GatedStorage, results: Results, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(storage_thread, "_LOOK_EVERY_S", 0.001)
-    thread = StorageThread(gated, answers)
+    thread = StorageThread(gated, results)
     gated.gone = True
-    assert "taken out" in str(answers.next())
+    assert "taken out" in str(results.next())
     thread.close()
 
 
-def test_it_looks_once_more_at_the_end(gated: GatedStorage, answers: Answers) -> None:
-    thread = StorageThread(gated, answers)
+def test_close_checks_storage_health(gated: GatedStorage, results: Results) -> None:
+    thread = StorageThread(gated, results)
     gated.gone = True
     thread.close()
-    assert "taken out" in str(answers.next())
+    assert "taken out" in str(results.next())
 
 
-def test_close_commits_what_waits(gated: GatedStorage, answers: Answers) -> None:
+def test_close_commits_queued_writes(gated: GatedStorage, results: Results) -> None:
     first, second = records_of(log_of(b"a", b"b"))
-    thread = StorageThread(gated, answers)
+    thread = StorageThread(gated, results)
     thread.submit(1, [first])
     gated.begun.get(timeout=10)
     thread.submit(2, [second])
@@ -137,41 +140,41 @@ def test_close_commits_what_waits(gated: GatedStorage, answers: Answers) -> None
     gated.outcomes.put(None)
     gated.outcomes.put(None)
     closing.join()
-    assert answers.rest() == [1, 2]
+    assert results.rest() == [1, 2]
     thread.submit(3, [PROMISE])
     thread.close()
-    assert answers.rest() == []
+    assert results.rest() == []
     assert len(gated.memory.read(1, 2, 1_000)) == 2
 
 
 @pytest.mark.parametrize("error", [StorageError("the disk failed"), RuntimeError("a bug")])
-def test_a_failure_is_the_last_answer(
-    gated: GatedStorage, answers: Answers, error: Exception
+def test_thread_reports_nothing_after_a_failure(
+    gated: GatedStorage, results: Results, error: Exception
 ) -> None:
-    thread = StorageThread(gated, answers)
+    thread = StorageThread(gated, results)
     thread.submit(1, [PROMISE])
     gated.begun.get(timeout=10)
     thread.submit(2, [PROMISE])
     gated.outcomes.put(error)
-    answer = answers.next()
-    assert isinstance(answer, StorageError)
-    assert str(error) in str(answer)
+    result = results.next()
+    assert isinstance(result, StorageError)
+    assert str(error) in str(result)
     thread.submit(3, [PROMISE])
     thread.close()
-    assert answers.rest() == []
-    assert gated.begun.empty(), "what waited was never tried"
+    assert results.rest() == []
+    assert gated.begun.empty(), "queued writes must not be attempted"
 
 
-def test_with_the_journal(tmp_path: Path, answers: Answers) -> None:
+def test_storage_thread_works_with_real_journal(tmp_path: Path, results: Results) -> None:
     storage = journal(tmp_path)
     storage.recover()
     entries = log_of(*(b"x" * number for number in range(200)))
-    thread = StorageThread(storage, answers)
+    thread = StorageThread(storage, results)
     for entry in entries:
         thread.submit(entry.index, records_of([entry]))
     thread.close()
     storage.close()
-    tickets = [answer for answer in answers.rest() if isinstance(answer, int)]
+    tickets = [result for result in results.rest() if isinstance(result, int)]
     assert tickets == sorted(set(tickets))
     assert tickets[-1] == 200
-    assert list(look(tmp_path)[0].entries) == entries
+    assert list(read_back(tmp_path)[0].entries) == entries

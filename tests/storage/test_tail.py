@@ -1,4 +1,4 @@
-"""The end of a journal is read without its lock."""
+"""Tests of reading the end of a journal without holding its lock."""
 
 from __future__ import annotations
 

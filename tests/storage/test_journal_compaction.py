@@ -1,4 +1,4 @@
-"""What a base makes superfluous goes, segment by segment, and nothing else does."""
+"""Tests that compaction deletes obsolete segments and nothing else."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from storage_kit import (
     KeepingFiles,
     QuickFiles,
     journal,
-    look,
+    read_back,
     reopened,
     segment_names,
 )
@@ -44,7 +44,7 @@ from distinv.testing.conformance.written import (
 
 
 def filled(path: Path, count: int = 20, size_bytes: int = 900) -> list[Entry]:
-    """A closed journal with so many entries, two or three in a segment."""
+    """Write and close a journal with `count` entries, two or three per segment."""
     entries = log_of(*(bytes([number]) * size_bytes for number in range(count)))
     storage, _ = reopened(path)
     storage.commit([IDENTITY, PROMISE, BIRTH])
@@ -54,17 +54,17 @@ def filled(path: Path, count: int = 20, size_bytes: int = 900) -> list[Entry]:
     return entries
 
 
-def settled(storage: Journal) -> None:
-    """Wait for the segments that are being dropped."""
+def wait_for_removals(storage: Journal) -> None:
+    """Wait until the background removal of segments has finished."""
     if storage._dropping is not None:
         wait([storage._dropping])
 
 
-# --- what goes --------------------------------------------------------------------------------
+# --- which segments are deleted ---------------------------------------------------------------
 
 
 @pytest.mark.parametrize("kept", [0, 1, 2, 3, 7, 19])
-def test_segments_below_the_base_go(kept: int, tmp_path: Path) -> None:
+def test_segments_below_the_base_are_deleted(kept: int, tmp_path: Path) -> None:
     entries = filled(tmp_path)
     before = segment_names(tmp_path)
     storage, _ = reopened(tmp_path)
@@ -72,14 +72,14 @@ def test_segments_below_the_base_go(kept: int, tmp_path: Path) -> None:
     storage.commit([base])
     storage.close()
     after = segment_names(tmp_path)
-    assert after == before[-len(after) :], "from the front"
+    assert after == before[-len(after) :], "only the oldest segments may be deleted"
     assert len(after) <= 3 + kept // 2
     expected = (tuple(entries[20 - kept :]), BIRTH, base, PROMISE.ballot)
-    found, _ = look(tmp_path)
+    found, _ = read_back(tmp_path)
     assert (found.entries, found.birth, found.base, found.promised) == expected
 
 
-def test_a_log_that_is_compacted_takes_bounded_room(tmp_path: Path) -> None:
+def test_compaction_bounds_disk_and_memory_use(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
     entries = log_of(*(b"x" * (number * 7 % 1_500) for number in range(400)))
     for entry in entries:
@@ -87,15 +87,15 @@ def test_a_log_that_is_compacted_takes_bounded_room(tmp_path: Path) -> None:
         if entry.index > 12:
             records.append(base_at(entries[entry.index - 11].position))
         storage.commit(records)
-        settled(storage)
+        wait_for_removals(storage)
         assert len(segment_names(tmp_path)) <= 12
         assert len(storage._state.places) <= 12
         assert len(storage._state.starts) <= 12
     storage.close()
-    assert list(look(tmp_path)[0].entries) == entries[390:]
+    assert list(read_back(tmp_path)[0].entries) == entries[390:]
 
 
-def test_a_snapshot_above_the_end_leaves_one_segment_and_the_next(tmp_path: Path) -> None:
+def test_installed_snapshot_leaves_at_most_two_segments(tmp_path: Path) -> None:
     filled(tmp_path)
     storage, _ = reopened(tmp_path)
     base = base_at(Position(1_000, Ballot(4, 8), bytes(range(16))))
@@ -104,23 +104,23 @@ def test_a_snapshot_above_the_end_leaves_one_segment_and_the_next(tmp_path: Path
     storage.commit(records_of(entries))
     storage.close()
     assert len(segment_names(tmp_path)) <= 2
-    found, _ = look(tmp_path)
+    found, _ = read_back(tmp_path)
     assert (found.base, found.entries, found.node) == (base, tuple(entries), IDENTITY.node)
 
 
-def test_promises_behind_a_base_do_not_pile_up(tmp_path: Path) -> None:
+def test_promise_only_segments_are_deleted_after_a_base(tmp_path: Path) -> None:
     entries = filled(tmp_path, 4)
     storage, _ = reopened(tmp_path)
     storage.commit([base_at(entries[3].position)])
     for number in range(100):
         storage.commit([PromiseRecord(Ballot(10, number))])
-        settled(storage)
+        wait_for_removals(storage)
     storage.close()
     assert len(segment_names(tmp_path)) <= 3
-    assert look(tmp_path)[0].promised == Ballot(10, 99)
+    assert read_back(tmp_path)[0].promised == Ballot(10, 99)
 
 
-def test_nothing_goes_without_a_base(tmp_path: Path) -> None:
+def test_no_segment_is_deleted_without_a_base(tmp_path: Path) -> None:
     storage, _ = reopened(tmp_path)
     for number in range(50):
         storage.commit([PromiseRecord(Ballot(10, number))])
@@ -129,19 +129,19 @@ def test_nothing_goes_without_a_base(tmp_path: Path) -> None:
     assert len(segment_names(tmp_path)) > 5
 
 
-def test_what_was_recovered_is_read_while_it_is_there(tmp_path: Path) -> None:
+def test_recovered_entries_are_readable_until_compacted(tmp_path: Path) -> None:
     entries = filled(tmp_path)
     storage, recovered = reopened(tmp_path)
     storage.commit([base_at(entries[14].position)])
-    settled(storage)
+    wait_for_removals(storage)
     assert list(recovered.entries[15:]) == entries[15:]
     with pytest.raises(StorageError):
         recovered.entries[0]
     storage.close()
 
 
-class Meddling(QuickFiles):
-    """Before a segment is opened to be read, something else happens."""
+class HookedFiles(QuickFiles):
+    """Runs a one-time callback just before a segment is opened for reading."""
 
     def open(self, path: Path, flags: int) -> int:
         if flags == os.O_RDONLY and (first := self.__dict__.pop("first", None)) is not None:
@@ -149,28 +149,28 @@ class Meddling(QuickFiles):
         return super().open(path, flags)
 
 
-def test_reading_what_goes_at_that_moment(tmp_path: Path) -> None:
-    """The reader learns that the entries are gone, not that a file could not be opened."""
+def test_read_racing_with_compaction_reports_missing_entries(tmp_path: Path) -> None:
+    """The error must say that the entries are gone, not that a file could not be opened."""
     entries = filled(tmp_path)
-    files = Meddling()
+    files = HookedFiles()
     storage = journal(tmp_path, files)
     storage.recover()
 
     def compact() -> None:
         storage.commit([base_at(entries[14].position)])
-        settled(storage)
+        wait_for_removals(storage)
 
     files.__dict__["first"] = compact
-    with pytest.raises(StorageError, match=r"entries 3\.\.4 are not in the log 16\.\.20"):
+    with pytest.raises(StorageError, match=r"entries 3\.\.4 are not in the log \(16\.\.20\)"):
         storage.read(3, 4, 10_000)
     assert storage.read(16, 20, 10_000) == entries[15:]
     storage.close()
 
 
-# --- when it goes -----------------------------------------------------------------------------
+# --- when segments are deleted ----------------------------------------------------------------
 
 
-def test_nothing_goes_before_the_base_is_durable(tmp_path: Path) -> None:
+def test_segments_are_deleted_only_after_the_base_is_durable(tmp_path: Path) -> None:
     entries = filled(tmp_path)
     files = FailingFiles()
     storage = journal(tmp_path, files)
@@ -182,14 +182,14 @@ def test_nothing_goes_before_the_base_is_durable(tmp_path: Path) -> None:
     removed = [what for name, what in files.calls if name == "remove"]
     assert names[0] == "sync_data"
     assert names.count("remove") == len(removed) > 5
-    assert removed == sorted(removed), "the oldest first"
+    assert removed == sorted(removed), "segments must be deleted oldest first"
     for at, name in enumerate(names):
-        assert name != "remove" or names[at + 1] == "sync_directory", "each durably"
+        assert name != "remove" or names[at + 1] == "sync_directory", "each removal must be synced"
 
 
-def test_nothing_goes_when_the_base_is_not_durable(tmp_path: Path) -> None:
+def test_no_segment_is_deleted_if_syncing_the_base_fails(tmp_path: Path) -> None:
     entries = filled(tmp_path)
-    before, names = look(tmp_path), segment_names(tmp_path)
+    before, names = read_back(tmp_path), segment_names(tmp_path)
     files = FailingFiles(failing={"sync_data": errno.EIO})
     storage = journal(tmp_path, files)
     storage.recover()
@@ -202,7 +202,7 @@ def test_nothing_goes_when_the_base_is_not_durable(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("operation", ["remove", "sync_directory"])
-def test_a_disk_that_refuses_to_drop_stops_the_journal(operation: str, tmp_path: Path) -> None:
+def test_failure_to_delete_a_segment_stops_the_journal(operation: str, tmp_path: Path) -> None:
     entries = filled(tmp_path)
     files = FailingFiles()
     storage = journal(tmp_path, files)
@@ -210,18 +210,18 @@ def test_a_disk_that_refuses_to_drop_stops_the_journal(operation: str, tmp_path:
     files.failing[operation] = errno.EIO
     base = base_at(entries[17].position)
     storage.commit([base])
-    settled(storage)
+    wait_for_removals(storage)
     files.failing.clear()
     for _ in range(2):
-        with pytest.raises(StorageError, match="the system refused"):
+        with pytest.raises(StorageError, match="a file operation failed"):
             storage.commit([PROMISE])
     storage.close()
-    found, _ = look(tmp_path)
+    found, _ = read_back(tmp_path)
     assert (found.base, found.entries) == (base, tuple(entries[18:]))
 
 
-def test_what_is_left_goes_after_the_next_commit(tmp_path: Path) -> None:
-    """A crash came in between; a journal that is only looked at stays as it is."""
+def test_leftover_segments_are_deleted_after_the_next_commit(tmp_path: Path) -> None:
+    """A crash interrupted the compaction. Recovery alone must not delete anything."""
     entries = filled(tmp_path)
     storage = journal(tmp_path, KeepingFiles())
     storage.recover()
@@ -229,20 +229,20 @@ def test_what_is_left_goes_after_the_next_commit(tmp_path: Path) -> None:
     storage.close()
     left = segment_names(tmp_path)
     assert left[0] == 1
-    expected = look(tmp_path)
+    expected = read_back(tmp_path)
     assert segment_names(tmp_path) == left
     storage, _ = reopened(tmp_path)
     storage.commit([PROMISE])
     storage.close()
     assert len(segment_names(tmp_path)) <= 3
-    assert look(tmp_path) == expected
+    assert read_back(tmp_path) == expected
 
 
 # --- crashes ----------------------------------------------------------------------------------
 
 
-class Story:
-    """A log that grows, is cut back, compacted and replaced, at random."""
+class RandomLog:
+    """Generates a random sequence of appends, truncations, compactions and snapshots."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(seed)
@@ -290,7 +290,7 @@ class Story:
 
 
 def torn(path: Path, files: CrashingFiles, records: list[Record]) -> None:
-    """A commit of which only the first and the third sector are written, at most."""
+    """Crash a commit so that at most its first and third sectors are written."""
     storage = journal(path, files)
     storage.recover()
     files.survives = lambda part: part in (0, 2)
@@ -301,42 +301,42 @@ def torn(path: Path, files: CrashingFiles, records: list[Record]) -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_crash_between_any_two_removals(seed: int, tmp_path: Path) -> None:
-    """Whatever is still there, what is recovered is the same."""
-    story, files = Story(seed), KeepingFiles()
+def test_recovery_survives_crash_between_segment_removals(seed: int, tmp_path: Path) -> None:
+    """The recovered state is the same however many obsolete segments remain."""
+    model, files = RandomLog(seed), KeepingFiles()
     node = tmp_path / "node"
     storage = journal(node, files)
     storage.recover()
-    looked = 0
+    checks = 0
     for _ in range(70):
-        storage.commit(story.commit())
-        if story.random.random() < 0.08:
+        storage.commit(model.commit())
+        if model.random.random() < 0.08:
             storage.close()
-            large = make_entry(story.last, story.last.ballot, 1, 2, bytes(2_500))
+            large = make_entry(model.last, model.last.ballot, 1, 2, bytes(2_500))
             torn(node, files, [EntryRecord(large)])
             storage = journal(node, files)
             storage.recover()
-        settled(storage)
+        wait_for_removals(storage)
         if not files.removed:
             continue
         storage.close()
         for path in files.removed:
             path.unlink(missing_ok=True)
-            found, _ = look(node)
-            assert (found.base, list(found.entries)) == (story.base, story.log)
-            looked += 1
+            found, _ = read_back(node)
+            assert (found.base, list(found.entries)) == (model.base, model.log)
+            checks += 1
         files.removed.clear()
         storage = journal(node, files)
         storage.recover()
     storage.close()
-    assert looked > 20
-    assert look(node)[0].entries == tuple(story.log)
+    assert checks > 20
+    assert read_back(node)[0].entries == tuple(model.log)
 
 
-def test_what_is_left_may_begin_in_the_middle_of_a_history(tmp_path: Path) -> None:
-    """The second segment was written for entries that are gone: it is no beginning, the third is.
+def test_recovery_skips_oldest_segment_if_it_was_truncated_away(tmp_path: Path) -> None:
+    """The log was truncated to before the second segment, so a scan must start at the third.
 
-    A crash that leaves the second one as the oldest has to be survived all the same.
+    Recovery must still succeed if a crash leaves the second segment as the oldest.
     """
     storage = journal(tmp_path, KeepingFiles())
     storage.recover()
@@ -350,18 +350,18 @@ def test_what_is_left_may_begin_in_the_middle_of_a_history(tmp_path: Path) -> No
     base = base_at(new[6].position)
     storage.commit([base])
     storage.close()
-    expected = look(tmp_path)
+    expected = read_back(tmp_path)
     assert expected[0].base == base
     for number in segment_names(tmp_path)[:-2]:
         (tmp_path / "journal" / f"{number:010d}.segment").unlink()
-        assert look(tmp_path) == expected, f"without 1..{number}"
+        assert read_back(tmp_path) == expected, f"without 1..{number}"
 
 
-# --- what must not go -------------------------------------------------------------------------
+# --- segments that are still needed -----------------------------------------------------------
 
 
-def test_a_segment_that_is_needed_is_missed(tmp_path: Path) -> None:
-    """The oldest one after a compaction, and every one after it."""
+def test_missing_live_segment_is_reported_as_corruption(tmp_path: Path) -> None:
+    """Delete the oldest segment that survived compaction, then each later one in turn."""
     entries = filled(tmp_path)
     storage, _ = reopened(tmp_path)
     storage.commit([base_at(entries[9].position)])
@@ -371,12 +371,12 @@ def test_a_segment_that_is_needed_is_missed(tmp_path: Path) -> None:
     for at, number in enumerate(names[:-1]):
         (tmp_path / "journal" / f"{number:010d}.segment").unlink()
         with pytest.raises(CorruptLog, match=f"{number:010d}.segment.*missing") as caught:
-            look(tmp_path)
+            read_back(tmp_path)
         if at == 0:
             assert "entries 11.." in str(caught.value)
 
 
-def test_a_spare_segment_alone_is_no_journal(tmp_path: Path) -> None:
+def test_spare_segment_alone_is_reported_as_corruption(tmp_path: Path) -> None:
     filled(tmp_path, 3)
     storage, _ = reopened(tmp_path)
     while storage._spare is None:
@@ -386,11 +386,11 @@ def test_a_spare_segment_alone_is_no_journal(tmp_path: Path) -> None:
     assert spare > 1
     for number in used:
         (tmp_path / "journal" / f"{number:010d}.segment").unlink()
-    with pytest.raises(CorruptLog, match="all that was written"):
-        look(tmp_path)
+    with pytest.raises(CorruptLog, match="lacks all of its records"):
+        read_back(tmp_path)
 
 
-def test_a_flipped_bit_in_a_compacted_journal_is_found(tmp_path: Path) -> None:
+def test_flipped_bit_in_compacted_journal_is_detected(tmp_path: Path) -> None:
     entries = filled(tmp_path)
     storage = journal(tmp_path, KeepingFiles())
     storage.recover()
@@ -406,14 +406,14 @@ def test_a_flipped_bit_in_a_compacted_journal_is_found(tmp_path: Path) -> None:
         for at in random.sample(range(end), min(end, 40)):
             path.write_bytes(data[:at] + bytes((data[at] ^ 1 << at % 8,)) + data[at + 1 :])
             with pytest.raises(CorruptLog):
-                look(tmp_path)
+                read_back(tmp_path)
             found += 1
         path.write_bytes(data)
     assert found > 100
-    assert look(tmp_path)[0].entries[:5] == tuple(entries[15:])
+    assert read_back(tmp_path)[0].entries[:5] == tuple(entries[15:])
 
 
-def test_a_base_larger_than_what_is_left_of_a_segment(tmp_path: Path) -> None:
+def test_base_can_be_committed_when_the_segment_is_full(tmp_path: Path) -> None:
     entries = filled(tmp_path, 4)
     storage, _ = reopened(tmp_path)
     large = base_at(entries[1].position)
