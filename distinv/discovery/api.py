@@ -1,11 +1,11 @@
-"""The extension point "discovery": where to announce oneself, and where to hear others.
+"""The discovery extension point: where to send announcements, and how to receive them.
 
-Discovery informs, the log decides: whoever is found is spoken to, nothing more. What is
-announced are sealed datagrams that the engine makes; discovery only knows destinations. They
-are sent from the server's own port, so their source is where to answer.
+Discovery only finds peers to contact; the log decides cluster membership. Announcements are sealed
+datagrams built by the engine, and a discovery only supplies their destinations. They are sent from
+the server's own port, so replies can go to their source address.
 
-Who calls: servers and clients, on the event loop. What a method raises is logged, and the server
-or client goes on with the targets that it had last.
+Servers and clients call a discovery on the event loop. If a method raises, the exception is logged
+and the last known targets remain in use.
 """
 
 from __future__ import annotations
@@ -20,20 +20,22 @@ from distinv.transport.api import Address, Datagram
 
 
 class Discovery(Protocol):
-    """One that has to ask somebody where the servers are has a method `refresh` besides."""
+    """Finds the servers of a cluster. Implement `Refreshing` too if that requires a lookup."""
 
     def targets(self) -> Sequence[Address]:
-        """Where an announcement goes now. Called at every announcement: interfaces change.
+        """Return the addresses to send an announcement to.
 
-        It may not wait for anything: the server or client stands still meanwhile. A host is a
-        number, such as "10.0.0.5": names are not looked up.
+        This is called for every announcement, because interfaces can change. It must not block,
+        since that would stall the server or client. Hosts must be numeric, such as "10.0.0.5";
+        names are not resolved.
         """
         ...
 
     async def listen(self, deliver: Callable[[Datagram], None]) -> None:
-        """Hear announcements until cancelled. Returns at once when there is nothing to hear.
+        """Pass incoming announcements to `deliver` until cancelled.
 
-        Called again after that: a server listens once before it takes part, and then for good.
+        Return immediately if there is nothing to listen to. The method may be called again: a
+        server listens once before it joins the cluster, and then for as long as it runs.
         """
         ...
 
@@ -42,37 +44,37 @@ class Discovery(Protocol):
 
 @runtime_checkable
 class Refreshing(Protocol):
-    """What a discovery has besides when it takes time to find out what `targets` returns."""
+    """Optional interface of a discovery that needs slow lookups to find its targets."""
 
     async def refresh(self) -> None:
-        """Ask the name server, the registry, the cloud, and keep the answer for `targets`.
+        """Query the name server, registry or cloud API, and cache the result for `targets`.
 
-        Called in the background while somebody is looked for, that is after `targets` was called:
-        at once, and again after `Network.discovery_refresh_us` at the earliest. Never twice at the
-        same time. It is not called before the first announcement: a factory that wants to know
-        something by then awaits it itself.
+        This is called in the background after `targets` has been called: immediately the first
+        time, then at most once per `Network.discovery_refresh_us`. Calls never overlap. There is no
+        call before the first announcement, so a factory that needs targets by then must await
+        `refresh` itself.
         """
         ...
 
 
 @frozen
 class DiscoveryContext:
-    """What a discovery factory receives."""
+    """The argument passed to a discovery factory."""
 
     network: Network
     servers: Sequence[Address]
-    """Addresses given by the user; empty when none were."""
+    """The server addresses that the user supplied, if any."""
     loopback_only: bool
-    """True while there is no key: announce on this machine only."""
+    """Whether to announce on this machine only, because there is no cluster key."""
     server: bool
-    """False for a client, which need not hear on the shared port: it is answered directly."""
+    """False for a client, which gets direct replies and need not listen on the shared port."""
     argument: str = ""
-    """What was given behind the name, as in `--discovery NAME:ARGUMENT`."""
+    """The text after the colon in `--discovery NAME:ARGUMENT`."""
     cluster_name: str = ""
     name: str = ""
-    """The server's own name, or the client's, which may be empty."""
+    """The name of this server or client. A client's name may be empty."""
     address: Address | None = None
-    """Where this server or client is bound: the host is 0.0.0.0 when that is everywhere."""
+    """The address that this process is bound to. The host is 0.0.0.0 for all interfaces."""
 
 
 class DiscoveryFactory(Protocol):

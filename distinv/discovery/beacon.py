@@ -1,10 +1,10 @@
-"""Discovery by broadcast and multicast: everybody on the local network, without addresses.
+"""Discovery on the local network by broadcast and multicast, with no configured addresses.
 
-An announcement goes to the broadcast address of every interface, to the multicast group, and
-to this machine's loopback, all at the beacon port. Servers share that port: each of them gets
-a copy, whether it is bound to every address or only to the loopback's broadcast address.
+An announcement is sent to the beacon port at every interface's broadcast address, at the multicast
+group, and on loopback. Servers on one machine share that port, and each receives a copy, whether it
+is bound to all addresses or only to the loopback broadcast address.
 
-A machine without a network, or with one that refuses, is not an error: then nobody is found.
+A missing network, or one that rejects these datagrams, is not an error; no peers are found.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import anyio.lowlevel
 
 from distinv.config import Limits, Network
 from distinv.discovery.api import DiscoveryContext
-from distinv.discovery.reach import Reach
+from distinv.discovery.reach import ReachabilityCheck
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram
 from distinv.transport.group_socket import share_port
@@ -30,18 +30,18 @@ from distinv.transport.resolve import is_loopback, resolve
 
 LOOPBACK_BROADCAST = "127.255.255.255"
 _LOCAL_BROADCAST = "255.255.255.255"
-"""Leaves by one interface only: for a system that does not tell which there are."""
+"""Fallback for systems that do not list their interfaces. It goes out on only one of them."""
 _ANY = "0.0.0.0"
-"""The interface that the system chooses."""
+"""Lets the system choose the interface."""
 
 _DATAGRAM_BYTES_MAX = 65_535
 _BATCH = Limits().turn_datagrams
 _PREFIX_MAX = 30
-"""An interface whose network is smaller has no broadcast address."""
+"""A network with a longer prefix has no broadcast address."""
 
 
 class BeaconDiscovery:
-    """Targets, and for a server the shared socket. Made by `open_beacon`."""
+    """Discovery by broadcast and multicast. Create it with `open_beacon`."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class BeaconDiscovery:
         *,
         loopback_only: bool,
         shared: socket.socket | None,
-        reach: Reach | None = None,
+        reach: ReachabilityCheck | None = None,
     ) -> None:
         self._network = network
         self._loopback_only = loopback_only
@@ -59,7 +59,7 @@ class BeaconDiscovery:
         self._interfaces_until_us = 0
 
     def targets(self) -> Sequence[Address]:
-        """Where an announcement goes; looks at the interfaces again after a second."""
+        """Return the broadcast and multicast addresses. Interfaces are cached for a second."""
         port = self._network.beacon_port
         if self._loopback_only:
             return ((LOOPBACK_BROADCAST, port),)
@@ -76,13 +76,13 @@ class BeaconDiscovery:
         return tuple((host, port) for host in dict.fromkeys(hosts))
 
     async def refresh(self) -> None:
-        """Say so when nobody can be found."""
+        """Log a warning if this process cannot reach other machines."""
         if self._reach is not None:
-            self._reach.look()
+            self._reach.poll()
         await anyio.lowlevel.checkpoint()
 
     async def listen(self, deliver: Callable[[Datagram], None]) -> None:
-        """Hear announcements until cancelled; a client returns at once."""
+        """Receive announcements until cancelled. On a client, return immediately."""
         shared = self._shared
         if shared is None:
             await anyio.lowlevel.checkpoint()
@@ -114,28 +114,32 @@ class BeaconDiscovery:
             self._join(self._shared)
 
     def _join(self, shared: socket.socket) -> None:
-        """Join the multicast group on every interface: some have come up, or have come back."""
+        """Join the multicast group on every interface, including new and restored ones."""
         group = socket.inet_aton(self._network.beacon_group)
         for host in [str(interface.ip) for interface in self._interfaces] or [_ANY]:
             try:
                 member = group + socket.inet_aton(host)
                 shared.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, member)
             except OSError:
-                continue  # joined already, down, or without multicast
+                continue  # The interface has already joined, is down, or lacks multicast.
 
 
 async def open_beacon(context: DiscoveryContext) -> BeaconDiscovery:
-    """Raises ConfigError when a server cannot share the beacon port: it would hear nobody."""
+    """Open a beacon discovery. This function is a `DiscoveryFactory`.
+
+    Raises:
+        ConfigError: An argument was given, or a server cannot bind the shared beacon port.
+    """
     if context.argument:
-        raise ConfigError("the discovery beacon takes no argument: give --discovery beacon")
+        raise ConfigError("beacon discovery takes no argument: use --discovery beacon")
     network = context.network
     host = (await resolve(network.host, 0))[0][0]
     loopback_only = context.loopback_only or is_loopback(host)
     shared = _open_shared(network.beacon_port, loopback_only) if context.server else None
     discovery = BeaconDiscovery(
-        network, loopback_only=loopback_only, shared=shared, reach=Reach(context)
+        network, loopback_only=loopback_only, shared=shared, reach=ReachabilityCheck(context)
     )
-    discovery.targets()  # joins the group
+    discovery.targets()  # This joins the multicast group.
     return discovery
 
 
@@ -152,7 +156,7 @@ def _open_shared(port: int, loopback_only: bool) -> socket.socket:
 
 def _bind_shared(shared: socket.socket, port: int, loopback_only: bool) -> None:
     if loopback_only and sys.platform == "linux":
-        # Only what is sent to this machine's own broadcast address gets in at all.
+        # Binding the loopback broadcast address keeps out traffic from other machines.
         shared.bind((LOOPBACK_BROADCAST, port))
     else:
         shared.bind(("", port))
@@ -161,7 +165,7 @@ def _bind_shared(shared: socket.socket, port: int, loopback_only: bool) -> None:
 def _explain(port: int, error: OSError) -> str:
     if error.errno == errno.EADDRINUSE:
         return (
-            f"the beacon port {port}/udp is held by a program that does not share it: stop it, "
-            "or give the servers' addresses instead of looking for them"
+            f"the beacon port {port}/udp is held by a program that does not share it: stop that "
+            "program, or list the servers' addresses instead of discovering them"
         )
     return f"cannot listen on the beacon port {port}/udp: {error.strerror or error}"

@@ -1,7 +1,7 @@
-"""Between a discovery plugin and whoever uses it: a plugin may find nobody, and do no other harm.
+"""A wrapper that shields servers and clients from a faulty discovery plugin.
 
-What it raises is logged with its traceback, once in a while; the last targets that it gave go on
-being used, and it is asked again.
+Exceptions from the plugin are logged with their traceback, at a limited rate. The last known
+targets remain in use, and the failed call is retried.
 """
 
 from __future__ import annotations
@@ -18,35 +18,35 @@ from distinv.transport.api import Address, Datagram
 
 
 class GuardedDiscovery:
-    """A `Discovery` that raises nothing, and refreshes itself while it is listened to."""
+    """A `Discovery` that never raises, and refreshes its targets while `listen` is running."""
 
     def __init__(
-        self, discovery: Discovery, config: Config, complain: Callable[[str, Exception], None]
+        self, discovery: Discovery, config: Config, log_error: Callable[[str, Exception], None]
     ) -> None:
-        """`complain` takes a line for people, and the exception that it is about."""
+        """`log_error` is called with a log message and the exception that caused it."""
         self._discovery = discovery
         self._refresh_s = config.network.discovery_refresh_us / SECOND
-        self._complaint_gap_s = config.timing.alarm_us / SECOND
-        self._complain = complain
-        self._complain_at: dict[str, float] = {}
-        """By method: when its failures may be told again."""
+        self._log_interval_s = config.timing.alarm_us / SECOND
+        self._log_error = log_error
+        self._next_log_at: dict[str, float] = {}
+        """Earliest time at which a failure of each method may be logged again."""
         self._targets: tuple[Address, ...] = ()
-        self._asked = anyio.Event()
-        """Somebody wanted to know the targets since the last refresh."""
+        self._targets_requested = anyio.Event()
+        """Set if `targets` has been called since the last refresh."""
 
     def targets(self) -> Sequence[Address]:
-        """Those that the plugin names now, or named last."""
-        self._asked.set()
+        """Return the plugin's current targets, or the last known ones if the plugin fails."""
+        self._targets_requested.set()
         try:
             self._targets = tuple([_checked(target) for target in self._discovery.targets()])
-        except Exception as error:  # a plugin may do anything
+        except Exception as error:  # A plugin can raise anything.
             self._failed("targets", error)
         return self._targets
 
     async def listen(self, deliver: Callable[[Datagram], None]) -> None:
-        """Hear announcements, and keep the targets fresh, until cancelled.
+        """Receive announcements and refresh the targets until cancelled.
 
-        Returns when there is nothing to hear and nothing to refresh.
+        Returns early if there is nothing to listen to and nothing to refresh.
         """
         async with anyio.create_task_group() as group:
             if isinstance(self._discovery, Refreshing):
@@ -66,8 +66,8 @@ class GuardedDiscovery:
 
     async def _keep_fresh(self, discovery: Refreshing) -> None:
         while True:
-            await self._asked.wait()
-            self._asked = anyio.Event()
+            await self._targets_requested.wait()
+            self._targets_requested = anyio.Event()
             try:
                 await discovery.refresh()
             except Exception as error:
@@ -76,24 +76,26 @@ class GuardedDiscovery:
 
     def _failed(self, method: str, error: Exception) -> None:
         now = time.monotonic()
-        if now >= self._complain_at.get(method, now):
-            self._complain_at[method] = now + self._complaint_gap_s
-            self._complain(
-                f"the discovery plugin failed in {method}(): {_WHAT_THEN[method]}", error
+        if now >= self._next_log_at.get(method, now):
+            self._next_log_at[method] = now + self._log_interval_s
+            self._log_error(
+                f"the discovery plugin failed in {method}(): {_CONSEQUENCES[method]}", error
             )
 
 
-_WHAT_THEN = {
-    "targets": "its last targets are used",
-    "listen": "it is called again in a moment",
-    "refresh": "it is called again in a moment",
-    "aclose": "something may have stayed open",
+_CONSEQUENCES = {
+    "targets": "using its last known targets",
+    "listen": "retrying shortly",
+    "refresh": "retrying shortly",
+    "aclose": "some resources may still be open",
 }
 
 
 def _checked(target: Any) -> Address:
-    """Targets are kept and compared: they have to be what they should."""
+    """Validate a target from the plugin, because targets are stored and compared later."""
     host, port = target
     if not isinstance(host, str) or type(port) is not int:
-        raise TypeError(f"a target is (host, port), such as ('10.0.0.5', 4747), not {target!r}")
+        raise TypeError(
+            f"a target must be (host, port), such as ('10.0.0.5', 4747), not {target!r}"
+        )
     return (host, port)

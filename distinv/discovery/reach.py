@@ -1,7 +1,7 @@
-"""Whether this process can reach other machines at all, told in its log when it cannot.
+"""Detect and log when this process cannot reach other machines.
 
-A socket stays bound to an address that the machine has lost, to DHCP for instance, and nothing says
-so: it hears nobody, and what it sends goes nowhere. It works again as soon as the address is back.
+A socket stays bound to an address that the machine has lost, for example after a DHCP change. It
+then silently sends and receives nothing, until the address comes back.
 """
 
 from __future__ import annotations
@@ -17,56 +17,63 @@ from distinv.transport.interfaces import ipv4_interfaces
 
 LOGGER = logging.getLogger("distinv.discovery")
 
-_AGAIN_S = Timing().alarm_us / SECOND
+_REPEAT_INTERVAL_S = Timing().alarm_us / SECOND
 
 NO_IPV4 = (
-    "this machine has no IPv4 address but its loopback, and distinv does not use IPv6: no other "
-    "machine can be reached. Give it one"
+    "this machine has no IPv4 address other than loopback, and distinv does not use IPv6, so no "
+    "other machine can be reached. Assign an IPv4 address"
 )
 
 
 def trouble_of(host: str) -> str:
-    """Why a socket that is bound to `host`, a number, reaches no other machine; empty if it can."""
+    """Explain why a socket bound to the IP address `host` cannot reach other machines.
+
+    Return an empty string if it can.
+    """
     own = [interface.ip for interface in ipv4_interfaces()]
     others = [str(each) for each in own if not each.is_loopback]
     if host == "0.0.0.0":
         return "" if others or not own else NO_IPV4
     if _can_bind(host):
         return ""
-    has = f"it has {', '.join(others)} now" if others else "it has none but its loopback now"
+    has = (
+        f"the machine now has {', '.join(others)}"
+        if others
+        else "the machine now has only loopback"
+    )
     return (
-        f"this machine has lost the address {host}, and this process is bound to it: it is not "
-        f"reached by anybody ({has}). It goes on when the address is back. Give the machine a "
-        "fixed address, or start without --bind"
+        f"this machine has lost the address {host} that this process is bound to ({has}). The "
+        "process is unreachable until the address comes back. Give the machine a fixed address, "
+        "or start without --bind"
     )
 
 
 def _can_bind(host: str) -> bool:
-    """That also holds for addresses that belong to no interface, and yet to this machine."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
+    """Return whether `host` can be bound. This also covers local addresses without an interface."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
-            asking.bind((host, 0))
+            probe.bind((host, 0))
         except OSError:
             return False
     return True
 
 
-class Reach:
-    """Looked at now and then by a discovery; says what is new, and says it again once a minute."""
+class ReachabilityCheck:
+    """Polled by a discovery to log changes in reachability. Warnings repeat every minute."""
 
     def __init__(self, context: DiscoveryContext) -> None:
         self._host = context.address[0] if context.address is not None else "0.0.0.0"
         self._silent = context.loopback_only
         self._label = f"{context.name}: " if context.server and context.name else ""
-        self._told = ""
-        self._again_at = 0.0
+        self._reported = ""
+        self._repeat_at = 0.0
 
-    def look(self) -> None:
-        trouble = "" if self._silent else trouble_of(self._host)
+    def poll(self) -> None:
+        problem = "" if self._silent else trouble_of(self._host)
         now = anyio.current_time()
-        if trouble and (trouble != self._told or now >= self._again_at):
-            LOGGER.warning("%s%s", self._label, trouble)
-            self._again_at = now + _AGAIN_S
-        elif self._told and not trouble:
+        if problem and (problem != self._reported or now >= self._repeat_at):
+            LOGGER.warning("%s%s", self._label, problem)
+            self._repeat_at = now + _REPEAT_INTERVAL_S
+        elif self._reported and not problem:
             LOGGER.info("%sother machines can be reached again", self._label)
-        self._told = trouble
+        self._reported = problem

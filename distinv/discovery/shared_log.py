@@ -1,6 +1,7 @@
-"""The discovery `log:URL`: the servers that have written the last records of a shared log.
+"""The `log:URL` discovery, which finds the servers that wrote the latest records of a shared log.
 
-For clients that may read the log. Any other needs the address of one server, which names the rest.
+It requires read access to the log. Other clients need the address of one server, which then tells
+them about the rest.
 """
 
 from __future__ import annotations
@@ -22,11 +23,11 @@ from distinv.transport.resolve import is_loopback
 LOGGER = logging.getLogger("distinv.discovery")
 
 _RECORDS = 32
-_PATIENCE_S = 10
+_TIMEOUT_S = 10
 
 
 class LogDiscovery:
-    """It keeps no connection: there may be thousands of clients."""
+    """Finds servers in a shared log. Keeps no connection, as there may be thousands of clients."""
 
     def __init__(self, log: ChosenLog, context: DiscoveryContext) -> None:
         self._log = log
@@ -37,10 +38,10 @@ class LogDiscovery:
         return self._found
 
     async def refresh(self) -> None:
-        """Raises ConfigError."""
+        """Read the server addresses from the log's latest records. Raises ConfigError."""
         log = await self._log.open_read_only(allow_stale=True)
         try:
-            with anyio.fail_after(_PATIENCE_S):
+            with anyio.fail_after(_TIMEOUT_S):
                 last = await log.last_index()
                 records = await read_range(log, max(1, last - _RECORDS), last) if last else ()
         except (LogUnavailable, TimeoutError) as problem:

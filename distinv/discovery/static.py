@@ -1,7 +1,7 @@
-"""Discovery by given addresses and names: `static`, and `dns` with one name for all servers.
+"""Discovery from a list of addresses (`static`), or from one DNS name for all servers (`dns`).
 
-The servers hear each other on their own ports, so there is nothing to listen to. Names are looked
-up again while servers are looked for: who has moved is found under its old name.
+Servers receive announcements on their own ports, so there is nothing to listen to. Names are
+resolved again during discovery, so a server that changes its address is still found.
 """
 
 from __future__ import annotations
@@ -15,37 +15,41 @@ from attrs import evolve
 
 from distinv.config import Network
 from distinv.discovery.api import DiscoveryContext
-from distinv.discovery.reach import Reach
+from distinv.discovery.reach import ReachabilityCheck
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram
-from distinv.transport.resolve import NameNotFound, is_loopback, is_number, resolve_all
+from distinv.transport.resolve import NameNotFound, is_ip_address, is_loopback, resolve_all
 
 LOGGER = logging.getLogger("distinv.discovery")
 
-_PATIENCE_S = 1.0
-"""At the start: so long names are waited for, unless a client has none yet."""
-_FRESH_S = 1.0
-"""What was looked up so lately is not looked up again."""
+_TIMEOUT_S = 1.0
+"""Timeout for resolving names at startup. A client waits longer if it has no address yet."""
+_MIN_LOOKUP_INTERVAL_S = 1.0
+"""Minimum interval between lookups."""
 
 
 class StaticDiscovery:
-    """The servers that were given. Made by `open_static` and `open_dns`."""
+    """Discovery from a fixed list of servers. Create it with `open_static` or `open_dns`."""
 
     def __init__(
-        self, addresses: Sequence[Address], *, label: str = "", reach: Reach | None = None
+        self,
+        addresses: Sequence[Address],
+        *,
+        label: str = "",
+        reach: ReachabilityCheck | None = None,
     ) -> None:
-        """`label` begins what is logged."""
+        """`label` is a prefix for log messages."""
         self._found: dict[Address, tuple[Address, ...]] = {
-            address: (address,) if is_number(address[0]) else () for address in addresses
+            address: (address,) if is_ip_address(address[0]) else () for address in addresses
         }
-        """The addresses of each server as it was given; none while its name has none."""
+        """The resolved addresses of each configured server; empty until its name resolves."""
         self._label = label
         self._reach = reach
         self._missing: dict[Address, None] = {}
-        self._looked_at: float | None = None
+        self._resolved_at: float | None = None
 
     def targets(self) -> Sequence[Address]:
-        """A name with several addresses gives several servers."""
+        """Return all resolved addresses. Each address of a name counts as a separate server."""
         found = [address for addresses in self._found.values() for address in addresses]
         return tuple(dict.fromkeys(found))
 
@@ -53,29 +57,39 @@ class StaticDiscovery:
         await anyio.lowlevel.checkpoint()
 
     async def refresh(self) -> None:
-        """Say so when nobody can be reached; look the names up again.
+        """Resolve the names again, and log a warning if other machines are unreachable.
 
-        Not when that was done just now, before the first announcement.
+        The lookup is skipped if one has just been made, as happens at startup.
         """
         if self._reach is not None:
-            self._reach.look()
-        if self._looked_at is None or anyio.current_time() - self._looked_at > _FRESH_S:
+            self._reach.poll()
+        if (
+            self._resolved_at is None
+            or anyio.current_time() - self._resolved_at > _MIN_LOOKUP_INTERVAL_S
+        ):
             await self.look_up()
 
     async def look_up(self, patience_s: float = float("inf"), *, need_one: bool = False) -> None:
-        """See `resolve_all`. A name that is not found keeps the addresses that it had: perhaps the
-        name server is away."""
-        answers = await resolve_all(self._found, patience_s, need_one=need_one)
-        self._looked_at = anyio.current_time()
-        if need_one and all(isinstance(answer, NameNotFound) for answer in answers.values()):
-            return  # who needs one gets an error, and that names them all
-        for server, answer in answers.items():
-            if isinstance(answer, NameNotFound):
+        """Resolve the servers' names.
+
+        A name that fails to resolve keeps its previous addresses, since DNS may be temporarily
+        down.
+
+        Args:
+            patience_s: Timeout in seconds.
+            need_one: Keep waiting past the timeout until one address is found.
+        """
+        results = await resolve_all(self._found, patience_s, need_one=need_one)
+        self._resolved_at = anyio.current_time()
+        if need_one and all(isinstance(result, NameNotFound) for result in results.values()):
+            return  # The caller raises an error that lists all the names.
+        for server, result in results.items():
+            if isinstance(result, NameNotFound):
                 if server not in self._missing:
                     self._missing[server] = None
-                    LOGGER.warning("%s%s. It is looked up again", self._label, answer)
+                    LOGGER.warning("%s%s. The lookup will be retried", self._label, result)
                 continue
-            self._found[server] = answer
+            self._found[server] = result
             if server in self._missing:
                 del self._missing[server]
                 LOGGER.info("%sthe name %r has an address now", self._label, server[0])
@@ -85,45 +99,58 @@ class StaticDiscovery:
 
 
 async def open_static(context: DiscoveryContext) -> StaticDiscovery:
-    """Look the servers' names up. One that is found is enough; a server goes on without any.
+    """Open a static discovery and resolve the servers' names. This is a `DiscoveryFactory`.
 
-    Raises ConfigError when no servers were given, one of them can never have an address, or a
-    client finds none.
+    A client needs at least one name to resolve. A server starts even if none does.
+
+    Raises:
+        ConfigError: No servers were given, an address is invalid, or a client cannot resolve any
+            name.
     """
     if context.argument:
-        raise ConfigError("the discovery static takes no argument: give the servers by --servers")
+        raise ConfigError("static discovery takes no argument: list the servers with --servers")
     if not context.servers:
-        raise ConfigError("static discovery needs servers: name one as HOST:PORT, or use beacon")
+        raise ConfigError(
+            "static discovery needs servers: specify at least one as HOST:PORT, or use beacon "
+            "discovery"
+        )
     for host, port in context.servers:
         if port == 0:
             raise ConfigError(f"the server {host} needs a port other than 0")
     discovery = _discovery_for(context)
-    await discovery.look_up(_PATIENCE_S, need_one=not context.server)
+    await discovery.look_up(_TIMEOUT_S, need_one=not context.server)
     if not (discovery.targets() or context.server):
         names = ", ".join(dict.fromkeys(host for host, _ in context.servers))
         raise ConfigError(
-            f"cannot find an IPv4 address of any server ({names}): check the names, or give numbers"
+            f"cannot find an IPv4 address of any server ({names}): check the names, or use IP "
+            "addresses"
         )
     return discovery
 
 
 async def open_dns(context: DiscoveryContext) -> StaticDiscovery:
-    """The discovery `dns:NAME[:PORT]`: every address of the name is a server.
+    """Open the `dns:NAME[:PORT]` discovery, which treats every address of the name as a server.
 
-    The name may have no address yet, also for a client: a Kubernetes service has none until its
-    first pod runs. Raises ConfigError.
+    The name need not resolve yet, even for a client, because a Kubernetes service has no address
+    until its first pod is running.
+
+    Raises:
+        ConfigError: The argument is invalid, or the name resolves to other machines and there is no
+            cluster key.
     """
     name, colon, port = context.argument.partition(":")
     if not name or (colon and not (port.isdecimal() and len(port) <= 5 and int(port))):
-        raise ConfigError("the discovery dns needs a name: give dns:NAME or dns:NAME:PORT")
+        raise ConfigError("dns discovery needs a name: use dns:NAME or dns:NAME:PORT")
     servers = ((name, int(port) if colon else Network().port), *context.servers)
     discovery = _discovery_for(evolve(context, servers=servers))
-    await discovery.look_up(_PATIENCE_S)
+    await discovery.look_up(_TIMEOUT_S)
     if context.loopback_only and not all(is_loopback(host) for host, _ in discovery.targets()):
-        raise ConfigError(f"{name} leads to other machines: give a cluster key (or --insecure)")
+        raise ConfigError(
+            f"{name} resolves to other machines: provide a cluster key (or --insecure)"
+        )
     return discovery
 
 
 def _discovery_for(context: DiscoveryContext) -> StaticDiscovery:
     label = f"{context.name}: " if context.server and context.name else ""
-    return StaticDiscovery(context.servers, label=label, reach=Reach(context))
+    return StaticDiscovery(context.servers, label=label, reach=ReachabilityCheck(context))

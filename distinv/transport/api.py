@@ -1,7 +1,8 @@
-"""The extension point "transport": datagrams between addresses, lossy and unordered.
+"""The transport extension point: unreliable, unordered datagrams between addresses.
 
-Who calls: the runtime, on the event loop. `send` never blocks and never raises for what a
-network does (full buffers, unreachable hosts): such datagrams are lost and counted.
+The runtime calls a transport on the event loop. `send` must never block, and must not raise for
+network conditions such as full buffers or unreachable hosts. Such datagrams are dropped and
+counted.
 """
 
 from __future__ import annotations
@@ -15,61 +16,71 @@ from distinv.config import Network
 
 Address: TypeAlias = tuple[str, int]
 Datagram: TypeAlias = tuple[bytes, Address]
-"""What was received, and from where."""
+"""A received payload and its source address."""
 
 
 class Transport(Protocol):
     @property
     def address(self) -> Address:
-        """Where this transport is bound; the host may be 0.0.0.0."""
+        """The bound address. The host may be 0.0.0.0."""
         ...
 
     @property
     def payload_bytes(self) -> int:
-        """The largest datagram to send."""
+        """The maximum size of a datagram to send."""
         ...
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
-        """Send what can be sent; the rest is lost."""
+        """Send (destination, payload) pairs without blocking, dropping any that cannot be sent."""
         ...
 
     async def receive(self) -> list[Datagram]:
-        """At least one datagram, as many as there are up to `Limits.turn_datagrams`.
+        """Wait for a datagram, then return all available ones, up to `Limits.turn_datagrams`.
 
-        Raises anyio.ClosedResourceError once the transport is closed.
+        Raises:
+            anyio.ClosedResourceError: The transport is closed.
         """
         ...
 
     async def probe(self, address: Address) -> bool:
-        """True when the host says that nobody listens at `address`; False when nothing is known."""
+        """Check whether the port at `address` is closed.
+
+        Returns:
+            True if the host reports that no process is listening there, and False if that is
+            unknown.
+        """
         ...
 
     async def aclose(self) -> None: ...
 
 
 class GroupListener(Protocol):
-    """Hears what others send to one group; closed with the transport that it belongs to."""
+    """Receives the datagrams that other members send to a group. Closed with its transport."""
 
     async def receive(self) -> list[Datagram]:
-        """As `Transport.receive`."""
+        """Wait for datagrams and return them, like `Transport.receive`."""
         ...
 
 
 @runtime_checkable
 class GroupTransport(Protocol):
-    """What a transport has besides when one datagram of it may reach many.
+    """Optional interface of a transport that supports multicast.
 
-    It is sent like any other, to the group's address.
+    To send to a group, pass the group's address to `Transport.send`.
     """
 
     def join_group(self, group: Address) -> GroupListener:
-        """Called once, by a server. Raises ConfigError when the group cannot be joined."""
+        """Join a multicast group and return its listener. A server calls this once.
+
+        Raises:
+            ConfigError: The group cannot be joined.
+        """
         ...
 
 
 @frozen
 class TransportContext:
-    """What a transport factory receives. `network.port` 0 means any free port."""
+    """The argument passed to a transport factory. A `network.port` of 0 means any free port."""
 
     network: Network
     server: bool

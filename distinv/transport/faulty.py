@@ -1,25 +1,25 @@
-"""A transport that loses, repeats and delays what it sends, as a bad network would.
+"""A transport wrapper that drops, duplicates and delays datagrams to simulate a bad network.
 
-It wraps any other. By name it wraps `udp` and takes its faults from `Network.faults`; in a
-program the faults can be given with the factory, together with a `Cuts` to pull cables::
+When selected by name, it wraps `udp` and takes its settings from `Network.faults`. In code it can
+wrap any transport, with explicit settings and a `Cuts` object for creating partitions::
 
     cuts = Cuts()
     factory = faulty(open_udp, FaultSettings(loss=0.1, seed=7), cuts)
     Cluster("shop", transport=factory, …)
     cuts.cut(("127.0.0.1", 4748))
 
-Every datagram is judged by itself, beacons included: they are sent by the transport like
-anything else. One that goes to the cluster's multicast group is judged by each of its receivers.
+Faults are applied to each datagram independently, including beacons. For a datagram sent to the
+cluster's multicast group, each receiver applies them separately.
 
-From another process the faults are steered through a file that the transport watches, given as
-`faulty(…, steering=path)` or named by the environment's DISTINV_FAULTS. It is one JSON object,
-replaced atomically (`distinv.testing.steering.FaultControl` does it); each name may be missing::
+Another process can change the faults through a control file, given as `faulty(…, steering=path)` or
+in the DISTINV_FAULTS environment variable. The file contains one JSON object and must be replaced
+atomically, as `distinv.testing.steering.FaultControl` does. All keys are optional::
 
     {"loss": 0.1, "duplicate": 0.01, "delay": 0.2, "delay_max_us": 20000,
      "cut": ["127.0.0.1:4748"], "cut_to": [], "cut_from": ["*"]}
 
-What it does not name is as it was at the start. The file is looked at before datagrams are
-judged, not more often than every 10 ms: a change holds for all datagrams from then on.
+Omitted settings revert to their initial values. The file is checked before datagrams are processed,
+at most every 10 ms, and a change applies to all later datagrams.
 """
 
 from __future__ import annotations
@@ -53,39 +53,39 @@ from distinv.transport.api import (
 LOGGER = logging.getLogger("distinv.transport")
 
 STEERING_VARIABLE = "DISTINV_FAULTS"
-"""The environment's variable that names the steering file of a transport that is given none."""
+"""The environment variable that names the default fault control file."""
 EVERYBODY: Address = ("*", 0)
-"""Stands for every address in `Cuts`, written "*" in a steering file."""
+"""A wildcard that matches every address in `Cuts`. Written "*" in a control file."""
 
 _HELD_MAX = Limits().inbox_datagrams
-_LOOK_S = 0.01
-"""How often the steering file is looked at: below any time-out of the protocol."""
+_POLL_INTERVAL_S = 0.01
+"""Polling interval of the control file; shorter than any protocol timeout."""
 _STEERED = ("loss", "duplicate", "delay", "delay_max_us")
 _CUTS = ("cut", "cut_to", "cut_from")
 
 
 class Cuts:
-    """Whom nothing reaches, and of whom nothing is heard, by those who hold this."""
+    """The addresses that are blocked, per direction, for all transports that share this object."""
 
     def __init__(self) -> None:
         self._to: dict[Address, None] = {}
         self._from: dict[Address, None] = {}
 
     def cut(self, address: Address) -> None:
-        """Cut both directions."""
+        """Block traffic to and from `address`."""
         self.cut_to(address)
         self.cut_from(address)
 
     def cut_to(self, address: Address) -> None:
-        """Nothing is sent there any more; what comes from there is heard."""
+        """Block outgoing traffic to `address`. Incoming traffic is not affected."""
         self._to[address] = None
 
     def cut_from(self, address: Address) -> None:
-        """Nothing is heard from there any more; what is sent there arrives."""
+        """Block incoming traffic from `address`. Outgoing traffic is not affected."""
         self._from[address] = None
 
     def heal(self, address: Address | None = None) -> None:
-        """Mend one address, or all of them."""
+        """Unblock `address`, or all addresses if it is None."""
         for cut in (self._to, self._from):
             if address is None:
                 cut.clear()
@@ -93,48 +93,56 @@ class Cuts:
                 cut.pop(address, None)
 
     def blocks_to(self, address: Address) -> bool:
-        """Whether what is sent to `address` is lost."""
+        """Return whether datagrams to `address` are dropped."""
         return bool(self._to) and (address in self._to or EVERYBODY in self._to)
 
     def blocks_from(self, address: Address) -> bool:
-        """Whether what comes from `address` is lost."""
+        """Return whether datagrams from `address` are dropped."""
         return bool(self._from) and (address in self._from or EVERYBODY in self._from)
 
 
 class SteeringFile:
-    """What a steering file says at the moment. A missing file says nothing."""
+    """The current settings from a fault control file. A missing file counts as empty."""
 
     def __init__(self, path: str | os.PathLike[str], usual: FaultSettings) -> None:
-        """`usual` holds for what the file does not name. Raises ConfigError for a wrong file."""
+        """Read the file for the first time.
+
+        Args:
+            path: The file to watch.
+            usual: Defaults for the settings that the file omits.
+
+        Raises:
+            ConfigError: The file is unreadable or invalid.
+        """
         self._path = Path(path)
         self._usual = usual
-        self._look_at = 0.0
+        self._next_poll_at = 0.0
         self.settings = usual
         self.cuts = Cuts()
-        self._version = self._seen()
+        self._version = self._file_version()
         self._read()
 
     def look(self) -> bool:
-        """Read the file again when it has changed; True when it had.
+        """Reload the file if it has changed, and return whether it was reloaded.
 
-        A wrong one is logged, and what was said before goes on.
+        If the new content is invalid, log a warning and keep the previous settings.
         """
         now = time.monotonic()
-        if now < self._look_at:
+        if now < self._next_poll_at:
             return False
-        self._look_at = now + _LOOK_S
-        version = self._seen()
+        self._next_poll_at = now + _POLL_INTERVAL_S
+        version = self._file_version()
         if version == self._version:
             return False
         self._version = version
         try:
             self._read()
         except ConfigError as error:
-            LOGGER.warning("the faults stay as they were: %s", error)
+            LOGGER.warning("keeping the previous fault settings: %s", error)
             return False
         return True
 
-    def _seen(self) -> tuple[int, ...]:
+    def _file_version(self) -> tuple[int, ...]:
         try:
             found = os.stat(self._path)
         except OSError:
@@ -155,46 +163,50 @@ class SteeringFile:
 
 
 def parse_steering(text: str, usual: FaultSettings) -> tuple[FaultSettings, Cuts]:
-    """What a steering file says. Raises ConfigError, in words for whoever wrote it."""
+    """Parse a fault control file into settings and cuts, with `usual` as the defaults.
+
+    Raises:
+        ConfigError: The text is invalid.
+    """
     try:
-        said = json.loads(text)
+        fields = json.loads(text)
     except ValueError as error:
-        raise ConfigError(f"the faults must be one JSON object, not {error}") from None
-    if not isinstance(said, dict):
+        raise ConfigError(f"the faults must be one JSON object: {error}") from None
+    if not isinstance(fields, dict):
         raise ConfigError('the faults must be one JSON object, such as {"loss": 0.1}')
-    for name in said:
+    for name in fields:
         if name not in (*_STEERED, *_CUTS):
             names = ", ".join((*_STEERED, *_CUTS))
-            raise ConfigError(f"there is no fault {name!r}; choose from {names}")
-    settings = evolve(usual, **{name: said[name] for name in _STEERED if name in said})
+            raise ConfigError(f"unknown fault {name!r}; choose from {names}")
+    settings = evolve(usual, **{name: fields[name] for name in _STEERED if name in fields})
     check_faults(settings)
-    return settings, _cuts_of(said)
+    return settings, _cuts_of(fields)
 
 
-def _cuts_of(said: Mapping[str, Any]) -> Cuts:
+def _cuts_of(fields: Mapping[str, Any]) -> Cuts:
     cuts = Cuts()
     for name in _CUTS:
-        addresses = said.get(name, [])
+        addresses = fields.get(name, [])
         if not isinstance(addresses, list):
-            raise ConfigError(f'{name} is a list of addresses, such as ["10.0.0.5:4747"]')
+            raise ConfigError(f'{name} must be a list of addresses, such as ["10.0.0.5:4747"]')
         for address in addresses:
             getattr(cuts, name)(parse_cut(name, address))
     return cuts
 
 
 def parse_cut(name: str, text: object) -> Address:
-    """Read "HOST:PORT" or "*". Raises ConfigError that begins with `name`."""
+    """Parse "HOST:PORT" or "*". Raises ConfigError with a message that starts with `name`."""
     if text == EVERYBODY[0]:
         return EVERYBODY
     host, _, port = text.rpartition(":") if isinstance(text, str) else ("", "", "")
     if not host or not (port.isascii() and port.isdigit() and int(port) <= 65_535):
-        raise ConfigError(f'{name}: {text!r} is no address: give "HOST:PORT", or "*" for all')
+        raise ConfigError(f'{name}: invalid address {text!r}: expected "HOST:PORT", or "*" for all')
     return (host, int(port))
 
 
 @define
 class FaultStats:
-    """What was done to the datagrams so far."""
+    """Counters of the datagrams passed and the faults injected so far."""
 
     passed: int = 0
     lost: int = 0
@@ -212,7 +224,7 @@ class _Held:
 
 
 class FaultyGroup:
-    """What is sent to a group is lost for each receiver by itself, so it is judged here."""
+    """A group listener that injects faults on receipt, so each receiver has independent losses."""
 
     def __init__(self, inner: GroupListener, transport: FaultyTransport) -> None:
         self._inner = inner
@@ -220,13 +232,13 @@ class FaultyGroup:
 
     async def receive(self) -> list[Datagram]:
         while True:
-            heard = self._transport.judge_heard(await self._inner.receive())
-            if heard:
-                return heard
+            received = self._transport.judge_heard(await self._inner.receive())
+            if received:
+                return received
 
 
 class FaultyTransport:
-    """`Transport` around another. Made by the factory that `faulty` returns."""
+    """A `Transport` that wraps another one and injects faults. Create it with `faulty`."""
 
     def __init__(
         self,
@@ -238,15 +250,15 @@ class FaultyTransport:
         self._inner = inner
         self._settings = settings
         self._cuts = cuts
-        """Pulled in this process; what another one pulls is `_steering`'s."""
+        """Cuts made in this process. Those from the control file are in `_steering`."""
         self._steering = steering
-        # Transports of one process and one seed must not lose the same datagrams.
+        # Mix in the address, so that transports with the same seed do not drop the same datagrams.
         seed = settings.seed
         self._random = Random() if seed is None else Random(f"{seed} {inner.address}")
         self._held: list[_Held] = []
         self._waiting: anyio.CancelScope | None = None
         self._groups: dict[Address, None] = {}
-        """Whose datagrams are judged where they arrive."""
+        """Joined groups. Faults for their datagrams are injected by each receiver."""
         self.stats = FaultStats()
 
     @property
@@ -261,7 +273,7 @@ class FaultyTransport:
         self._steer()
         now: list[tuple[Address, bytes]] = []
         for address, data in datagrams:
-            if address in self._groups and not self._reaches_nothing_at(address):
+            if address in self._groups and not self._blocks_to(address):
                 now.append((address, data))
                 continue
             copies = self._copies(address)
@@ -273,41 +285,41 @@ class FaultyTransport:
             self._inner.send(now)
 
     async def receive(self) -> list[Datagram]:
-        """What the inner transport receives; meanwhile what was held back is sent when due."""
+        """Receive from the inner transport, and meanwhile send delayed datagrams when due."""
         while True:
             batch: list[Datagram] = []
             with anyio.CancelScope(deadline=self._release()) as self._waiting:
                 batch = await self._inner.receive()
             self._waiting = None
             self._steer()
-            heard = [datagram for datagram in batch if not self._hears_nothing_of(datagram[1])]
-            self.stats.cut += len(batch) - len(heard)
-            if heard:
-                return heard
+            received = [datagram for datagram in batch if not self._blocks_from(datagram[1])]
+            self.stats.cut += len(batch) - len(received)
+            if received:
+                return received
 
     def join_group(self, group: Address) -> FaultyGroup:
         """See `GroupTransport.join_group`."""
         if not isinstance(self._inner, GroupTransport):
-            raise ConfigError("the transport inside `faulty` has no way to send to a group")
+            raise ConfigError("the transport wrapped by `faulty` does not support multicast groups")
         self._groups[group] = None
         return FaultyGroup(self._inner.join_group(group), self)
 
     def judge_heard(self, datagrams: list[Datagram]) -> list[Datagram]:
-        """What this receiver gets of datagrams to a group. None of them is held back."""
+        """Apply cuts, loss and duplication, but no delay, to datagrams received from a group."""
         self._steer()
-        heard: list[Datagram] = []
+        received: list[Datagram] = []
         for datagram in datagrams:
-            if self._hears_nothing_of(datagram[1]):
+            if self._blocks_from(datagram[1]):
                 self.stats.cut += 1
             else:
-                heard += [datagram] * self._chance()
-        return heard
+                received += [datagram] * self._random_copies()
+        return received
 
     async def probe(self, address: Address) -> bool:
         self._steer()
-        if self._reaches_nothing_at(address) or self._hears_nothing_of(address):
+        if self._blocks_to(address) or self._blocks_from(address):
             await anyio.lowlevel.checkpoint()
-            return False  # the question does not get there, or the answer not back
+            return False  # Either the probe or its reply would be dropped.
         return await self._inner.probe(address)
 
     async def aclose(self) -> None:
@@ -315,32 +327,32 @@ class FaultyTransport:
         await self._inner.aclose()
 
     def _steer(self) -> None:
-        """Take up what the steering file says now."""
+        """Reload the control file if it has changed."""
         steering = self._steering
         if steering is not None and steering.look():
             self._settings = steering.settings
 
-    def _reaches_nothing_at(self, address: Address) -> bool:
+    def _blocks_to(self, address: Address) -> bool:
         steering = self._steering
         return self._cuts.blocks_to(address) or (
             steering is not None and steering.cuts.blocks_to(address)
         )
 
-    def _hears_nothing_of(self, address: Address) -> bool:
+    def _blocks_from(self, address: Address) -> bool:
         steering = self._steering
         return self._cuts.blocks_from(address) or (
             steering is not None and steering.cuts.blocks_from(address)
         )
 
     def _copies(self, address: Address) -> int:
-        """How many copies of the next datagram to `address` leave: 0, 1 or 2."""
-        if self._reaches_nothing_at(address):
+        """Return how many copies of the next datagram to send to `address`: 0, 1 or 2."""
+        if self._blocks_to(address):
             self.stats.cut += 1
             return 0
-        return self._chance()
+        return self._random_copies()
 
-    def _chance(self) -> int:
-        """How many copies chance leaves of one."""
+    def _random_copies(self) -> int:
+        """Randomly choose whether a datagram is lost, passed or duplicated (0, 1 or 2 copies)."""
         if self._happens(self._settings.loss):
             self.stats.lost += 1
             return 0
@@ -362,7 +374,7 @@ class FaultyTransport:
             self._waiting.deadline = min(self._waiting.deadline, due)
 
     def _release(self) -> float:
-        """Send what is due; returns when the next one is, in the event loop's seconds."""
+        """Send the delayed datagrams that are due; return the event loop time of the next one."""
         now = anyio.current_time()
         while self._held and self._held[0].due <= now:
             held = heappop(self._held)
@@ -372,7 +384,7 @@ class FaultyTransport:
 
 @frozen
 class FaultyFactory:
-    """A `TransportFactory`. See `faulty`."""
+    """The `TransportFactory` that `faulty` returns."""
 
     inner: TransportFactory
     settings: FaultSettings | None
@@ -395,12 +407,20 @@ def faulty(
     cuts: Cuts | None = None,
     steering: str | os.PathLike[str] | None = None,
 ) -> FaultyFactory:
-    """A factory of transports like `inner`'s with these faults, `Network.faults` by default.
+    """Wrap a transport factory so that its transports inject faults.
 
-    `cuts` is shared by all transports it makes. `steering` is a file by which another process
-    steers the faults, see above; by default the one that the environment's DISTINV_FAULTS
-    names, if any. The factory raises ConfigError for a probability outside 0..1 and for a
-    wrong file, besides what `inner` raises.
+    Args:
+        inner: The factory to wrap.
+        settings: The faults to inject. Defaults to `Network.faults`.
+        cuts: Blocked addresses, shared by all transports from this factory.
+        steering: A control file through which another process can change the faults. Defaults to
+            the file named by the DISTINV_FAULTS environment variable, if set.
+
+    Returns:
+        A factory. It raises ConfigError if the settings or the control file are invalid.
+
+    Raises:
+        ConfigError: `settings` is invalid; see `check_faults`.
     """
     if settings is not None:
         check_faults(settings)
@@ -408,11 +428,11 @@ def faulty(
 
 
 def check_faults(settings: FaultSettings) -> None:
-    """Raises ConfigError for what is no probability, or no time."""
+    """Raise ConfigError if a probability is outside 0..1 or the maximum delay is invalid."""
     for name in ("loss", "duplicate", "delay"):
         value = getattr(settings, name)
         if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value <= 1:
-            raise ConfigError(f"{name} is a probability, from 0 to 1, and {value!r} is none")
+            raise ConfigError(f"{name} must be a probability from 0 to 1, not {value!r}")
     longest = settings.delay_max_us
     if type(longest) is not int or longest < 1:
-        raise ConfigError(f"delay_max_us is {longest!r}, and must be a whole number of at least 1")
+        raise ConfigError(f"delay_max_us must be a whole number of at least 1, not {longest!r}")

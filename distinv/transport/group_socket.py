@@ -1,7 +1,7 @@
-"""Hearing what is sent to an IP multicast group, beside a server's own socket.
+"""A second socket with which a server receives from an IP multicast group.
 
-All servers of a machine share the group's port, and each gets a copy: also of what it has sent
-itself, which is dropped by the kernel, or here.
+All servers on a machine share the group's port, and each receives a copy of every datagram,
+including its own. Those are dropped by a kernel filter or, failing that, by this module.
 """
 
 from __future__ import annotations
@@ -25,30 +25,30 @@ from distinv.transport.socket_filter import drop_from
 _DATAGRAM_BYTES_MAX = 65_535
 _BATCH = Limits().turn_datagrams
 _ANY = "0.0.0.0"
-_LOOK_S = 5.0
-"""How often an idle server looks whether interfaces have come up, or have come back."""
+_POLL_INTERVAL_S = 5.0
+"""Interval at which an idle server checks for new or restored interfaces."""
 
 
 class GroupSocket:
-    """Made by `join`."""
+    """A socket that has joined a multicast group. Create it with `join`."""
 
     def __init__(self, bound: socket.socket, group: Address, own: Address, interface: str) -> None:
         self._socket = bound
         self._group = group
         self._own = own
         self._interface = interface
-        """Of one address only; empty for all that there are."""
+        """Address of the only interface to join on, or empty for all interfaces."""
         self._own_hosts: Sequence[str] = (own[0],)
-        """Where its own datagrams seem to come from."""
+        """The source addresses that our own looped-back datagrams may have."""
         self._buffer = bytearray(_DATAGRAM_BYTES_MAX)
         self._view = memoryview(self._buffer)
         self._reader = SocketReader(bound, self._drain)
         self._closed = False
 
     async def receive(self) -> list[Datagram]:
-        """At least one datagram of somebody else. Raises anyio.ClosedResourceError when closed."""
+        """Wait for datagrams from other senders. Raises anyio.ClosedResourceError once closed."""
         while True:
-            with anyio.move_on_after(_LOOK_S):
+            with anyio.move_on_after(_POLL_INTERVAL_S):
                 return await self._reader.next()
             self.join_interfaces()
 
@@ -64,7 +64,7 @@ class GroupSocket:
         return batch
 
     def join_interfaces(self) -> bool:
-        """Join on the interface, or on all that have come up. False: the group is not heard."""
+        """Join the group on the configured interface, or on all. Return False if none works."""
         if self._own[0] == _ANY:
             self._own_hosts = _own_addresses()
         drop_from(self._socket, self._own_hosts, self._own[1])
@@ -73,12 +73,13 @@ class GroupSocket:
         return any(joined)
 
     def _join(self, host: str) -> bool:
-        """Also where that was done: a card that was pulled out meanwhile has forgotten it."""
+        """Join the group on one interface. This is repeated because unplugging undoes it."""
         member = socket.inet_aton(self._group[0]) + socket.inet_aton(host)
         try:
             self._socket.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, member)
         except OSError as error:
-            # Joined already, also under another address; else it is down, or without multicast.
+            # EADDRINUSE means that the interface has already joined, possibly under another
+            # address. Any other error means that it is down or does not support multicast.
             return error.errno == errno.EADDRINUSE
         return True
 
@@ -90,21 +91,21 @@ class GroupSocket:
 
 
 def join(group: Address, own: Address, network: Network) -> GroupSocket:
-    """Hear `group` at the side of the socket that is bound to `own`.
+    """Open a socket that receives from `group`, alongside the server socket bound to `own`.
 
-    Raises ConfigError when its port cannot be had, or no interface can do multicast.
+    Raises ConfigError if the port cannot be bound or no interface supports multicast.
     """
     interface = interface_of(own[0], network)
     bound = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     try:
         share_port(bound)
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, network.receive_buffer_bytes)
-        # Bound to the group, it hears no other one that is joined on this machine.
+        # Binding the group address filters out other groups that this machine has joined.
         bound.bind(("" if sys.platform == "win32" else group[0], group[1]))
-        heard = GroupSocket(bound, group, own, interface)
-        if heard.join_interfaces():
-            return heard
-        problem = "no interface of this machine can do multicast"
+        listener = GroupSocket(bound, group, own, interface)
+        if listener.join_interfaces():
+            return listener
+        problem = "no interface of this machine supports multicast"
     except OSError as error:
         problem = error.strerror or str(error)
     bound.close()
@@ -115,15 +116,15 @@ def share_port(shared: socket.socket) -> None:
     """Make a socket non-blocking, and let other processes bind the same port."""
     shared.setblocking(False)
     shared.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-    if sys.platform != "linux" and hasattr(socket, "SO_REUSEPORT"):  # for the BSDs and macOS
+    if sys.platform != "linux" and hasattr(socket, "SO_REUSEPORT"):  # Needed on BSD and macOS.
         shared.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
 
 
-def send_by(bound: socket.socket, host: str, network: Network) -> None:
-    """Let group datagrams of a socket that is bound to `host` leave by its interface.
+def set_multicast_interface(bound: socket.socket, host: str, network: Network) -> None:
+    """Select the interface for outgoing multicast on a socket that is bound to `host`.
 
-    Where it has all of them, the routes say by which one; a network without a gateway may have no
-    route for groups, and then it is the first that is not this machine's own.
+    If the socket is bound to all interfaces, the routing table decides. A network without a gateway
+    may have no multicast route, and then the first non-loopback interface is used.
     """
     interface = interface_of(host, network)
     if not interface and not _has_route():
@@ -136,20 +137,20 @@ def send_by(bound: socket.socket, host: str, network: Network) -> None:
     except OSError as error:
         if network.group_interface:
             raise ConfigError(
-                f"cannot send to multicast groups by {interface}: {error.strerror}"
+                f"cannot send to multicast groups via {interface}: {error.strerror}"
             ) from error
 
 
 def interface_of(host: str, network: Network) -> str:
-    """The address of the interface that groups are heard and sent by; empty for the system's."""
+    """Return the address of the interface to use for multicast, or "" for the system default."""
     return network.group_interface or ("" if host == _ANY else host)
 
 
 def _has_route() -> bool:
-    """Whether the system knows where to send to a group. Nothing is sent."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
+    """Return whether the system has a route for multicast, without sending anything."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         try:
-            asking.connect((Network().beacon_group, 9))
+            probe.connect((Network().beacon_group, 9))
         except OSError:
             return False
     return True

@@ -1,8 +1,8 @@
 """The IPv4 addresses of this machine, with their networks.
 
-The usual way asks the kernel by netlink. A service that may not use that (systemd's
-`RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6`, some containers) gets an error instead of a
-list, so on Linux the older questions of `netdevice(7)` are asked then, which need an IPv4 socket.
+They are normally queried via netlink. That fails in some containers and under systemd's
+`RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6`, so on Linux this module falls back to the older
+ioctls of `netdevice(7)`, which need only an IPv4 socket.
 """
 
 from __future__ import annotations
@@ -18,14 +18,14 @@ import ifaddr
 _SIOCGIFCONF = 0x8912
 _SIOCGIFNETMASK = 0x891B
 _REQUEST_BYTES = struct.calcsize("16sLLHBBB3x")
-"""A `struct ifreq`: a name, and a union whose largest member is `struct ifmap`."""
+"""Size of `struct ifreq`: a name, and a union whose largest member is `struct ifmap`."""
 _ADDRESS = slice(20, 24)
-"""Where an IPv4 address stands in it."""
+"""Position of the IPv4 address in a `struct ifreq`."""
 _ADDRESSES_MAX = 1_024
 
 
 def ipv4_interfaces() -> Sequence[IPv4Interface]:
-    """Loopback included; empty when the system does not tell."""
+    """Return all IPv4 interfaces, including loopback. Empty if the system does not report them."""
     try:
         return [
             IPv4Interface((ip.ip, ip.network_prefix))
@@ -34,24 +34,24 @@ def ipv4_interfaces() -> Sequence[IPv4Interface]:
             if isinstance(ip.ip, str)
         ]
     except OSError:
-        return _ask_by_ioctl() if sys.platform == "linux" else []
+        return _list_by_ioctl() if sys.platform == "linux" else []
 
 
-def _ask_by_ioctl() -> Sequence[IPv4Interface]:
+def _list_by_ioctl() -> Sequence[IPv4Interface]:
     import ctypes
     from fcntl import ioctl
 
     found = []
-    answer = ctypes.create_string_buffer(_ADDRESSES_MAX * _REQUEST_BYTES)
-    question = struct.pack("iP", len(answer), ctypes.addressof(answer))
+    buffer = ctypes.create_string_buffer(_ADDRESSES_MAX * _REQUEST_BYTES)
+    ifconf = struct.pack("iP", len(buffer), ctypes.addressof(buffer))
     try:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as asking:
-            (size,) = struct.unpack_from("i", ioctl(asking, _SIOCGIFCONF, question))
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            (size,) = struct.unpack_from("i", ioctl(probe, _SIOCGIFCONF, ifconf))
             for start in range(0, size, _REQUEST_BYTES):
-                request = answer.raw[start : start + _REQUEST_BYTES]
-                mask = ioctl(asking, _SIOCGIFNETMASK, request)[_ADDRESS]
+                request = buffer.raw[start : start + _REQUEST_BYTES]
+                mask = ioctl(probe, _SIOCGIFNETMASK, request)[_ADDRESS]
                 address = socket.inet_ntoa(request[_ADDRESS])
                 found.append(IPv4Interface((address, socket.inet_ntoa(mask))))
     except OSError:
-        pass  # whatever was told until then
+        pass  # Return the interfaces found so far.
     return found

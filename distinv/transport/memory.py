@@ -1,11 +1,11 @@
-"""Datagrams between transports of one process: no sockets, nothing lost but by a full queue.
+"""An in-process transport without sockets. Datagrams are lost only when a queue is full.
 
-A `MemoryNetwork` is a whole network with any number of transports. Its methods are factories::
+A `MemoryNetwork` connects any number of transports, and its methods serve as factories::
 
     network = MemoryNetwork()
     Cluster("shop", transport=network.open_transport, discovery=network.open_discovery, …)
 
-It belongs to one event loop and is not thread-safe.
+A network belongs to one event loop and is not thread-safe.
 """
 
 from __future__ import annotations
@@ -23,23 +23,27 @@ from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram, TransportContext
 
 BROADCAST = "255.255.255.255"
-"""What is sent here, on the beacon port, is heard by everybody that listens."""
+"""Datagrams sent to this host on the beacon port are delivered to every listener."""
 
 _LIMITS = Limits()
 
 
 class MemoryNetwork:
-    """Which transport has which address, and who listens to broadcasts."""
+    """An in-process network that routes datagrams and broadcasts between its transports."""
 
     def __init__(self) -> None:
         self._transports: dict[Address, MemoryTransport] = {}
         self._listeners: list[Callable[[Datagram], None]] = []
         self._groups: dict[Address, list[MemoryQueue]] = {}
         self.lost = 0
-        """Datagrams that had no receiver, or met a full queue."""
+        """Number of datagrams dropped because there was no receiver or its queue was full."""
 
     async def open_transport(self, context: TransportContext) -> MemoryTransport:
-        """A `TransportFactory`. Raises ConfigError when an explicitly given port is in use."""
+        """Open a transport on this network. This method is a `TransportFactory`.
+
+        Raises:
+            ConfigError: An explicitly requested port is in use.
+        """
         network = context.network
         address = (network.host, network.port)
         wanted = network.port > 0 and (context.server or network.port_explicit)
@@ -52,7 +56,7 @@ class MemoryNetwork:
         return transport
 
     async def open_discovery(self, context: DiscoveryContext) -> MemoryDiscovery:
-        """A `DiscoveryFactory`: everybody in this network hears every announcement."""
+        """Open a discovery that broadcasts on this network. This method is a `DiscoveryFactory`."""
         return MemoryDiscovery(self, context)
 
     def _free(self, host: str) -> Address:
@@ -62,7 +66,7 @@ class MemoryNetwork:
         return (host, port)
 
     def connects(self, one: Address, other: Address) -> bool:
-        """Whether what one sends reaches the other."""
+        """Return whether group datagrams from `one` reach `other`."""
         return True
 
     def _carry_to_group(self, source: Address, group: Address, data: bytes) -> None:
@@ -83,18 +87,18 @@ class MemoryNetwork:
 
 
 class MemoryQueue:
-    """What waits for one receiver. Made in the event loop where it is received."""
+    """One receiver's queue of datagrams. Must be created in the receiver's event loop."""
 
     def __init__(self, address: Address) -> None:
         self.address = address
         self._new_future = future_maker()
         self._waiting: list[Datagram] = []
         self._receiver: Future[None] | None = None
-        """Done by the next one that comes."""
+        """The future of a waiting `receive` call, completed when the next datagram arrives."""
         self._closed = False
 
     def accept(self, datagram: Datagram) -> bool:
-        """False when it is full."""
+        """Queue a datagram, or return False if the queue is full."""
         if len(self._waiting) >= _LIMITS.inbox_datagrams:
             return False
         self._waiting.append(datagram)
@@ -116,7 +120,7 @@ class MemoryQueue:
         return batch
 
     def close(self) -> None:
-        """What still waits is lost."""
+        """Close the queue and discard any queued datagrams."""
         self._closed = True
         self._waiting = []
         if self._receiver is not None and not self._receiver.done():
@@ -124,7 +128,7 @@ class MemoryQueue:
 
 
 class MemoryTransport:
-    """One address of a `MemoryNetwork`. The same contract as a socket's."""
+    """A transport bound to one address of a `MemoryNetwork`. It behaves like a UDP socket."""
 
     def __init__(self, network: MemoryNetwork, address: Address, settings: Network) -> None:
         self._network = network
@@ -176,7 +180,7 @@ class MemoryTransport:
 
 
 class MemoryDiscovery:
-    """Announcements within a `MemoryNetwork`, or the servers that were given."""
+    """Discovery in a `MemoryNetwork`, by broadcast or from a given list of servers."""
 
     def __init__(self, network: MemoryNetwork, context: DiscoveryContext) -> None:
         self._network = network

@@ -1,10 +1,9 @@
-"""Answering from the address that was asked.
+"""Sending replies from the local address at which the request arrived.
 
-A socket that is bound to all addresses leaves the choice to the routes: what it sends has the
-first address of the interface that leads there. A machine with several is often written to at
-another one, and then firewalls and NATs on the way drop the answer, which comes from where nobody
-was asked. So each datagram is received with its destination (IP_PKTINFO, see `ip(7)`), and that
-is the source of what goes back.
+For a socket bound to all addresses, the kernel uses the first address of the outgoing interface as
+the source. A machine with several addresses often receives requests at a different one, and
+firewalls and NATs then drop the reply because its source does not match. To avoid that, each
+datagram's destination is read with IP_PKTINFO (see `ip(7)`) and used as the source of replies.
 """
 
 from __future__ import annotations
@@ -17,25 +16,25 @@ from distinv.config import Limits
 from distinv.transport.api import Address
 
 Ancillary: TypeAlias = list[tuple[int, int, bytes]]
-"""What `recvmsg` returns and `sendmsg` takes beside the data."""
+"""Ancillary data, as returned by `recvmsg` and accepted by `sendmsg`."""
 
 _IP_PKTINFO = 8
 ANCILLARY_BYTES = 64
-"""Room for one `struct in_pktinfo`: interface, own address, address in the header."""
+"""Space for one `struct in_pktinfo`: interface, local address, header destination address."""
 _OWN_ADDRESS = slice(4, 8)
 _PEERS_MAX = Limits().peers_max
 
 
 class ReplySources:
-    """From which address to answer whom, of those heard last."""
+    """The source address to use for each recently seen peer."""
 
     def __init__(self) -> None:
         self.by_peer: dict[Address, Ancillary] = {}
-        """For `sendmsg`; who is not in it is written to from wherever the routes say."""
+        """Ancillary data for `sendmsg`, by peer. For other peers the kernel chooses the source."""
         self._known: dict[bytes, Ancillary] = {}
 
     def note(self, peer: Address, received: Ancillary) -> None:
-        """`received` came with a datagram of `peer`. Called for every one."""
+        """Record the local address at which a datagram from `peer` arrived."""
         if received:
             own = received[0][2][_OWN_ADDRESS]
             self.by_peer[peer] = self._known.get(own) or self._make(own)
@@ -43,13 +42,13 @@ class ReplySources:
             del self.by_peer[next(iter(self.by_peer))]
 
     def _make(self, own: bytes) -> Ancillary:
-        # Interface 0: the routes say by which one it leaves.
+        # Interface 0 lets the routing table choose the outgoing interface.
         made = self._known[own] = [(socket.IPPROTO_IP, _IP_PKTINFO, bytes(4) + own + bytes(4))]
         return made
 
 
 def reply_sources(bound: socket.socket) -> ReplySources | None:
-    """For a socket that is bound to all addresses; None where there is no choice, or no way."""
+    """Enable IP_PKTINFO on a wildcard socket. Return None if it is unneeded or unsupported."""
     if sys.platform != "linux" or bound.getsockname()[0] != "0.0.0.0":
         return None
     try:

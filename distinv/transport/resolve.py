@@ -1,4 +1,4 @@
-"""Names become numbers before anything is sent: no datagram waits for a name server."""
+"""Resolve host names up front, so that sending never blocks on DNS."""
 
 from __future__ import annotations
 
@@ -14,103 +14,101 @@ from distinv.transport.api import Address
 
 
 class NameNotFound(ConfigError):
-    """The name has no IPv4 address now; it may have one later."""
+    """A host name has no IPv4 address at the moment, but may get one later."""
 
 
 def check_address(host: str, port: int) -> None:
-    """Raises ConfigError for what can never be the address of anybody."""
+    """Raise ConfigError if the host or port can never be valid."""
     if not 0 <= port <= 65_535:
-        raise ConfigError(f"{host}:{port} is not an address: a port is at most 65535")
-    if is_number(host, socket.AF_INET6):
+        raise ConfigError(f"{host}:{port} is not an address: the port must be between 0 and 65535")
+    if is_ip_address(host, socket.AF_INET6):
         raise ConfigError(f"cannot find an IPv4 address of {host!r}: distinv does not use IPv6")
     try:
         host.encode("idna")
     except UnicodeError as error:
-        raise ConfigError(
-            f"cannot find an IPv4 address of {host!r}: no machine can have that name"
-        ) from error
+        raise ConfigError(f"cannot find an IPv4 address of {host!r}: invalid host name") from error
 
 
 async def resolve(host: str, port: int) -> tuple[Address, ...]:
-    """Every IPv4 address of `host`, in the resolver's order, at least one.
+    """Return all IPv4 addresses of `host`, in the resolver's order.
 
-    Raises NameNotFound when there is none now, and ConfigError as `check_address` does.
+    Raises NameNotFound if there are none, and ConfigError if `check_address` fails.
     """
     check_address(host, port)
-    if is_number(host):
+    if is_ip_address(host):
         return ((host, port),)
     try:
         found = await _ask(host)
     except OSError as error:
         raise NameNotFound(
-            f"cannot find an IPv4 address of {host!r}: check the name, or give the number"
+            f"cannot find an IPv4 address of {host!r}: check the name, or use an IP address"
         ) from error
     return tuple((number, port) for number in dict.fromkeys(found))
 
 
 async def resolve_all(
-    servers: Iterable[Address], patience_s: float = float("inf"), *, need_one: bool = False
+    servers: Iterable[Address], timeout_s: float = float("inf"), *, need_one: bool = False
 ) -> dict[Address, tuple[Address, ...] | NameNotFound]:
-    """What `resolve` says of each, asked at the same time; without those that take longer.
+    """Resolve several servers concurrently, omitting those that do not resolve within the timeout.
 
-    With `need_one` the first address is waited for, however long that takes. Raises ConfigError as
-    `check_address` does.
+    With `need_one`, keep waiting past the timeout until one address is found. Raises ConfigError if
+    `check_address` fails.
     """
-    answers: dict[Address, tuple[Address, ...] | NameNotFound] = {}
+    results: dict[Address, tuple[Address, ...] | NameNotFound] = {}
     names = []
     for server in servers:
         check_address(*server)
-        if is_number(server[0]):
-            answers[server] = (server,)
+        if is_ip_address(server[0]):
+            results[server] = (server,)
         else:
             names.append(server)
-    end = anyio.current_time() + patience_s
+    end = anyio.current_time() + timeout_s
 
     async def resolve_one(server: Address, scope: anyio.CancelScope) -> None:
         try:
-            answers[server] = await resolve(*server)
+            results[server] = await resolve(*server)
         except NameNotFound as problem:
-            answers[server] = problem
+            results[server] = problem
         else:
             scope.deadline = end
 
     async with anyio.create_task_group() as group:
-        if answers or not need_one:
+        if results or not need_one:
             group.cancel_scope.deadline = end
         for server in names:
             group.start_soon(resolve_one, server, group.cancel_scope)
-    return answers
+    return results
 
 
 async def _ask(name: str) -> list[str]:
-    """The numbers that the system finds for a name. Raises OSError.
+    """Return the IPv4 addresses of a host name. Raises OSError.
 
-    In a thread that nobody waits for, also not at the end of the program: where no name server
-    answers, it takes ten seconds or more to say so.
+    The lookup runs in a daemon thread, so it delays neither cancellation nor program exit. It can
+    take ten seconds or more to fail when no name server responds.
     """
-    answers: list[list[str] | OSError] = []
+    results: list[list[str] | OSError] = []
     here, there = socket.socketpair()
 
-    def ask() -> None:
-        with there:  # whose end wakes the one who waits
+    def run() -> None:
+        with there:  # Closing this socket wakes the waiting task.
             try:
                 entries = socket.getaddrinfo(name, None, socket.AF_INET, socket.SOCK_DGRAM)
             except OSError as error:
-                answers.append(error)
+                results.append(error)
             else:
-                answers.append([str(entry[4][0]) for entry in entries])
+                results.append([str(entry[4][0]) for entry in entries])
 
     with here:
-        Thread(target=ask, name=f"looks up {name}", daemon=True).start()
+        Thread(target=run, name=f"resolve {name}", daemon=True).start()
         await anyio.wait_readable(here)
-    (answer,) = answers
-    if isinstance(answer, OSError):
-        raise answer
-    return answer
+    (result,) = results
+    if isinstance(result, OSError):
+        raise result
+    return result
 
 
-def is_number(host: str, family: int = socket.AF_INET) -> bool:
-    """Whether the host needs no name server."""
+def is_ip_address(host: str, family: int = socket.AF_INET) -> bool:
+    """Return whether `host` is a numeric IP address."""
     try:
         socket.inet_pton(family, host)
     except OSError:
@@ -119,5 +117,5 @@ def is_number(host: str, family: int = socket.AF_INET) -> bool:
 
 
 def is_loopback(host: str) -> bool:
-    """Whether a numeric IPv4 host never leaves this machine."""
+    """Return whether a numeric IPv4 address is a loopback address."""
     return IPv4Address(host).is_loopback

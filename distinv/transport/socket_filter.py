@@ -1,7 +1,7 @@
-"""Let the kernel drop what this machine's socket would only hear of itself.
+"""Filter out our own looped-back multicast packets in the kernel.
 
-A server that multicasts gets a copy of all that it sends. On Linux a filter of a few steps (the
-classic BPF of `socket(7)`, SO_ATTACH_FILTER) spares the process to be woken for each.
+A server receives a copy of every datagram that it multicasts. On Linux, a short classic BPF program
+(SO_ATTACH_FILTER in `socket(7)`) avoids waking the process for each one.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ _SO_ATTACH_FILTER = 26
 _STEP = struct.Struct("=HBBI")
 _LOAD_WORD, _LOAD_HALF, _JUMP_IF_EQUAL, _RETURN = 0x20, 0x28, 0x15, 0x06
 _SOURCE_HOST = 0xFFF0_0000 + 12
-"""In the IP header (SKF_NET_OFF)."""
+"""Offset of the source address in the IP header (relative to SKF_NET_OFF)."""
 _SOURCE_PORT = 0
-"""In the UDP header, where the filter's datagram begins."""
+"""Offset of the source port in the UDP header, which is where the filter's input starts."""
 _ALL, _NOTHING = 0xFFFF_FFFF, 0
 _HOSTS_MAX = 64
 
 
-def drop_from(heard: socket.socket, hosts: Sequence[str], port: int) -> bool:
-    """Drop what comes from these IPv4 addresses at this port. False where that cannot be done."""
+def drop_from(listener: socket.socket, hosts: Sequence[str], port: int) -> bool:
+    """Attach a filter that drops datagrams from these hosts and port. Return False on failure."""
     if sys.platform != "linux" or len(hosts) > _HOSTS_MAX:
         return False
     steps = [(_LOAD_HALF, 0, 0, _SOURCE_PORT), (_JUMP_IF_EQUAL, 0, len(hosts) + 1, port)]
@@ -36,7 +36,7 @@ def drop_from(heard: socket.socket, hosts: Sequence[str], port: int) -> bool:
     code = ctypes.create_string_buffer(b"".join([_STEP.pack(*step) for step in steps]))
     program = struct.pack("HP", len(steps), ctypes.addressof(code))
     try:
-        heard.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, program)
+        listener.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, program)
     except OSError:
         return False
     return True

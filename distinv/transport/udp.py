@@ -1,8 +1,8 @@
-"""Datagrams over UDP and IPv4, on a raw socket that is drained in batches.
+"""The UDP/IPv4 transport, built on a plain non-blocking socket that is drained in batches.
 
-anyio's own UDP socket keeps a hundred datagrams and drops the oldest in silence; here the
-kernel's buffer, which is large and counted, is the only queue. Nothing in this file looks into
-a datagram.
+anyio's UDP socket buffers only a hundred datagrams and silently drops the oldest. Here the only
+queue is the kernel's buffer, which is large and counts its drops. This module never inspects a
+datagram's content.
 """
 
 from __future__ import annotations
@@ -23,34 +23,34 @@ from distinv._util.eventloop import SocketReader
 from distinv.config import SECOND, Limits, Network
 from distinv.errors import ConfigError
 from distinv.transport.api import Address, Datagram, TransportContext
-from distinv.transport.group_socket import GroupSocket, join, send_by
+from distinv.transport.group_socket import GroupSocket, join, set_multicast_interface
 from distinv.transport.reply_source import ANCILLARY_BYTES, Ancillary, reply_sources
 from distinv.transport.resolve import is_loopback, resolve
 
 _DATAGRAM_BYTES_MAX = 65_535
 _BATCH = Limits().turn_datagrams
 _PROBE = b"\0"
-"""No datagram of distinv is this short: a receiver drops it without further thought."""
+"""Shorter than any valid datagram, so a receiver drops it immediately."""
 _SO_SNDBUFFORCE = 32
 _SO_RCVBUFFORCE = 33
 _NOT_AN_ADDRESS = (OSError, OverflowError, TypeError, ValueError)
-"""What the socket module raises for hosts and ports that are none, besides what a network does."""
+"""Exceptions that the socket module raises for network errors and for invalid hosts or ports."""
 
 
 @define
 class UdpStats:
-    """Datagrams since the start."""
+    """Datagram counters since the transport was opened."""
 
     sent: int = 0
     received: int = 0
     dropped_full: int = 0
-    """Not sent: the kernel's send buffer was full."""
+    """Datagrams not sent because the kernel's send buffer was full."""
     dropped_failed: int = 0
-    """Not sent: no such host or network, too long, not permitted."""
+    """Datagrams not sent because of an unreachable host or network, their size, or permissions."""
 
 
 class UdpTransport:
-    """One bound, non-blocking socket. Made by `open_udp`."""
+    """A transport on one bound, non-blocking UDP socket. Create it with `open_udp`."""
 
     def __init__(self, bound: socket.socket, network: Network) -> None:
         self._socket = bound
@@ -60,7 +60,7 @@ class UdpTransport:
         self._view = memoryview(self._buffer)
         self._sources = reply_sources(bound)
         self._reader = SocketReader(
-            bound, self._drain if self._sources is None else self._drain_noting
+            bound, self._drain if self._sources is None else self._drain_with_pktinfo
         )
         self._closed = False
         self._renew_at = 0.0
@@ -78,12 +78,12 @@ class UdpTransport:
         return self._network.payload_bytes
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
-        """Hand the datagrams to the kernel. What it does not take at once is lost and counted."""
+        """Pass the datagrams to the kernel, dropping and counting any that it does not accept."""
         stats = self.stats
         sources = None if self._sources is None else self._sources.by_peer
         for (host, port), data in datagrams:
             try:
-                # A name would be looked up, which blocks; and addresses come from the network.
+                # Accept only numeric hosts: addresses come from the network, and DNS would block.
                 socket.inet_pton(socket.AF_INET, host)
                 if sources is None or (source := sources.get((host, port))) is None:
                     self._socket.sendto(data, (host, port))
@@ -98,12 +98,12 @@ class UdpTransport:
                     self._renew_group_interface()
 
     def _renew_group_interface(self) -> None:
-        """Groups are sent to by an address of this machine, and it may have another one now."""
+        """Select the multicast interface again, since this machine's address may have changed."""
         now = time.monotonic()
         if now >= self._renew_at:
             self._renew_at = now + self._network.interfaces_kept_us / SECOND
             with suppress(ConfigError):
-                send_by(self._socket, self._address[0], self._network)
+                set_multicast_interface(self._socket, self._address[0], self._network)
 
     def _send_from(self, source: Ancillary, data: bytes, address: Address) -> None:
         try:
@@ -111,7 +111,7 @@ class UdpTransport:
         except BlockingIOError:
             raise
         except OSError:
-            # The machine may have lost the address that was asked: the next datagram tells.
+            # The machine may have lost this source address. The peer's next datagram updates it.
             assert self._sources is not None
             self._sources.by_peer.pop(address, None)
             self._socket.sendto(data, address)
@@ -123,8 +123,8 @@ class UdpTransport:
         return batch
 
     def _drain(self) -> list[Datagram]:
-        # Reading into one buffer and copying what came costs a tenth of recvfrom() for large
-        # datagrams: that one allocates the maximum for each and gives most of it back.
+        # Reading into one buffer and copying the data out costs a tenth as much as recvfrom(),
+        # which allocates the maximum size for every datagram and then shrinks it.
         batch: list[Datagram] = []
         for _ in range(_BATCH):
             try:
@@ -132,35 +132,35 @@ class UdpTransport:
             except BlockingIOError:
                 break
             except OSError:
-                continue  # an ICMP error about something sent before; it is consumed by this
+                continue  # This was an ICMP error for an earlier send; reading it cleared it.
             batch.append((bytes(self._view[:size]), address))
         return batch
 
-    def _drain_noting(self) -> list[Datagram]:
-        """As `_drain`, and notes at which of this machine's addresses each datagram arrived.
+    def _drain_with_pktinfo(self) -> list[Datagram]:
+        """Like `_drain`, but also record the local address at which each datagram arrived.
 
-        That costs about a microsecond each, and to answer from there another.
+        This costs about a microsecond per datagram, and replying from that address costs another.
         """
         assert self._sources is not None
         batch: list[Datagram] = []
         for _ in range(_BATCH):
             try:
-                size, noted, _, address = self._socket.recvmsg_into(
+                size, ancillary, _, address = self._socket.recvmsg_into(
                     (self._buffer,), ANCILLARY_BYTES
                 )
             except BlockingIOError:
                 break
             except OSError:
                 continue
-            self._sources.note(address, noted)
+            self._sources.note(address, ancillary)
             batch.append((bytes(self._view[:size]), address))
         return batch
 
     async def probe(self, address: Address) -> bool:
-        """Ask the kernel on the other side; takes at most `probe_tries` x `probe_wait_us`.
+        """Return whether the host reports that no process is listening at `address`.
 
-        A connected socket is told when the host answers "port unreachable": then no process
-        has that port. Silence says nothing.
+        A connected socket receives the ICMP "port unreachable" error. No reply proves nothing, and
+        gives False. The call takes at most `probe_tries` times `probe_wait_us`.
         """
         try:
             with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as connected:
@@ -173,7 +173,7 @@ class UdpTransport:
                         await anyio.wait_readable(connected)
                         connected.recv(1)
                         return False
-        except (ConnectionRefusedError, ConnectionResetError):  # the latter on Windows
+        except (ConnectionRefusedError, ConnectionResetError):  # Windows raises the latter.
             return True
         except _NOT_AN_ADDRESS:
             return False
@@ -196,10 +196,13 @@ class UdpTransport:
 
 
 async def open_udp(context: TransportContext) -> UdpTransport:
-    """Bind a socket. Raises ConfigError when the host or an explicitly given port cannot be had.
+    """Open a UDP transport. This function is a `TransportFactory`.
 
-    A server without an explicit port takes the default one, or any when another server has it;
-    a client takes any.
+    Without an explicit port, a server binds the default port, or any free port if that is in use. A
+    client binds any free port.
+
+    Raises:
+        ConfigError: The host or an explicitly requested port cannot be bound.
     """
     network = context.network
     host = (await resolve(network.host, network.port))[0][0]
@@ -209,7 +212,7 @@ async def open_udp(context: TransportContext) -> UdpTransport:
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_BROADCAST, 1)
         _set_buffers(bound, network.receive_buffer_bytes)
         _bind(bound, host, context)
-        send_by(bound, host, network)
+        set_multicast_interface(bound, host, network)
     except BaseException:
         bound.close()
         raise
@@ -238,16 +241,16 @@ def _bind(bound: socket.socket, host: str, context: TransportContext) -> None:
 def _explain(host: str, port: int, error: OSError) -> str:
     if error.errno == errno.EADDRINUSE:
         return (
-            f"port {port}/udp of {host} is in use: stop the program that has it, give another "
-            "port, or give none and a free one is taken"
+            f"port {port}/udp of {host} is in use: stop the program that uses it, choose another "
+            "port, or omit the port to get a free one"
         )
     if error.errno == errno.EADDRNOTAVAIL:
-        return f"this machine has no address {host}: give one that it has, or 0.0.0.0 for all"
+        return f"this machine has no address {host}: use one of its addresses, or 0.0.0.0 for all"
     return f"cannot bind {host}:{port}/udp: {error.strerror or error}"
 
 
 def _set_buffers(bound: socket.socket, size_bytes: int) -> None:
-    """As large as the kernel lets this process have it; a smaller buffer only loses sooner."""
+    """Enlarge the socket buffers as far as permitted. Failing to do so is not an error."""
     for forced, plain in (
         (_SO_RCVBUFFORCE, socket.SO_RCVBUF),
         (_SO_SNDBUFFORCE, socket.SO_SNDBUF),

@@ -1,4 +1,4 @@
-"""Announcements on one machine: real sockets on loopback, invented interfaces."""
+"""Tests of beacon discovery, with real loopback sockets and fake interfaces."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ LOOPBACK = IPv4Interface("127.0.0.1/8")
 
 @pytest.fixture
 def beacon_port() -> int:
-    """A port that no cluster on this machine announces itself at."""
+    """Return a free port, so that no other cluster on this machine interferes."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.bind(("127.0.0.1", 0))
         port: int = probe.getsockname()[1]
@@ -51,7 +51,7 @@ async def discovery(
 async def heard_by(
     listeners: list[BeaconDiscovery], datagrams: list[tuple[tuple[str, int], bytes]]
 ) -> list[list[Datagram]]:
-    """Send the datagrams once all listen; what each has heard when each has heard something."""
+    """Send the datagrams, wait until every listener has received one, and return what each got."""
     heard: list[list[Datagram]] = [[] for _ in listeners]
     everybody = anyio.Event()
     sender = await open_udp(TransportContext(Network(port=0), server=True))
@@ -75,14 +75,14 @@ async def heard_by(
     return heard
 
 
-async def test_every_server_on_a_machine_hears_the_loopback(beacon_port: int) -> None:
+async def test_loopback_broadcast_reaches_every_local_server(beacon_port: int) -> None:
     async with discovery(beacon_port) as one, discovery(beacon_port) as two:
         assert one.targets() == ((LOOPBACK_BROADCAST, beacon_port),)
         heard = await heard_by([one, two], [(target, b"here") for target in one.targets()])
     assert [[data for data, _ in mine] for mine in heard] == [[b"here"], [b"here"]]
 
 
-async def test_servers_with_and_without_a_network_share_the_port(
+async def test_loopback_and_network_servers_share_the_beacon_port(
     beacon_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(beacon, "ipv4_interfaces", lambda: [LOOPBACK])
@@ -94,8 +94,8 @@ async def test_servers_with_and_without_a_network_share_the_port(
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux binds to a broadcast address")
-async def test_without_a_key_nothing_from_a_network_gets_in(beacon_port: int) -> None:
-    """Only what is sent to the loopback's broadcast address, not what is sent to the port."""
+async def test_keyless_server_receives_only_loopback_broadcasts(beacon_port: int) -> None:
+    """Datagrams sent to any other address at the beacon port must be ignored."""
     async with discovery(beacon_port) as one:
         datagrams = [
             (("127.0.0.1", beacon_port), b"to the port"),
@@ -105,7 +105,7 @@ async def test_without_a_key_nothing_from_a_network_gets_in(beacon_port: int) ->
     assert [data for data, _ in heard] == [b"to all"]
 
 
-async def test_targets_are_every_broadcast_address_the_group_and_loopback(
+async def test_targets_include_broadcast_multicast_and_loopback(
     beacon_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     interfaces = [
@@ -124,7 +124,7 @@ async def test_targets_are_every_broadcast_address_the_group_and_loopback(
         )
 
 
-def test_interfaces_are_looked_at_again_after_a_while(
+def test_interface_list_is_refreshed_after_cache_expires(
     beacon_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now_ns = 0
@@ -150,10 +150,10 @@ def test_interfaces_are_looked_at_again_after_a_while(
     assert looks == 2
 
 
-async def test_a_system_that_does_not_tell_its_interfaces_is_no_error(
+async def test_beacon_works_if_system_lists_no_interfaces(
     beacon_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Announcements leave by the one that it prefers."""
+    """Announcements then go out on the system's default interface."""
     monkeypatch.setattr(beacon, "ipv4_interfaces", list)
     async with discovery(beacon_port, host="0.0.0.0", loopback_only=False) as server:
         hosts = [host for host, _ in server.targets()]
@@ -161,10 +161,10 @@ async def test_a_system_that_does_not_tell_its_interfaces_is_no_error(
         await heard_by([server], [((LOOPBACK_BROADCAST, beacon_port), b"here")])
 
 
-async def test_an_interface_that_comes_back_is_joined_again(
+async def test_restored_interface_rejoins_the_group(
     beacon_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A card that was pulled out and put in has the same address, and has forgotten the group."""
+    """A replugged network card keeps its address but loses its group membership."""
     monkeypatch.setattr(beacon, "ipv4_interfaces", lambda: [LOOPBACK])
     monkeypatch.setattr("time.monotonic_ns", lambda: now_ns)
     now_ns = 0
@@ -176,7 +176,7 @@ async def test_an_interface_that_comes_back_is_joined_again(
 
 
 class Joined:
-    """A socket that notes on which interfaces a group is joined."""
+    """A fake socket that records the interfaces on which a group is joined."""
 
     def __init__(self) -> None:
         self.hosts: list[str] = []
@@ -186,33 +186,35 @@ class Joined:
         self.hosts.append(socket.inet_ntoa(value[4:]))
 
 
-async def test_an_interface_that_cannot_join_the_group_is_no_error(
+async def test_interface_that_cannot_join_the_group_is_ignored(
     beacon_port: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    gone = IPv4Interface("203.0.113.9/24")  # no interface of this machine has it
+    gone = IPv4Interface("203.0.113.9/24")  # not an address of this machine
     monkeypatch.setattr(beacon, "ipv4_interfaces", lambda: [gone, gone, LOOPBACK])
     async with discovery(beacon_port, host="0.0.0.0", loopback_only=False) as server:
         assert ("203.0.113.255", beacon_port) in server.targets()
 
 
-async def test_a_key_does_not_lead_out_of_a_loopback_host(beacon_port: int) -> None:
+async def test_server_bound_to_loopback_announces_only_on_loopback(beacon_port: int) -> None:
     async with discovery(beacon_port, host="127.0.0.2", loopback_only=False) as server:
         assert server.targets() == ((LOOPBACK_BROADCAST, beacon_port),)
 
 
-async def test_a_client_does_not_listen(beacon_port: int) -> None:
+async def test_client_does_not_listen_for_beacons(beacon_port: int) -> None:
     async with discovery(beacon_port, server=False) as client:
         with anyio.fail_after(5):
-            await client.listen(lambda datagram: pytest.fail("a client heard something"))
+            await client.listen(lambda datagram: pytest.fail("a client received a datagram"))
 
 
-async def test_a_port_that_is_not_shared_is_an_error_that_says_what_to_do(
+async def test_unshared_beacon_port_raises_actionable_error(
     beacon_port: int,
 ) -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as other:
         other.bind(("", beacon_port))
-        with pytest.raises(ConfigError, match="does not share it: stop it, or give the servers"):
+        with pytest.raises(
+            ConfigError, match="does not share it: stop that program, or list the servers"
+        ):
             async with discovery(beacon_port):
-                pytest.fail("it opened")
+                pytest.fail("opening the discovery should have failed")
         async with discovery(beacon_port, server=False) as client:
             assert client.targets()

@@ -1,4 +1,4 @@
-"""A discovery may fail as it likes: it finds nobody new, and nothing else happens."""
+"""Tests that a failing discovery plugin can do no harm beyond finding no new peers."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ AT_ONCE = Config(network=Network(discovery_refresh_us=0))
 
 
 class Script:
-    """A discovery whose answers a test gives; an exception among them is raised."""
+    """A scripted discovery. Exceptions in the script are raised instead of returned."""
 
     def __init__(self, *targets: Any) -> None:
         self.answers = list(targets)
@@ -40,7 +40,7 @@ class Script:
 
 
 class Register(Script):
-    """One that has to ask somebody."""
+    """A discovery that needs `refresh` to find its targets."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -66,55 +66,55 @@ def _give(answer: Any) -> Any:
 def guarded(
     discovery: Any, config: Config = AT_ONCE
 ) -> tuple[GuardedDiscovery, list[tuple[str, Exception]]]:
-    told: list[tuple[str, Exception]] = []
-    return GuardedDiscovery(discovery, config, lambda *line: told.append(line)), told
+    logged: list[tuple[str, Exception]] = []
+    return GuardedDiscovery(discovery, config, lambda *line: logged.append(line)), logged
 
 
-async def test_what_targets_raises_leaves_the_last_ones() -> None:
+async def test_failing_targets_call_keeps_last_known_targets() -> None:
     problem = KeyError("eth0")
-    found, told = guarded(Script([ONE], problem, problem, [ONE, TWO]))
+    found, logged = guarded(Script([ONE], problem, problem, [ONE, TWO]))
     assert [found.targets() for _ in range(4)] == [(ONE,), (ONE,), (ONE,), (ONE, TWO)]
-    assert told == [
-        ("the discovery plugin failed in targets(): its last targets are used", problem)
+    assert logged == [
+        ("the discovery plugin failed in targets(): using its last known targets", problem)
     ]
 
 
 @pytest.mark.parametrize("answer", [None, 7, ["10.0.0.1"], [("10.0.0.1", "4747")], [(b"x", 1)]])
-async def test_what_is_no_target_is_not_sent_to(answer: Any) -> None:
-    """A port given as text once ended the server when the announcement was sent."""
-    found, told = guarded(Script([ONE], answer))
+async def test_malformed_targets_are_ignored(answer: Any) -> None:
+    """For example, a port given as a string would crash the server when it sends a beacon."""
+    found, logged = guarded(Script([ONE], answer))
     assert [found.targets(), found.targets()] == [(ONE,), (ONE,)]
-    assert len(told) == 1
+    assert len(logged) == 1
 
 
-async def test_a_failure_is_told_again_after_a_while() -> None:
+async def test_failure_is_logged_again_after_the_interval() -> None:
     config = evolve(AT_ONCE, timing=Timing(alarm_us=0))
-    found, told = guarded(Script(KeyError("a"), KeyError("b")), config)
+    found, logged = guarded(Script(KeyError("a"), KeyError("b")), config)
     assert [found.targets(), found.targets()] == [(), ()]
-    assert len(told) == 2
+    assert len(logged) == 2
 
 
-async def test_who_fails_to_listen_listens_again() -> None:
+async def test_failed_listen_is_retried() -> None:
     script = Script()
-    found, told = guarded(script)
+    found, logged = guarded(script)
     heard: list[Datagram] = []
     with anyio.fail_after(10):
         await found.listen(heard.append)
         await found.aclose()
     assert heard == [(b"hello", ONE)]
-    assert [type(error) for _, error in told] == [OSError, OSError]  # of listen, once, and aclose
+    assert [type(error) for _, error in logged] == [OSError, OSError]  # one listen, one aclose
 
 
-async def test_it_is_refreshed_while_somebody_asks() -> None:
+async def test_refresh_runs_only_after_targets_are_requested() -> None:
     register = Register()
-    found, told = guarded(register)
+    found, logged = guarded(register)
     async with anyio.create_task_group() as group:
         group.start_soon(found.listen, lambda datagram: None)
         await anyio.wait_all_tasks_blocked()
-        assert register.asked == 0, "nobody has asked for the targets"
+        assert register.asked == 0, "the targets have not been requested yet"
         with anyio.fail_after(10):
             while not found.targets():
                 await anyio.sleep(0)
         group.cancel_scope.cancel()
     assert found.targets() == (TWO,)
-    assert any("refresh" in line for line, _ in told)
+    assert any("refresh" in line for line, _ in logged)

@@ -1,4 +1,4 @@
-"""A process that cannot reach anybody says so in its log, and says when it can again."""
+"""Tests that a process logs when it loses and regains access to the network."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ import pytest
 from distinv.config import Network
 from distinv.discovery import reach
 from distinv.discovery.api import DiscoveryContext
-from distinv.discovery.reach import Reach, trouble_of
+from distinv.discovery.reach import ReachabilityCheck, trouble_of
 
 LOOPBACK = IPv4Interface("127.0.0.1/8")
 LAN = IPv4Interface("10.9.9.77/24")
 GONE = "203.0.113.9"
-"""No interface of this machine has it."""
+"""An address that this machine does not have."""
 
 
 @pytest.fixture
 def interfaces(monkeypatch: pytest.MonkeyPatch) -> list[IPv4Interface]:
-    """What the machine has; a test may change it."""
+    """Fake the machine's interfaces with a list that the test can modify."""
     found = [LOOPBACK]
     monkeypatch.setattr(reach, "ipv4_interfaces", lambda: found)
     return found
@@ -33,26 +33,26 @@ def context(host: str, *, loopback_only: bool = False, server: bool = True) -> D
     )
 
 
-def test_a_machine_without_ipv4_is_told_so(interfaces: list[IPv4Interface]) -> None:
-    assert "no IPv4 address but its loopback, and distinv does not use IPv6" in trouble_of(
+def test_machine_without_ipv4_address_is_reported(interfaces: list[IPv4Interface]) -> None:
+    assert "no IPv4 address other than loopback, and distinv does not use IPv6" in trouble_of(
         "0.0.0.0"
     )
     interfaces.append(LAN)
     assert trouble_of("0.0.0.0") == ""
     interfaces.clear()
-    assert trouble_of("0.0.0.0") == "", "a system that does not tell may have one"
+    assert trouble_of("0.0.0.0") == "", "an empty list means unknown, not offline"
 
 
-def test_a_lost_address_is_named_with_those_that_are_there(interfaces: list[IPv4Interface]) -> None:
+def test_lost_address_warning_lists_current_addresses(interfaces: list[IPv4Interface]) -> None:
     assert trouble_of("127.0.0.1") == ""
     assert f"lost the address {GONE}" in trouble_of(GONE)
-    assert "(it has none but its loopback now)" in trouble_of(GONE)
+    assert "(the machine now has only loopback)" in trouble_of(GONE)
     interfaces.append(LAN)
-    assert "(it has 10.9.9.77 now)" in trouble_of(GONE)
+    assert "(the machine now has 10.9.9.77)" in trouble_of(GONE)
 
 
 @pytest.mark.anyio
-async def test_it_is_said_once_a_minute_and_when_it_is_over(
+async def test_warning_repeats_each_minute_and_recovery_is_logged(
     interfaces: list[IPv4Interface],
     caplog: pytest.LogCaptureFixture,
     monkeypatch: pytest.MonkeyPatch,
@@ -60,19 +60,19 @@ async def test_it_is_said_once_a_minute_and_when_it_is_over(
     caplog.set_level(logging.INFO, "distinv")
     now = 0.0
     monkeypatch.setattr(anyio, "current_time", lambda: now)
-    reached = Reach(context("0.0.0.0"))
+    reached = ReachabilityCheck(context("0.0.0.0"))
     for now in (0.0, 5.0, 59.0, 60.0, 65.0):  # noqa: B007 (the clock reads it)
-        reached.look()
+        reached.poll()
     assert caplog.messages == [f"north: {reach.NO_IPV4}"] * 2
     caplog.clear()
     interfaces.append(LAN)
     for _ in range(2):
-        reached.look()
+        reached.poll()
     assert caplog.messages == ["north: other machines can be reached again"]
 
 
 @pytest.mark.anyio
 @pytest.mark.usefixtures("interfaces")
-async def test_who_stays_on_this_machine_is_told_nothing(caplog: pytest.LogCaptureFixture) -> None:
-    Reach(context("0.0.0.0", loopback_only=True)).look()
+async def test_loopback_only_process_logs_no_warning(caplog: pytest.LogCaptureFixture) -> None:
+    ReachabilityCheck(context("0.0.0.0", loopback_only=True)).poll()
     assert not caplog.messages

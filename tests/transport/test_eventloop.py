@@ -1,4 +1,4 @@
-"""`distinv._util.eventloop`: the same on every loop, whichever way it takes."""
+"""Tests that `distinv._util.eventloop` behaves the same on every event loop."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from distinv._util.eventloop import Alarm, SocketReader, future_maker
 
 pytestmark = pytest.mark.anyio
 
-PATIENCE_S = 10
+TIMEOUT_S = 10
 
 
 @pytest.fixture
@@ -23,23 +23,25 @@ def ends() -> Iterator[tuple[socket.socket, socket.socket]]:
         yield near, far
 
 
-async def test_what_came_while_nobody_waited_is_there(
+async def test_reader_returns_data_that_arrived_between_waits(
     ends: tuple[socket.socket, socket.socket],
 ) -> None:
     near, far = ends
     reader = SocketReader(near, lambda: near.recv(1))
-    with anyio.fail_after(PATIENCE_S):
+    with anyio.fail_after(TIMEOUT_S):
         for letter in (b"a", b"b", b"c"):
             far.send(letter)
             assert await reader.next() == letter
-            await anyio.wait_all_tasks_blocked()  # the loop goes round without a reader
+            await anyio.wait_all_tasks_blocked()  # Run the loop with no waiting reader.
         far.send(b"d")
         await anyio.wait_all_tasks_blocked()
         assert await reader.next() == b"d"
     reader.close()
 
 
-async def test_a_failure_to_read_is_the_readers(ends: tuple[socket.socket, socket.socket]) -> None:
+async def test_read_error_is_raised_in_the_waiting_task(
+    ends: tuple[socket.socket, socket.socket],
+) -> None:
     near, far = ends
 
     def read() -> bytes:
@@ -47,12 +49,14 @@ async def test_a_failure_to_read_is_the_readers(ends: tuple[socket.socket, socke
 
     reader = SocketReader(near, read)
     far.send(b"a")
-    with anyio.fail_after(PATIENCE_S), pytest.raises(ValueError, match="cannot read"):
+    with anyio.fail_after(TIMEOUT_S), pytest.raises(ValueError, match="cannot read"):
         await reader.next()
     reader.close()
 
 
-async def test_who_waits_is_told_of_the_end(ends: tuple[socket.socket, socket.socket]) -> None:
+async def test_closing_reader_wakes_the_waiting_task(
+    ends: tuple[socket.socket, socket.socket],
+) -> None:
     near, _ = ends
     reader = SocketReader(near, lambda: near.recv(1))
 
@@ -60,7 +64,7 @@ async def test_who_waits_is_told_of_the_end(ends: tuple[socket.socket, socket.so
         with pytest.raises(anyio.ClosedResourceError):
             await reader.next()
 
-    with anyio.fail_after(PATIENCE_S):
+    with anyio.fail_after(TIMEOUT_S):
         async with anyio.create_task_group() as group:
             group.start_soon(wait)
             await anyio.wait_all_tasks_blocked()
@@ -69,20 +73,20 @@ async def test_who_waits_is_told_of_the_end(ends: tuple[socket.socket, socket.so
         await reader.next()
 
 
-async def test_a_closed_reader_leaves_the_sockets_number_to_others() -> None:
-    """Else the next socket of that number would be taken for one that is watched already."""
+async def test_closed_reader_unregisters_its_file_descriptor() -> None:
+    """Otherwise the loop would think that a new socket with that descriptor is already watched."""
     for _ in range(3):
         near, far = socket.socketpair()
         near.setblocking(False)
         with near, far:
             reader = SocketReader(near, lambda near=near: near.recv(1))  # type: ignore[misc]
             far.send(b"x")
-            with anyio.fail_after(PATIENCE_S):
+            with anyio.fail_after(TIMEOUT_S):
                 assert await reader.next() == b"x"
             reader.close()
 
 
-async def test_a_future_brings_a_value_to_who_waits() -> None:
+async def test_future_delivers_its_result_to_the_waiter() -> None:
     make = future_maker()
     early, late, given_up = make(), make(), make()
     early.set_result("early")
@@ -92,7 +96,7 @@ async def test_a_future_brings_a_value_to_who_waits() -> None:
         found.append(await early)
         found.append(await late)
 
-    with anyio.fail_after(PATIENCE_S):
+    with anyio.fail_after(TIMEOUT_S):
         async with anyio.create_task_group() as group:
             group.start_soon(wait)
             await anyio.wait_all_tasks_blocked()
@@ -106,34 +110,34 @@ async def test_a_future_brings_a_value_to_who_waits() -> None:
     assert scope.cancelled_caught
 
 
-async def test_an_alarm_rings_at_the_time_that_was_set_last() -> None:
+async def test_alarm_rings_at_the_most_recently_set_deadline() -> None:
     alarm = Alarm()
     alarm.set(3600)
     alarm.set(0.01)
-    with anyio.fail_after(PATIENCE_S):
+    with anyio.fail_after(TIMEOUT_S):
         await alarm.wait()
     alarm.set(0.01)
     alarm.set(3600)
     with anyio.move_on_after(0.05) as scope:
         await alarm.wait()
-    assert scope.cancelled_caught, "an earlier time was set, and is not meant any more"
+    assert scope.cancelled_caught, "the replaced deadline must not fire"
     alarm.set(0.001)
     alarm.set(0.02)
-    with anyio.fail_after(PATIENCE_S):
-        await alarm.wait()  # put off, and not forgotten
+    with anyio.fail_after(TIMEOUT_S):
+        await alarm.wait()  # The postponed deadline must still fire.
     alarm.close()
 
 
-async def test_an_alarm_that_rang_before_the_wait_is_heard_once() -> None:
+async def test_alarm_rung_before_wait_wakes_exactly_once() -> None:
     alarm = Alarm()
     alarm.ring()
     alarm.ring()
-    with anyio.fail_after(PATIENCE_S):
+    with anyio.fail_after(TIMEOUT_S):
         await alarm.wait()
     with anyio.move_on_after(0.01) as scope:
         await alarm.wait()
     assert scope.cancelled_caught
-    with anyio.fail_after(PATIENCE_S):
+    with anyio.fail_after(TIMEOUT_S):
         async with anyio.create_task_group() as group:
             group.start_soon(alarm.wait)
             await anyio.wait_all_tasks_blocked()

@@ -1,4 +1,4 @@
-"""The fault-injecting transport does what it is told, no more and no less."""
+"""Tests that the faulty transport injects exactly the configured faults."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ COUNT = 2_000
 
 
 class Rig:
-    """A faulty sender and a sound receiver."""
+    """A faulty sender and a reliable receiver."""
 
     def __init__(self, settings: FaultSettings, cuts: Cuts | None = None) -> None:
         self.network = MemoryNetwork()
@@ -46,7 +46,7 @@ async def numbers_that_arrive(settings: FaultSettings, count: int = COUNT) -> li
 
 
 async def arrived(transport: Transport) -> list[bytes]:
-    """What is in the receiver's queue; a last datagram of its own marks the end."""
+    """Drain the receiver's queue, using a datagram that it sends to itself as the end marker."""
     transport.send([(transport.address, b"end of it")])
     found: list[bytes] = []
     with anyio.fail_after(5):
@@ -55,12 +55,12 @@ async def arrived(transport: Transport) -> list[bytes]:
     return found[:-1]
 
 
-async def test_without_faults_it_is_not_there() -> None:
+async def test_transport_without_faults_delivers_everything() -> None:
     assert await numbers_that_arrive(FaultSettings()) == list(range(COUNT))
 
 
 @pytest.mark.parametrize("loss", [0.05, 0.3])
-async def test_each_datagram_is_lost_by_itself_with_the_probability(loss: float) -> None:
+async def test_datagrams_are_lost_independently_at_the_given_rate(loss: float) -> None:
     found = await numbers_that_arrive(FaultSettings(loss=loss, seed=1))
     assert 1 - len(found) / COUNT == pytest.approx(loss, abs=0.03)
     assert found == sorted(found)
@@ -69,14 +69,14 @@ async def test_each_datagram_is_lost_by_itself_with_the_probability(loss: float)
     assert pairs / len(gone) == pytest.approx(loss, abs=0.06)
 
 
-async def test_the_same_seed_loses_the_same_datagrams() -> None:
+async def test_same_seed_loses_the_same_datagrams() -> None:
     settings = FaultSettings(loss=0.2, seed=5)
     first = await numbers_that_arrive(settings, 300)
     assert first == await numbers_that_arrive(settings, 300)
     assert first != await numbers_that_arrive(evolve(settings, seed=6), 300)
 
 
-async def test_two_transports_of_one_seed_lose_different_datagrams() -> None:
+async def test_two_transports_with_one_seed_lose_different_datagrams() -> None:
     rig = Rig(FaultSettings(loss=0.5, seed=5))
     one, receiver = await rig.open()
     two, _ = await rig.open()
@@ -87,19 +87,19 @@ async def test_two_transports_of_one_seed_lose_different_datagrams() -> None:
     assert lost[0] != lost[1]
 
 
-async def test_certain_loss_loses_everything_beacons_included() -> None:
+async def test_total_loss_also_drops_beacons() -> None:
     sender, receiver = await Rig(FaultSettings(loss=1.0)).open()
     sender.send([(receiver.address, b"x"), (("255.255.255.255", 4746), b"beacon")])
     assert await arrived(receiver) == []
     assert sender.stats.lost == 2
 
 
-async def test_duplicates_come_twice() -> None:
+async def test_duplicated_datagrams_arrive_twice() -> None:
     found = await numbers_that_arrive(FaultSettings(duplicate=1.0), 100)
     assert found == [number for number in range(100) for _ in range(2)]
 
 
-async def test_what_is_held_back_comes_later_and_is_overtaken() -> None:
+async def test_delayed_datagrams_arrive_out_of_order() -> None:
     settings = FaultSettings(delay=0.5, delay_max_us=2_000, seed=3)
     sender, receiver = await Rig(settings).open()
     heard: list[int] = []
@@ -112,7 +112,7 @@ async def test_what_is_held_back_comes_later_and_is_overtaken() -> None:
 
     with anyio.fail_after(5):
         async with anyio.create_task_group() as tasks:
-            tasks.start_soon(sender.receive)  # as a runtime does all the time
+            tasks.start_soon(sender.receive)  # Delayed datagrams are sent from `receive`.
             await anyio.wait_all_tasks_blocked()
             sender.send((receiver.address, bytes([number])) for number in range(count))
             tasks.start_soon(collect)
@@ -121,7 +121,7 @@ async def test_what_is_held_back_comes_later_and_is_overtaken() -> None:
     assert sender.stats.delayed == pytest.approx(count // 2, abs=20)
 
 
-async def test_a_cut_works_in_both_directions_until_it_is_healed() -> None:
+async def test_cut_blocks_both_directions_until_healed() -> None:
     cuts = Cuts()
     sender, receiver = await Rig(FaultSettings(), cuts).open()
     cuts.cut(receiver.address)
@@ -148,7 +148,7 @@ async def test_a_cut_works_in_both_directions_until_it_is_healed() -> None:
     assert sender.stats.cut == 2
 
 
-async def test_it_is_like_the_transport_inside() -> None:
+async def test_faulty_transport_delegates_to_inner_transport() -> None:
     network = Network(port=0, faults=FaultSettings(duplicate=1.0))
     sender = await faulty(open_udp)(TransportContext(network, server=True))
     receiver = await open_udp(TransportContext(network, server=True))
@@ -175,7 +175,7 @@ async def test_it_is_like_the_transport_inside() -> None:
         FaultSettings(delay_max_us=0),
     ],
 )
-async def test_what_is_no_probability_is_refused(settings: FaultSettings) -> None:
+async def test_invalid_fault_settings_are_rejected(settings: FaultSettings) -> None:
     with pytest.raises(ConfigError):
         faulty(open_udp, settings)
     context = TransportContext(Network(port=0, faults=settings), server=True)
@@ -183,10 +183,10 @@ async def test_what_is_no_probability_is_refused(settings: FaultSettings) -> Non
         await faulty(open_udp)(context)
 
 
-# --- one way, and everybody --------------------------------------------------------------------
+# --- one-way and wildcard cuts -----------------------------------------------------------------
 
 
-async def test_a_cut_may_be_in_one_direction_only() -> None:
+async def test_cut_can_block_a_single_direction() -> None:
     cuts = Cuts()
     sender, receiver = await Rig(FaultSettings(), cuts).open()
     cuts.cut_to(receiver.address)
@@ -207,13 +207,13 @@ async def test_a_cut_may_be_in_one_direction_only() -> None:
 
 
 async def sender_beside(transport: FaultyTransport) -> Transport:
-    """One more transport on the same network."""
+    """Open another transport on the same network."""
     inner = transport._inner
     assert isinstance(inner, MemoryTransport)
     return await inner._network.open_transport(TransportContext(Network(), server=False))
 
 
-async def test_everybody_can_be_cut_at_once_announcements_included() -> None:
+async def test_wildcard_cut_blocks_all_addresses_and_beacons() -> None:
     cuts = Cuts()
     sender, receiver = await Rig(FaultSettings(), cuts).open()
     cuts.cut(EVERYBODY)
@@ -222,14 +222,14 @@ async def test_everybody_can_be_cut_at_once_announcements_included() -> None:
     assert sender.stats.cut == 2
 
 
-# --- steered from outside ----------------------------------------------------------------------
+# --- the control file --------------------------------------------------------------------------
 
 
 class Steered:
-    """A sender that watches a file, whose every look is due."""
+    """A sender that checks its control file before every send."""
 
     def __init__(self, path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-        monkeypatch.setattr("distinv.transport.faulty._LOOK_S", 0.0)
+        monkeypatch.setattr("distinv.transport.faulty._POLL_INTERVAL_S", 0.0)
         self.path = path
         self.network = MemoryNetwork()
 
@@ -239,7 +239,7 @@ class Steered:
         return await factory(context), await self.network.open_transport(context)
 
     def write(self, text: str) -> None:
-        """Replace the file, as whoever steers has to."""
+        """Replace the control file atomically."""
         fresh = self.path.with_suffix(".new")
         fresh.write_text(text)
         fresh.replace(self.path)
@@ -250,7 +250,7 @@ def steered(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Steered:
     return Steered(tmp_path / "faults", monkeypatch)
 
 
-async def test_the_file_steers_while_it_runs(steered: Steered) -> None:
+async def test_control_file_changes_faults_at_runtime(steered: Steered) -> None:
     sender, receiver = await steered.open()
     sender.send([(receiver.address, b"one")])
     steered.write('{"loss": 1.0}')
@@ -268,7 +268,7 @@ async def test_the_file_steers_while_it_runs(steered: Steered) -> None:
     assert (sender.stats.lost, sender.stats.cut) == (1, 1)
 
 
-async def test_what_the_file_does_not_name_is_as_at_the_start(steered: Steered) -> None:
+async def test_settings_omitted_from_control_file_revert_to_initial(steered: Steered) -> None:
     steered.write('{"duplicate": 1}')
     sender, receiver = await steered.open(FaultSettings(loss=1.0))
     sender.send([(receiver.address, b"lost")])
@@ -277,7 +277,7 @@ async def test_what_the_file_does_not_name_is_as_at_the_start(steered: Steered) 
     assert await arrived(receiver) == [b"one"]
 
 
-async def test_a_wrong_file_changes_nothing_and_is_told(
+async def test_invalid_control_file_is_logged_and_ignored(
     steered: Steered, caplog: pytest.LogCaptureFixture
 ) -> None:
     sender, receiver = await steered.open()
@@ -287,18 +287,18 @@ async def test_a_wrong_file_changes_nothing_and_is_told(
     sender.send([(receiver.address, b"lost")])
     assert await arrived(receiver) == []
     assert caplog.messages == [
-        f"the faults stay as they were: {steered.path}: there is no fault 'los'; choose from "
+        f"keeping the previous fault settings: {steered.path}: unknown fault 'los'; choose from "
         "loss, duplicate, delay, delay_max_us, cut, cut_to, cut_from"
     ]
 
 
-async def test_a_wrong_file_at_the_start_is_an_error(steered: Steered) -> None:
+async def test_invalid_control_file_at_startup_raises(steered: Steered) -> None:
     steered.write('{"loss": 2}')
-    with pytest.raises(ConfigError, match="loss is a probability"):
+    with pytest.raises(ConfigError, match="loss must be a probability"):
         await steered.open()
 
 
-async def test_the_environment_names_the_file(
+async def test_environment_variable_selects_control_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path = tmp_path / "faults"
@@ -310,25 +310,25 @@ async def test_the_environment_names_the_file(
 
 
 @pytest.mark.parametrize(
-    ("text", "complaint"),
+    ("text", "message"),
     [
-        ("", "the faults must be one JSON object, not"),
+        ("", "the faults must be one JSON object: Expecting value"),
         ("[]", "the faults must be one JSON object, such as"),
-        ('{"loss": "much"}', "loss is a probability, from 0 to 1, and 'much' is none"),
-        ('{"loss": true}', "loss is a probability, from 0 to 1, and True is none"),
-        ('{"delay_max_us": 0.5}', "delay_max_us is 0.5, and must be a whole number"),
-        ('{"cut": "10.0.0.5:4747"}', "cut is a list of addresses"),
-        ('{"cut_from": ["10.0.0.5"]}', "cut_from: '10.0.0.5' is no address"),
-        ('{"cut_to": ["10.0.0.5:70000"]}', "cut_to: '10.0.0.5:70000' is no address"),
-        ('{"cut_to": [4747]}', "cut_to: 4747 is no address"),
+        ('{"loss": "much"}', "loss must be a probability from 0 to 1, not 'much'"),
+        ('{"loss": true}', "loss must be a probability from 0 to 1, not True"),
+        ('{"delay_max_us": 0.5}', "delay_max_us must be a whole number of at least 1, not 0.5"),
+        ('{"cut": "10.0.0.5:4747"}', "cut must be a list of addresses"),
+        ('{"cut_from": ["10.0.0.5"]}', "cut_from: invalid address '10.0.0.5'"),
+        ('{"cut_to": ["10.0.0.5:70000"]}', "cut_to: invalid address '10.0.0.5:70000'"),
+        ('{"cut_to": [4747]}', "cut_to: invalid address 4747"),
     ],
 )
-async def test_what_cannot_be_meant_is_said_in_words(text: str, complaint: str) -> None:
-    with pytest.raises(ConfigError, match=re.escape(complaint)):
+async def test_control_file_errors_explain_the_problem(text: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=re.escape(message)):
         parse_steering(text, FaultSettings())
 
 
-async def test_a_control_writes_what_the_transport_reads(steered: Steered) -> None:
+async def test_fault_control_writes_files_the_transport_accepts(steered: Steered) -> None:
     control = FaultControl(steered.path)
     sender, receiver = await steered.open()
     control.set(loss=1.0)
@@ -343,9 +343,9 @@ async def test_a_control_writes_what_the_transport_reads(steered: Steered) -> No
     control.reset()
     sender.send([(receiver.address, b"once")])
     assert await arrived(receiver) == [b"twice", b"twice", b"once"]
-    with pytest.raises(ConfigError, match="delay is a probability"):
+    with pytest.raises(ConfigError, match="delay must be a probability"):
         control.set(delay=7)
-    with pytest.raises(ConfigError, match="cut_from: 'nowhere:-1' is no address"):
+    with pytest.raises(ConfigError, match="cut_from: invalid address 'nowhere:-1'"):
         control.cut_from(("nowhere", -1))
     sender.send([(receiver.address, b"still once")])
     assert await arrived(receiver) == [b"still once"]

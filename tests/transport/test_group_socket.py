@@ -1,4 +1,4 @@
-"""One datagram to many: who hears it, who does not, and what is said when nobody can."""
+"""Tests of IP multicast: delivery, interface changes, errors and fault injection."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ pytestmark = pytest.mark.anyio
 
 
 def free_port() -> int:
-    """Tests of several processes share a group's port, and would hear each other."""
+    """Return an unused port, so that parallel test processes do not share a group."""
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.bind(("", 0))
         port: int = probe.getsockname()[1]
@@ -44,7 +44,7 @@ async def opened(*networks: Network) -> AsyncIterator[list[UdpTransport]]:
             await transport.aclose()
 
 
-async def heard_of(listener: GroupListener, count: int) -> list[bytes]:
+async def receive_payloads(listener: GroupListener, count: int) -> list[bytes]:
     found: list[bytes] = []
     with anyio.fail_after(5):
         while len(found) < count:
@@ -52,16 +52,16 @@ async def heard_of(listener: GroupListener, count: int) -> list[bytes]:
     return found
 
 
-async def test_another_group_at_the_same_port_is_not_heard() -> None:
+async def test_other_group_on_the_same_port_is_not_received() -> None:
     async with opened(ANY_PORT, ANY_PORT, ANY_PORT) as (one, two, three):
         other = ("239.255.77.79", GROUP[1])
         heard, _ = two.join_group(GROUP), three.join_group(other)
         one.send([(other, b"for three"), (GROUP, b"for two")])
-        assert await heard_of(heard, 1) == [b"for two"]
+        assert await receive_payloads(heard, 1) == [b"for two"]
 
 
 @pytest.mark.parametrize("filtered", [True, False])
-async def test_on_every_interface_it_hears_the_others_and_not_itself(
+async def test_wildcard_socket_drops_its_own_multicast_datagrams(
     filtered: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if not filtered:
@@ -71,7 +71,7 @@ async def test_on_every_interface_it_hears_the_others_and_not_itself(
         heard = one.join_group(GROUP)
         one.send([(GROUP, b"own")])
         two.send([(GROUP, b"another's")])
-        assert await heard_of(heard, 1) == [b"another's"]
+        assert await receive_payloads(heard, 1) == [b"another's"]
 
 
 async def test_interfaces_that_come_up_later_are_joined(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -79,27 +79,27 @@ async def test_interfaces_that_come_up_later_are_joined(monkeypatch: pytest.Monk
     monkeypatch.setattr(group_socket, "_own_addresses", lambda: hosts)
     async with opened(evolve(ANY_PORT, host="0.0.0.0"), ANY_PORT) as (one, two):
         heard = one.join_group(GROUP)
-        assert heard.join_interfaces(), "those that are joined stay so"
+        assert heard.join_interfaces(), "joining again must succeed"
         two.send([(GROUP, b"by loopback")])
-        assert await heard_of(heard, 1) == [b"by loopback"]
+        assert await receive_payloads(heard, 1) == [b"by loopback"]
         hosts.clear()
         assert not heard.join_interfaces()
 
 
-async def test_an_interface_that_comes_back_is_joined_again() -> None:
-    """A card that was pulled out and put in has its address as before, but not the group."""
+async def test_restored_interface_rejoins_the_group() -> None:
+    """A replugged network card keeps its address but loses its group membership."""
     async with opened(ANY_PORT, ANY_PORT) as (one, two):
         heard = one.join_group(GROUP)
         member = socket.inet_aton(GROUP[0]) + socket.inet_aton("127.0.0.1")
         heard._socket.setsockopt(socket.IPPROTO_IP, socket.IP_DROP_MEMBERSHIP, member)
         assert heard.join_interfaces()
         two.send([(GROUP, b"here again")])
-        assert await heard_of(heard, 1) == [b"here again"]
+        assert await receive_payloads(heard, 1) == [b"here again"]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="only Linux keeps an address that has gone")
-async def test_groups_are_sent_to_again_after_the_address_has_changed() -> None:
-    """The kernel goes on sending them from the one that was there at the start, and fails."""
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux keeps using a removed address")
+async def test_multicast_sending_recovers_after_address_change() -> None:
+    """The kernel keeps using the original source address, so sends fail until it is renewed."""
     by_loopback = evolve(ANY_PORT, host="0.0.0.0", group_interface="127.0.0.1")
     async with opened(by_loopback, ANY_PORT) as (one, two):
         heard = two.join_group(GROUP)
@@ -110,13 +110,13 @@ async def test_groups_are_sent_to_again_after_the_address_has_changed() -> None:
         )
         one._socket.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, gone)
         one.send([(GROUP, b"lost"), (GROUP, b"here again")])
-        assert await heard_of(heard, 1) == [b"here again"]
+        assert await receive_payloads(heard, 1) == [b"here again"]
         assert one.stats.dropped_failed == 1
 
 
-async def test_an_idle_one_looks_for_interfaces(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_idle_group_socket_polls_for_new_interfaces(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(group_socket, "_own_addresses", lambda: ["127.0.0.1"])
-    monkeypatch.setattr(group_socket, "_LOOK_S", 0.0)
+    monkeypatch.setattr(group_socket, "_POLL_INTERVAL_S", 0.0)
     looked = anyio.Event()
     async with opened(evolve(ANY_PORT, host="0.0.0.0")) as (one,):
         heard = one.join_group(GROUP)
@@ -128,14 +128,14 @@ async def test_an_idle_one_looks_for_interfaces(monkeypatch: pytest.MonkeyPatch)
                 group.cancel_scope.cancel()
 
 
-async def test_no_interface_is_an_error_in_one_line(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_join_fails_without_a_multicast_interface(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(group_socket, "_own_addresses", list)
     async with opened(evolve(ANY_PORT, host="0.0.0.0")) as (one,):
-        with pytest.raises(ConfigError, match="no interface of this machine can do multicast"):
+        with pytest.raises(ConfigError, match="no interface of this machine supports multicast"):
             one.join_group(GROUP)
 
 
-async def test_a_port_that_somebody_does_not_share_is_an_error() -> None:
+async def test_join_fails_if_port_is_bound_exclusively() -> None:
     async with opened(ANY_PORT) as (one,):
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as selfish:
             selfish.bind(("", 0))
@@ -144,12 +144,12 @@ async def test_a_port_that_somebody_does_not_share_is_an_error() -> None:
                 one.join_group((GROUP[0], port))
 
 
-async def test_an_interface_that_is_none_is_an_error() -> None:
-    with pytest.raises(ConfigError, match=r"cannot send to multicast groups by 192\.0\.2\.77"):
+async def test_nonexistent_group_interface_is_rejected() -> None:
+    with pytest.raises(ConfigError, match=r"cannot send to multicast groups via 192\.0\.2\.77"):
         await open_udp(TransportContext(evolve(ANY_PORT, group_interface="192.0.2.77"), True))
 
 
-async def test_a_closed_transport_ends_the_wait() -> None:
+async def test_closing_transport_wakes_group_listener() -> None:
     for transport in (
         await open_udp(TransportContext(ANY_PORT, server=True)),
         await MemoryNetwork().open_transport(TransportContext(ANY_PORT, server=True)),
@@ -165,7 +165,7 @@ async def test_a_closed_transport_ends_the_wait() -> None:
 # --- faults -----------------------------------------------------------------------------------
 
 
-async def test_each_receiver_loses_by_itself() -> None:
+async def test_group_receivers_lose_datagrams_independently() -> None:
     network, count = MemoryNetwork(), 1_000
     factory = faulty(network.open_transport, FaultSettings(loss=0.2, duplicate=0.1, seed=3))
     transports = [await factory(TransportContext(Network(), server=True)) for _ in range(4)]
@@ -178,13 +178,13 @@ async def test_each_receiver_loses_by_itself() -> None:
         assert 0.75 * count < len(set(numbers)) < 0.85 * count
         assert len(numbers) > len(set(numbers))
     lost_by_all = set(range(count)) - set().union(*arrived)
-    assert len(lost_by_all) < 0.03 * count, "0.8 % if each one loses by itself"
+    assert len(lost_by_all) < 0.03 * count, "expected 0.8 % if losses are independent"
     assert sender.stats.lost == 0
     assert all(transport.stats.lost for transport in others)
 
 
 async def all_of(network: MemoryNetwork, source: Address, listener: GroupListener) -> list[int]:
-    """Up to the mark, which is repeated until it is not lost."""
+    """Receive numbers up to the end marker, which is resent until it gets through."""
     numbers: list[int] = []
     with anyio.fail_after(5):
         while True:
@@ -195,7 +195,7 @@ async def all_of(network: MemoryNetwork, source: Address, listener: GroupListene
                 numbers.append(int.from_bytes(data, "big"))
 
 
-async def test_cables_are_cut_for_groups_too() -> None:
+async def test_cuts_also_apply_to_group_datagrams() -> None:
     network, cuts = MemoryNetwork(), Cuts()
     context = TransportContext(Network(), server=True)
     one, other = [await network.open_transport(context) for _ in range(2)]
@@ -204,25 +204,25 @@ async def test_cables_are_cut_for_groups_too() -> None:
     cuts.cut(one.address)
     one.send([(GROUP, b"of one")])
     other.send([(GROUP, b"of the other")])
-    assert await heard_of(heard, 1) == [b"of the other"]
+    assert await receive_payloads(heard, 1) == [b"of the other"]
     cuts.cut_to(("*", 0))
     cut_off.send([(GROUP, b"to nobody")])
     one.send([(GROUP, b"of one again")])
-    assert await heard_of(others_heard, 2) == [b"of one", b"of one again"]
+    assert await receive_payloads(others_heard, 2) == [b"of one", b"of one again"]
 
 
 class Plain:
-    """A transport without groups."""
+    """A transport without multicast support."""
 
     address = ("127.0.0.1", 1)
 
 
-async def test_faults_make_no_groups() -> None:
+async def test_faulty_join_fails_if_inner_transport_lacks_multicast() -> None:
     async def make(context: TransportContext) -> Plain:
         return Plain()
 
     transport = await faulty(make, FaultSettings())(  # type: ignore[arg-type]
         TransportContext(Network(), server=True)
     )
-    with pytest.raises(ConfigError, match="no way to send to a group"):
+    with pytest.raises(ConfigError, match="does not support multicast groups"):
         transport.join_group(GROUP)

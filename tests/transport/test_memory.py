@@ -1,4 +1,4 @@
-"""The in-memory network keeps the same contract as sockets."""
+"""Tests that the in-memory network behaves like UDP sockets."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ async def server(network: MemoryNetwork, port: int = 4747) -> MemoryTransport:
     return await network.open_transport(TransportContext(Network(port=port), server=True))
 
 
-async def test_a_datagram_arrives_with_the_address_to_answer_to() -> None:
+async def test_datagram_arrives_with_its_source_address() -> None:
     network = MemoryNetwork()
     one, two = await server(network), await server(network)
     one.send([(two.address, b"a"), (two.address, b"b")])
     assert await two.receive() == [(b"a", one.address), (b"b", one.address)]
 
 
-async def test_the_default_port_gives_way_and_an_explicit_one_does_not() -> None:
+async def test_busy_port_falls_back_unless_it_is_explicit() -> None:
     network = MemoryNetwork()
     one, two = await server(network), await server(network)
     assert one.address == ("127.0.0.1", 4747)
@@ -36,13 +36,13 @@ async def test_the_default_port_gives_way_and_an_explicit_one_does_not() -> None
         )
 
 
-async def test_a_client_takes_any_port() -> None:
+async def test_client_binds_any_free_port() -> None:
     network = MemoryNetwork()
     client = await network.open_transport(TransportContext(Network(), server=False))
     assert client.address[1] != Network().port
 
 
-async def test_receive_waits_and_takes_a_turns_worth() -> None:
+async def test_receive_waits_and_limits_its_batch_size() -> None:
     network = MemoryNetwork()
     one, two = await server(network), await server(network)
     batches: list[list[Datagram]] = []
@@ -59,7 +59,7 @@ async def test_receive_waits_and_takes_a_turns_worth() -> None:
     assert [len(batch) for batch in batches] == [Limits().turn_datagrams, 1]
 
 
-async def test_a_full_queue_loses_and_counts() -> None:
+async def test_undeliverable_datagrams_are_dropped_and_counted() -> None:
     network = MemoryNetwork()
     one, two = await server(network), await server(network)
     one.send([(two.address, b"x")] * (Limits().inbox_datagrams + 3))
@@ -67,7 +67,7 @@ async def test_a_full_queue_loses_and_counts() -> None:
     assert network.lost == 4
 
 
-async def test_a_probe_tells_who_is_gone() -> None:
+async def test_probe_detects_closed_transport() -> None:
     network = MemoryNetwork()
     one, two = await server(network), await server(network)
     assert not await one.probe(two.address)
@@ -94,7 +94,7 @@ def discovery_context(*, server: bool) -> DiscoveryContext:
     return DiscoveryContext(Network(), (), loopback_only=True, server=server)
 
 
-async def test_everybody_that_listens_hears_an_announcement() -> None:
+async def test_announcement_reaches_every_listening_server() -> None:
     network = MemoryNetwork()
     one = await server(network)
     heard: list[Datagram] = []

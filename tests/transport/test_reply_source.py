@@ -1,4 +1,4 @@
-"""Answers leave from the address that was asked. Every address of 127.0.0.0/8 is this machine's."""
+"""Tests that replies use the request's destination address. All of 127.0.0.0/8 is local."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from distinv.transport.udp import UdpTransport, open_udp
 
 pytestmark = [
     pytest.mark.anyio,
-    pytest.mark.skipif(sys.platform != "linux", reason="elsewhere the routes choose"),
+    pytest.mark.skipif(sys.platform != "linux", reason="IP_PKTINFO is used only on Linux"),
 ]
 
 
@@ -27,7 +27,7 @@ async def server() -> AsyncIterator[UdpTransport]:
 
 
 def ask(server: UdpTransport, host: str) -> socket.socket:
-    """Send a question to the server's address `host`. What comes from elsewhere is not heard."""
+    """Send a request to `host` from a connected socket, which ignores other source addresses."""
     asking = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     asking.settimeout(5)
     asking.bind(("127.0.0.1", 0))
@@ -36,7 +36,7 @@ def ask(server: UdpTransport, host: str) -> socket.socket:
     return asking
 
 
-async def test_an_answer_comes_from_the_address_that_was_asked(server: UdpTransport) -> None:
+async def test_reply_comes_from_the_requested_address(server: UdpTransport) -> None:
     with ask(server, "127.0.0.7") as one, ask(server, "127.0.0.8") as other:
         sources: list[Address] = []
         while len(sources) < 2:
@@ -46,18 +46,18 @@ async def test_an_answer_comes_from_the_address_that_was_asked(server: UdpTransp
     assert server.stats.sent == 2
 
 
-async def test_when_the_address_is_gone_the_routes_choose(server: UdpTransport) -> None:
+async def test_reply_uses_default_source_if_address_is_gone(server: UdpTransport) -> None:
     with ask(server, "127.0.0.1") as asking:
         ((_, source),) = await server.receive()
         assert server._sources is not None
-        gone = socket.inet_aton("203.0.113.9")  # no interface of this machine has it
+        gone = socket.inet_aton("203.0.113.9")  # not an address of this machine
         server._sources.note(source, [(0, 8, bytes(4) + gone + bytes(4))])
         server.send([(source, b"I")])
         assert asking.recv(9) == b"I"
         assert source not in server._sources.by_peer
 
 
-def test_only_so_many_are_remembered() -> None:
+def test_reply_source_table_is_bounded() -> None:
     sources = ReplySources()
     for port in range(Limits().peers_max + 5):
         sources.note(("10.0.0.1", port), [(0, 8, bytes(12))])

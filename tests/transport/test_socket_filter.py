@@ -1,4 +1,4 @@
-"""What the kernel drops, and what it lets through."""
+"""Tests of the kernel filter that drops our own multicast datagrams."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from distinv.transport.socket_filter import drop_from
 
 @pytest.fixture
 def sockets() -> Iterator[list[socket.socket]]:
-    """One that hears, and two that speak, from two addresses at one port."""
+    """Yield a receiver, and two senders that have different hosts but the same port."""
     with ExitStack() as stack:
         made: list[socket.socket] = []
         for host in ("127.0.0.1", "127.0.0.1", "127.0.0.2"):
@@ -25,16 +25,20 @@ def sockets() -> Iterator[list[socket.socket]]:
         yield made
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="a filter of Linux")
+@pytest.mark.skipif(sys.platform != "linux", reason="socket filters require Linux")
 @pytest.mark.parametrize("others", [[], ["192.0.2.1"], ["192.0.2.1", "192.0.2.2"]])
-def test_only_these_hosts_at_this_port(others: list[str], sockets: list[socket.socket]) -> None:
+def test_filter_drops_only_the_given_hosts_and_port(
+    others: list[str], sockets: list[socket.socket]
+) -> None:
     hearing, own, other = sockets
     port = own.getsockname()[1]
     assert drop_from(hearing, [*others, "127.0.0.1"], port)
     own.sendto(b"own", hearing.getsockname())
     other.sendto(b"of another host", hearing.getsockname())
     assert hearing.recv(100) == b"of another host"
-    assert drop_from(hearing, ["127.0.0.1"], port + 1 if port < 65_535 else 1), "it is replaced"
+    assert drop_from(hearing, ["127.0.0.1"], port + 1 if port < 65_535 else 1), (
+        "a new filter must replace the old one"
+    )
     own.sendto(b"of another port", hearing.getsockname())
     assert hearing.recv(100) == b"of another port"
     hearing.setblocking(False)
@@ -42,7 +46,7 @@ def test_only_these_hosts_at_this_port(others: list[str], sockets: list[socket.s
         hearing.recv(100)
 
 
-def test_without_it_everything_is_heard(sockets: list[socket.socket]) -> None:
+def test_nothing_is_dropped_if_filter_cannot_be_attached(sockets: list[socket.socket]) -> None:
     hearing, own, _ = sockets
     assert not drop_from(hearing, ["127.0.0.1"] * 100, own.getsockname()[1])
     own.sendto(b"own", hearing.getsockname())

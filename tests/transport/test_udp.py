@@ -1,4 +1,4 @@
-"""UDP over loopback, with real sockets, on both backends."""
+"""Tests of the UDP transport with real loopback sockets, on asyncio and trio."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ async def udp(network: Network = ANY_PORT, *, server: bool = True) -> AsyncItera
 
 
 async def receive(transport: Transport, count: int) -> list[Datagram]:
-    """`count` datagrams; a test that loses one fails here instead of hanging."""
+    """Receive `count` datagrams, failing instead of hanging if one is lost."""
     found: list[Datagram] = []
     with anyio.fail_after(5):
         while len(found) < count:
@@ -45,7 +45,7 @@ def free_port() -> int:
     return port
 
 
-async def test_a_datagram_arrives_with_the_address_to_answer_to() -> None:
+async def test_datagram_arrives_with_its_source_address() -> None:
     async with udp() as one, udp() as two:
         one.send([(two.address, b"ping")])
         ((data, source),) = await receive(two, 1)
@@ -54,8 +54,8 @@ async def test_a_datagram_arrives_with_the_address_to_answer_to() -> None:
         assert await receive(one, 1) == [(b"pong", two.address)]
 
 
-async def test_a_burst_is_kept_whole_and_drained_in_batches() -> None:
-    """anyio's own UDP socket would keep the last hundred of these."""
+async def test_burst_is_received_completely_in_batches() -> None:
+    """anyio's UDP socket would keep only the last hundred of these datagrams."""
     count = Limits().turn_datagrams + 50
     async with udp() as one, udp() as two:
         one.send((two.address, number.to_bytes(4, "big")) for number in range(count))
@@ -68,7 +68,7 @@ async def test_a_burst_is_kept_whole_and_drained_in_batches() -> None:
         assert two.stats.received == one.stats.sent == count
 
 
-async def test_receive_waits_until_something_comes() -> None:
+async def test_receive_waits_for_a_datagram() -> None:
     async with udp() as one, udp() as two, anyio.create_task_group() as tasks:
         heard: list[Datagram] = []
 
@@ -82,7 +82,7 @@ async def test_receive_waits_until_something_comes() -> None:
     assert [data for data, _ in heard] == [b"at last"]
 
 
-async def test_the_largest_payload_passes() -> None:
+async def test_maximum_size_payload_is_delivered() -> None:
     async with udp() as one, udp() as two:
         assert one.payload_bytes == Network().payload_loopback_bytes
         data = bytes(one.payload_bytes)
@@ -90,7 +90,7 @@ async def test_the_largest_payload_passes() -> None:
         assert (await receive(two, 1))[0][0] == data
 
 
-async def test_off_loopback_the_payload_is_small() -> None:
+async def test_payload_limit_is_smaller_off_loopback() -> None:
     async with udp(Network(host="0.0.0.0", port=0)) as transport:
         assert transport.payload_bytes == Network().payload_bytes
 
@@ -109,21 +109,21 @@ async def test_off_loopback_the_payload_is_small() -> None:
         ("127.0.0.1", "x"),
     ],
 )
-async def test_nonsense_is_lost_and_counted_never_raised(target: Address) -> None:
+async def test_send_to_invalid_address_is_counted_not_raised(target: Address) -> None:
     async with udp() as one, udp() as two:
         one.send([(target, b"x"), (two.address, b"y")])
         assert await receive(two, 1) == [(b"y", one.address)]
         assert one.stats.dropped_failed == 1
 
 
-async def test_a_datagram_that_is_too_long_is_lost_and_counted() -> None:
+async def test_oversized_datagram_is_dropped_and_counted() -> None:
     async with udp() as one:
         one.send([(one.address, bytes(70_000))])
         assert (one.stats.sent, one.stats.dropped_failed) == (0, 1)
 
 
-class Refusing:
-    """A socket whose kernel always says the same."""
+class FailingSocket:
+    """A fake socket whose `sendto` always raises the same error."""
 
     def __init__(self, error: OSError) -> None:
         self._error = error
@@ -141,29 +141,29 @@ class Refusing:
         PermissionError(errno.EPERM, "firewall"),
         OSError(errno.ENETUNREACH, "no network"),
         OSError(errno.ENOBUFS, "no memory"),
-        ConnectionRefusedError(errno.ECONNREFUSED, "of an earlier one"),
+        ConnectionRefusedError(errno.ECONNREFUSED, "ICMP error for an earlier send"),
     ],
 )
-async def test_what_a_network_refuses_is_lost_and_counted(error: OSError) -> None:
-    transport = UdpTransport(Refusing(error), ANY_PORT)  # type: ignore[arg-type]
+async def test_network_error_on_send_is_counted_not_raised(error: OSError) -> None:
+    transport = UdpTransport(FailingSocket(error), ANY_PORT)  # type: ignore[arg-type]
     transport.send([(("10.0.0.1", 4747), b"x")] * 3)
     assert (transport.stats.sent, transport.stats.dropped_failed) == (0, 3)
 
 
-async def test_a_full_send_buffer_is_lost_and_counted() -> None:
-    transport = UdpTransport(Refusing(BlockingIOError()), ANY_PORT)  # type: ignore[arg-type]
+async def test_full_send_buffer_drops_and_counts_datagram() -> None:
+    transport = UdpTransport(FailingSocket(BlockingIOError()), ANY_PORT)  # type: ignore[arg-type]
     transport.send([(("10.0.0.1", 4747), b"x")])
     assert transport.stats.dropped_full == 1
 
 
-async def test_the_default_port_gives_way() -> None:
+async def test_server_falls_back_if_default_port_is_in_use() -> None:
     port = free_port()
     async with udp(Network(port=port)) as first, udp(Network(port=port)) as second:
         assert first.address == ("127.0.0.1", port)
         assert second.address[1] not in (0, port)
 
 
-async def test_an_explicit_port_that_is_in_use_is_an_error_that_says_what_to_do() -> None:
+async def test_explicit_port_in_use_raises_actionable_error() -> None:
     async with udp() as first:
         network = Network(port=first.address[1], port_explicit=True)
         with pytest.raises(ConfigError, match=r"in use: stop .* another port") as raised:
@@ -171,31 +171,31 @@ async def test_an_explicit_port_that_is_in_use_is_an_error_that_says_what_to_do(
         assert "\n" not in str(raised.value)
 
 
-async def test_a_client_takes_any_port() -> None:
+async def test_client_binds_any_free_port() -> None:
     port = free_port()
     async with udp(Network(port=port), server=False) as client:
         assert client.address[1] != port
 
 
 @pytest.mark.parametrize(
-    ("host", "says"),
+    ("host", "message"),
     [
         ("203.0.113.1", "has no address 203.0.113.1"),
         ("not..a.name", "cannot find an IPv4 address"),
         ("::1", "cannot find an IPv4 address"),
     ],
 )
-async def test_a_host_that_is_not_of_this_machine(host: str, says: str) -> None:
-    with pytest.raises(ConfigError, match=says):
+async def test_binding_nonlocal_or_invalid_host_raises(host: str, message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
         await open_udp(TransportContext(Network(host=host, port=0), server=True))
 
 
-async def test_a_host_may_be_a_name() -> None:
+async def test_bind_host_can_be_a_name() -> None:
     async with udp(Network(host="localhost", port=0)) as transport:
         assert transport.address[0] == "127.0.0.1"
 
 
-async def test_a_probe_tells_a_closed_port_from_an_open_one() -> None:
+async def test_probe_distinguishes_closed_port_from_open_port() -> None:
     async with udp() as one, udp() as two:
         assert not await one.probe(two.address)
         gone = two.address
@@ -203,7 +203,7 @@ async def test_a_probe_tells_a_closed_port_from_an_open_one() -> None:
         assert await one.probe(gone)
 
 
-async def test_a_probe_is_one_byte_that_nothing_else_is() -> None:
+async def test_probe_datagram_is_a_single_zero_byte() -> None:
     async with udp() as one, udp() as two:
         await one.probe(two.address)
         heard = await receive(two, Network().probe_tries)
@@ -211,12 +211,12 @@ async def test_a_probe_is_one_byte_that_nothing_else_is() -> None:
 
 
 @pytest.mark.parametrize("target", [("no.such.host.invalid", 1), ("127.0.0.1", 70_000), ("", 0)])
-async def test_a_probe_of_nonsense_knows_nothing(target: Address) -> None:
+async def test_probe_of_invalid_address_returns_false(target: Address) -> None:
     async with udp() as one:
         assert not await one.probe(target)
 
 
-async def test_a_refusal_of_an_earlier_datagram_does_not_disturb_receive() -> None:
+async def test_icmp_error_from_earlier_send_does_not_break_receive() -> None:
     async with udp() as one, udp() as two:
         one.send([(("127.0.0.1", free_port()), b"to nobody")])
         two.send([(one.address, b"hello")])
@@ -245,7 +245,7 @@ async def test_closing_wakes_the_receiver() -> None:
     assert transport.stats.dropped_failed == 1
 
 
-def test_loopback_is_all_of_127() -> None:
+def test_is_loopback_covers_the_whole_127_network() -> None:
     assert is_loopback("127.0.0.1")
     assert is_loopback("127.1.2.3")
     assert not is_loopback("0.0.0.0")
