@@ -12,8 +12,8 @@ import distinv
 from distinv._util.deprecation import deprecated_aliases
 
 
-def test_the_old_calls_module_warns_and_names_the_new_one() -> None:
-    import_module("distinv.inventory.calls")  # no warning yet: tools import every module
+def test_old_calls_module_warns_and_names_its_replacement() -> None:
+    import_module("distinv.inventory.calls")  # No warning yet, as tools import every module.
     message = r"distinv\.inventory\.calls\.ship is deprecated: use distinv\.calls\.ship$"
     with pytest.warns(DeprecationWarning, match=message) as caught:
         from distinv.inventory.calls import ship
@@ -21,7 +21,7 @@ def test_the_old_calls_module_warns_and_names_the_new_one() -> None:
     assert [warning.filename for warning in caught] == [__file__]
 
 
-def test_a_star_import_of_a_moved_module_gets_its_names() -> None:
+def test_star_import_of_moved_module_gets_its_names() -> None:
     namespace: dict[str, object] = {}
     with pytest.warns(DeprecationWarning, match="is deprecated"):
         exec("from distinv.inventory.calls import *", namespace)
@@ -34,7 +34,7 @@ def module(monkeypatch: pytest.MonkeyPatch) -> ModuleType:
     return sys.modules["shop"]
 
 
-def test_a_renamed_name_warns_and_an_unknown_one_raises(module: ModuleType) -> None:
+def test_renamed_name_warns_and_unknown_name_raises(module: ModuleType) -> None:
     deprecated_aliases("shop", {"Article": "distinv.Item"})
     with pytest.warns(DeprecationWarning, match=r"shop\.Article is deprecated: use distinv\.Item"):
         assert module.Article is distinv.Item

@@ -1,4 +1,4 @@
-"""What comes in any order, and more than once, is taken once and in order."""
+"""Tests that reordered and duplicated segments are delivered once and in order."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from distinv._util.reordering import Reordering
 
 
 def take(order: Reordering[str], number: int, taken: list[str]) -> None:
-    """As a link does."""
+    """Feed one segment to the buffer, as a link receiver does."""
     if number > order.next:
         order.keep(number, str(number), ask_at=number)
     elif number == order.known:
@@ -22,7 +22,7 @@ def take(order: Reordering[str], number: int, taken: list[str]) -> None:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_every_segment_is_taken_once_and_in_order(seed: int) -> None:
+def test_every_segment_is_delivered_once_and_in_order(seed: int) -> None:
     random = Random(seed)
     order, taken = Reordering[str](10, len, bytes_max=1_000), []
     numbers = [*range(10, 60)] * 2
@@ -34,7 +34,7 @@ def test_every_segment_is_taken_once_and_in_order(seed: int) -> None:
     assert not order.early_bytes
 
 
-def test_what_has_no_room_stays_missing() -> None:
+def test_segment_stays_missing_if_buffer_is_full() -> None:
     order, taken = Reordering[str](0, len, bytes_max=2), []
     for number in (3, 2, 1):
         take(order, number, taken)
@@ -45,7 +45,7 @@ def test_what_has_no_room_stays_missing() -> None:
     assert taken == ["0", "1", "2", "3"]
 
 
-def test_given_up_it_misses_nothing() -> None:
+def test_give_up_clears_all_gaps() -> None:
     order = Reordering[str](0, len, bytes_max=9)
     take(order, 2, [])
     order.reveal(5, ask_at=7)

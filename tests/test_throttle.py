@@ -1,13 +1,13 @@
-"""Alarms are repeated, not poured out."""
+"""Tests of the per-key rate limiter."""
 
 from __future__ import annotations
 
 from distinv._util.throttle import Throttle
 
 
-def test_about_one_it_is_said_once_in_a_while() -> None:
-    seldom = Throttle(100, 2)
-    assert [seldom.allows(7, now) for now in (0, 99, 100, 150, 200)] == [
+def test_throttle_allows_each_key_once_per_interval() -> None:
+    throttle = Throttle(100, 2)
+    assert [throttle.allows(7, now) for now in (0, 99, 100, 150, 200)] == [
         True,
         False,
         True,
@@ -16,11 +16,11 @@ def test_about_one_it_is_said_once_in_a_while() -> None:
     ]
 
 
-def test_about_too_many_nothing_is_said() -> None:
-    seldom = Throttle(100, 2)
-    assert [seldom.allows(about, 0) for about in (7, 8, 9)] == [True, True, False]
-    assert len(seldom) == 2
-    assert seldom.allows(7, 100), "known, and its time has come"
-    assert seldom.allows(9, 100), "8 is long ago"
-    assert not seldom.allows(8, 100)
-    assert len(seldom) == 2
+def test_throttle_rejects_new_keys_when_full() -> None:
+    throttle = Throttle(100, 2)
+    assert [throttle.allows(key, 0) for key in (7, 8, 9)] == [True, True, False]
+    assert len(throttle) == 2
+    assert throttle.allows(7, 100), "the interval of this known key has elapsed"
+    assert throttle.allows(9, 100), "key 8 has expired and can be evicted"
+    assert not throttle.allows(8, 100)
+    assert len(throttle) == 2

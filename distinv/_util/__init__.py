@@ -1,1 +1,1 @@
-"""Small helpers that know nothing of inventories or consensus. Private."""
+"""Small private helpers that are independent of inventories and consensus."""

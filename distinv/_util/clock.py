@@ -1,23 +1,24 @@
-"""The monotonic clock, and for how long this machine has been suspended.
+"""The monotonic clock, and the time that this machine has spent suspended.
 
-The monotonic clock stands still meanwhile and the wall clock goes on: that is no jump.
+During a suspend the monotonic clock stops while the wall clock continues. That difference must not
+be mistaken for a clock jump.
 """
 
 from __future__ import annotations
 
 import time
 
-_AWAKE_AND_ASLEEP: int | None = getattr(time, "CLOCK_BOOTTIME", None)  # Linux has it
+_CLOCK_BOOTTIME: int | None = getattr(time, "CLOCK_BOOTTIME", None)  # Linux only
 
 
 def monotonic_us() -> int:
-    """Microseconds of the clock that never goes back. Its importers are in `testing.clock`."""
+    """Return the monotonic time in microseconds. `testing.clock` lists its importers."""
     return time.monotonic_ns() // 1_000
 
 
 def slept_us() -> int:
-    """Since it was started; 0 where the system does not tell."""
-    if _AWAKE_AND_ASLEEP is None:
+    """Return the time spent suspended since boot, or 0 if the system does not report it."""
+    if _CLOCK_BOOTTIME is None:
         return 0
     awake_ns = time.monotonic_ns()
-    return (time.clock_gettime_ns(_AWAKE_AND_ASLEEP) - awake_ns) // 1_000
+    return (time.clock_gettime_ns(_CLOCK_BOOTTIME) - awake_ns) // 1_000

@@ -1,4 +1,4 @@
-"""Old names of public things: they keep working, with a `DeprecationWarning`."""
+"""Deprecated aliases of public names, which keep working but emit a `DeprecationWarning`."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ def deprecated_aliases(
     """
     namespace = vars(sys.modules[module])
     moved = {
-        name: f"{home}.{name}"
-        for home in reversed(moved_to)
-        for name in dir(import_module(home))
+        name: f"{source}.{name}"
+        for source in reversed(moved_to)
+        for name in dir(import_module(source))
         if not name.startswith("_")
     }
     aliases = {**moved, **(names or {})}
-    # A package with lazy names has these already.
+    # A package with lazy exports already defines these hooks.
     get_other, list_others = namespace.get("__getattr__"), namespace.get("__dir__", namespace.keys)
 
     def get(name: str) -> object:
         if name in aliases:
             message = f"{module}.{name} is deprecated: use {aliases[name]}"
             warnings.warn(message, DeprecationWarning, stacklevel=2)
-            home, _, new_name = aliases[name].rpartition(".")
-            return getattr(import_module(home), new_name)
+            source, _, new_name = aliases[name].rpartition(".")
+            return getattr(import_module(source), new_name)
         if get_other is None:
             raise AttributeError(f"module {module!r} has no attribute {name!r}")
         return get_other(name)

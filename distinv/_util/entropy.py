@@ -1,4 +1,4 @@
-"""Random ids and generators, which the code that does I/O hands to the code that does not."""
+"""Sources of randomness, which the I/O layer injects into the deterministic code."""
 
 from __future__ import annotations
 

@@ -1,9 +1,8 @@
-"""The waits that happen with every datagram and every call, for less than anyio's cost.
+"""Cheaper replacements for the anyio primitives that are used for every datagram and call.
 
-They are anyio's own on trio. On asyncio, `anyio.wait_readable` tells the kernel of the socket
-before each wait and of its end afterwards, while a loop can watch it for as long as somebody
-reads; and an `anyio.Event` or a time-out costs several times what the loop's own future and timer
-do.
+On trio they simply use anyio. On asyncio, `anyio.wait_readable` registers and unregisters the
+socket with the kernel for every wait, whereas the loop can keep watching it for as long as there is
+a reader. An `anyio.Event` or timeout also costs several times as much as a native future or timer.
 """
 
 from __future__ import annotations
@@ -25,11 +24,11 @@ T = TypeVar("T")
 
 
 class Future(Protocol[T]):
-    """What one task waits for, and another has. `set_result` is called once, unless `done`."""
+    """A result that one task awaits and another sets. Call `set_result` only if not `done`."""
 
     def set_result(self, result: T, /) -> None: ...
     def done(self) -> bool:
-        """It has come, or the one who waited was cancelled."""
+        """Return whether the result has been set or the waiter was cancelled."""
         ...
 
     def __await__(self) -> Generator[Any, Any, T]: ...
@@ -55,11 +54,11 @@ class _EventFuture(Generic[T]):
 
 
 def _asyncio_loop() -> asyncio.AbstractEventLoop | None:
-    """The asyncio loop whose task is running; None for a task of trio.
+    """Return the current task's asyncio loop, or None in a trio task.
 
-    Trio may be a guest of asyncio: then an asyncio loop runs as well, but none of its tasks.
+    When trio runs in guest mode, an asyncio loop is running too, but it has no current task.
     """
-    if "asyncio" not in sys.modules:  # A program on trio need not spend 20 ms on importing it.
+    if "asyncio" not in sys.modules:  # Spare trio programs the 20 ms that the import takes.
         return None
     import asyncio
 
@@ -70,9 +69,9 @@ def _asyncio_loop() -> asyncio.AbstractEventLoop | None:
 
 
 def task_check() -> Callable[[], bool]:
-    """Makes a function that tells whether its caller is a task of the present event loop.
+    """Return a function that checks whether its caller is a task of the current event loop.
 
-    It is asked with every call: `asyncio.get_running_loop` would cost several times as much.
+    The check runs on every call, and `asyncio.get_running_loop` would cost several times as much.
     """
     loop = _asyncio_loop()
     if loop is None:
@@ -87,15 +86,15 @@ def task_check() -> Callable[[], bool]:
 
 
 def future_maker() -> Callable[[], Future[Any]]:
-    """What makes futures in the running event loop."""
+    """Return a factory of futures for the running event loop."""
     loop = _asyncio_loop()
     return _EventFuture if loop is None else loop.create_future
 
 
 def threadsafe_scheduler() -> Callable[[Callable[[], object]], object]:
-    """Return a function by which any thread can have a callback run in the present event loop.
+    """Return a function that schedules a callback on the current event loop from any thread.
 
-    That function does not wait, and raises RuntimeError once the loop has ended.
+    That function does not block, and raises RuntimeError once the loop has ended.
     """
     loop = _asyncio_loop()
     if loop is not None:
@@ -106,10 +105,10 @@ def threadsafe_scheduler() -> Callable[[Callable[[], object]], object]:
 
 
 class Detached:
-    """Keeps an async context manager entered in a task of its own, so any task can close it.
+    """Holds an async context manager open in a dedicated task, so that any task can close it.
 
-    A task group must be left by the task that entered it, but each cell of a notebook is another
-    task. The context is also left when the event loop ends.
+    A task group must be exited by the task that entered it, but each notebook cell runs in a
+    different task. The context is also exited when the event loop ends.
     """
 
     def __init__(self, resource: AbstractAsyncContextManager[object]) -> None:
@@ -117,7 +116,7 @@ class Detached:
         self._entered, self._closing, self._ended = anyio.Event(), anyio.Event(), anyio.Event()
         self._error: Exception | None = None
         self._task: object = None
-        """asyncio keeps only weak references to tasks."""
+        """A strong reference to the task, since asyncio keeps only weak ones."""
 
     async def open(self) -> None:
         """Enter the context, or raise its error."""
@@ -135,7 +134,7 @@ class Detached:
         self._raise_error()
 
     async def aclose(self) -> None:
-        """Leave the context. A caller that is cancelled does not keep it open."""
+        """Exit the context. It closes even if the caller is cancelled."""
         self._closing.set()
         await self._ended.wait()
         self._raise_error()
@@ -158,10 +157,10 @@ class Detached:
 
 
 async def close_stack(stack: AsyncExitStack, error: BaseException | None) -> None:
-    """Close a stack that cancels a task group; `error` is what the body of its owner has raised.
+    """Close an exit stack that cancels a task group. `error` is the body's exception, if any.
 
-    An exception is kept from the group, which would wrap it. A cancellation is passed on: else the
-    group raises its own instead, and a scope further out may swallow what was a Ctrl-C.
+    An ordinary exception is not passed to the group, which would wrap it. A cancellation is passed
+    in; otherwise the group would raise its own, and an outer scope could swallow a Ctrl-C.
     """
     if _asyncio_loop() is not None and isinstance(error, anyio.get_cancelled_exc_class()):
         await stack.__aexit__(type(error), error, error.__traceback__)
@@ -170,25 +169,25 @@ async def close_stack(stack: AsyncExitStack, error: BaseException | None) -> Non
 
 
 class SocketReader(Generic[T]):
-    """Calls `read`, which never blocks, when `bound` has something; one task waits for it.
+    """Calls the non-blocking `read` when the socket is readable, on behalf of one waiting task.
 
-    `read` returns something false when there was nothing after all.
+    `read` must return a falsy value if there turned out to be no data.
     """
 
     def __init__(self, bound: socket.socket, read: Callable[[], T]) -> None:
         self._socket = bound
         self._read = read
         self._found: T | None = None
-        """What was read for a wait that had been cancelled."""
+        """Data that was read but not returned yet, for example because the wait was cancelled."""
         self._waiter: asyncio.Future[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
-        """The one that watches the socket."""
+        """The loop that is watching the socket, if any."""
         self._closed = False
 
     async def next(self) -> T:
-        """What was read, as soon as there is something.
+        """Wait for data and return it.
 
-        Raises anyio.ClosedResourceError once this is closed.
+        Raises anyio.ClosedResourceError once the reader is closed.
         """
         if self._found:
             await anyio.lowlevel.checkpoint()
@@ -204,7 +203,7 @@ class SocketReader(Generic[T]):
         return found
 
     def close(self) -> None:
-        """Before the socket is. Whoever waits is told."""
+        """Stop watching and wake the waiting task. Call this before closing the socket."""
         self._closed = True
         self._unwatch()
         anyio.notify_closing(self._socket)
@@ -238,7 +237,7 @@ class SocketReader(Generic[T]):
     def _on_readable(self) -> None:
         waiter = self._waiter
         if waiter is None:
-            self._unwatch()  # nobody is there just now: the kernel keeps it
+            self._unwatch()  # No task is waiting, so leave the data in the kernel's buffer.
         elif not waiter.done():
             try:
                 self._found = self._read()
@@ -250,31 +249,34 @@ class SocketReader(Generic[T]):
 
 
 class Alarm:
-    """One task waits for it: until the time that was set last, or until somebody rings."""
+    """Wakes a single waiting task at the latest deadline set, or when `ring` is called."""
 
     def __init__(self) -> None:
         self._new_future = future_maker()
         self._waiter: Future[None] | None = None
         self._rung = False
-        """Nobody has heard it yet."""
+        """Whether the alarm has rung since the last `wait` returned."""
         self._loop = _asyncio_loop()
         self._at = 0.0
-        """When it is to ring, by the clock of `_loop`."""
+        """The deadline, on the clock of `_loop`."""
         self._timer: asyncio.TimerHandle | None = None
-        """Never later than that. Most often the time is put off again and again: a timer that goes
-        off too early is set anew then, which costs less than to exchange it each time."""
+        """A timer that fires at or before `_at`.
+
+        The deadline is usually postponed many times, and rearming a timer that fired early is
+        cheaper than replacing it on every change.
+        """
         self._timer_at = 0.0
-        """When `_timer` is due: on uvloop one that is due at once has no `when`."""
+        """Deadline of `_timer`. On uvloop, a timer that is due immediately has no `when` method."""
         self._scope = anyio.CancelScope()
 
     def ring(self) -> None:
-        """At once; who does not wait yet will not have to."""
+        """Wake the waiting task now, or make the next `wait` return immediately."""
         self._rung = True
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
 
     def set(self, wait_s: float) -> None:
-        """Ring in so many seconds, and not at the time that was set before."""
+        """Ring in `wait_s` seconds, replacing the previous deadline."""
         if self._loop is None:
             self._scope.deadline = anyio.current_time() + wait_s
             return
@@ -306,10 +308,10 @@ class Alarm:
             finally:
                 self._waiter = None
                 if self._loop is None:
-                    self._scope = anyio.CancelScope()  # one is entered once
+                    self._scope = anyio.CancelScope()  # A cancel scope cannot be reused.
         self._rung = False
 
     def close(self) -> None:
-        """No timer is left behind."""
+        """Cancel the pending timer."""
         if self._timer is not None:
             self._timer.cancel()

@@ -1,8 +1,8 @@
-"""Types for the fields of messages, each with the range that the decoder accepts.
+"""Types for message fields, each with the range that the decoder accepts.
 
-These ranges are part of the protocol and cannot be configured, unlike `config.Limits`. The decoder
-checks them, so the core may hash, store and count received values without further checks. A test
-makes sure that every field of a message has such a type.
+Unlike `config.Limits`, these ranges are part of the protocol and cannot be configured. The decoder
+enforces them, so the core can hash, store and count received values without further checks. A test
+ensures that every message field has such a type.
 """
 
 from __future__ import annotations
@@ -13,9 +13,9 @@ from msgspec import Meta
 
 NUMBER_MAX = 2**63 - 1
 TEXT_CHARS_MAX = 4_096
-"""The longest text in a message is the detail of an error."""
+"""Sized for error details, the longest texts in any message."""
 ITEMS_MAX = 65_536
-"""More than the smallest entries that fit the largest message that carries any."""
+"""More than the number of minimal entries that fit in the largest message."""
 HASH_BYTES = 16
 
 Number: TypeAlias = Annotated[int, Meta(ge=0, le=NUMBER_MAX)]
@@ -25,4 +25,4 @@ Numbers: TypeAlias = Annotated[tuple[Number, ...], Meta(max_length=ITEMS_MAX)]
 Host: TypeAlias = Annotated[str, Meta(min_length=1, max_length=255)]
 Port: TypeAlias = Annotated[int, Meta(ge=1, le=65_535)]
 Place: TypeAlias = tuple[Host, Port]
-"""An address, as `distinv.transport.api.Address`."""
+"""A network address: a range-checked `distinv.transport.api.Address`."""

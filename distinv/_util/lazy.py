@@ -1,4 +1,4 @@
-"""Public names that a package lists once, as imports, and loads on first use."""
+"""Lazy exports: a package lists its public names once, as imports, and loads them on first use."""
 
 from __future__ import annotations
 
@@ -18,25 +18,25 @@ def export_lazily() -> None:
     """
     frame = sys._getframe(1)
     namespace, package = frame.f_globals, frame.f_globals["__name__"]
-    homes: dict[str, str] = {}
-    home = ""
+    sources: dict[str, str] = {}
+    source = ""
     for instruction in dis.get_instructions(frame.f_code):
         if instruction.opname == "IMPORT_NAME":
-            home = instruction.argval
-        elif instruction.opname == "IMPORT_FROM" and home.startswith("distinv"):
-            homes[instruction.argval] = home
-    del homes[export_lazily.__name__]
+            source = instruction.argval
+        elif instruction.opname == "IMPORT_FROM" and source.startswith("distinv"):
+            sources[instruction.argval] = source
+    del sources[export_lazily.__name__]
 
     def load(name: str) -> object:
-        if name not in homes:
+        if name not in sources:
             raise AttributeError(f"module {package!r} has no attribute {name!r}")
-        if homes[name] == package:
+        if sources[name] == package:
             return import_module(f"{package}.{name}")
-        namespace[name] = getattr(import_module(homes[name]), name)
+        namespace[name] = getattr(import_module(sources[name]), name)
         return namespace[name]
 
     namespace.update(
-        __all__=sorted(name for name in homes if not name.startswith("_")),
+        __all__=sorted(name for name in sources if not name.startswith("_")),
         __getattr__=load,
-        __dir__=lambda: sorted({*namespace, *homes}),
+        __dir__=lambda: sorted({*namespace, *sources}),
     )

@@ -1,4 +1,4 @@
-"""Clients run everywhere. What keeps files needs the locks and syncs of a POSIX system."""
+"""Platform check. Clients run anywhere, but storing data requires POSIX locks and syncs."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ from distinv.errors import ConfigError
 
 
 def require_posix() -> None:
-    """Raises ConfigError on Windows."""
+    """Raise ConfigError on Windows."""
     if sys.platform == "win32":
         raise ConfigError(
-            "only clients run on Windows: run servers, and whatever opens their files or a store's "
-            "file, on Linux"
+            "only clients run on Windows: use Linux for servers and for anything that opens a "
+            "data directory or a store file"
         )

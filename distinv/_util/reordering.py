@@ -1,4 +1,4 @@
-"""Putting a numbered stream in order: segments that came early, and those that are missing."""
+"""A reordering buffer for numbered segments, which tracks early and missing ones."""
 
 from __future__ import annotations
 
@@ -11,37 +11,40 @@ Segment = TypeVar("Segment")
 
 
 class Gap(msgspec.Struct):
-    """A segment that exists and has not arrived."""
+    """A segment that was sent but has not arrived."""
 
     ask_at: int
-    """When to ask for it, the next time."""
+    """Time at which to request the segment next."""
     asked: int = 0
 
 
 class Reordering(Generic[Segment]):
-    """Invariant: each of the segments `next` .. `known - 1` is in one of `early` and `gaps`, and
-    the numbers of `gaps` ascend.
+    """Buffers out-of-order segments and tracks the gaps between them.
 
-    While nothing is missing, `next` is `known`, and whoever takes the next segment counts both up.
+    Invariant: each segment in `next` .. `known - 1` is in exactly one of `early` and `gaps`, and
+    the keys of `gaps` ascend. While there are no gaps, `next` equals `known`, and the caller
+    increments both when it consumes the next segment.
     """
 
     __slots__ = ("_bytes_max", "_size_of", "early", "early_bytes", "gaps", "known", "next")
 
     def __init__(self, first: int, size_of: Callable[[Segment], int], bytes_max: int) -> None:
         self.next = first
-        """The segment that comes next in order."""
+        """Number of the next segment to deliver."""
         self.known = first
-        """All below it exist."""
+        """All segments below this number are known to have been sent."""
         self.early: dict[int, Segment] = {}
-        """What came before an earlier one."""
+        """Segments that arrived out of order, by number."""
         self.early_bytes = 0
         self.gaps: dict[int, Gap] = {}
         self._size_of = size_of
         self._bytes_max = bytes_max
 
     def keep(self, number: int, segment: Segment, ask_at: int) -> None:
-        """A segment has come before an earlier one: keep it, if there is room. Whatever it reveals
-        to be missing is to be asked for at `ask_at`."""
+        """Buffer an out-of-order segment, if there is space.
+
+        Any gaps that it reveals are scheduled to be requested at `ask_at`.
+        """
         size = self._size_of(segment)
         if number in self.early or self.early_bytes + size > self._bytes_max:
             return
@@ -54,13 +57,13 @@ class Reordering(Generic[Segment]):
             self.known = number + 1
 
     def reveal(self, end: int, ask_at: int) -> None:
-        """All below `end` exist: what has not come of them is missing."""
+        """Record that all segments below `end` were sent, and mark the unseen ones as missing."""
         for number in range(self.known, end):
             self.gaps[number] = Gap(ask_at)
         self.known = max(self.known, end)
 
     def close_gap(self, segment: Segment) -> Iterator[Segment]:
-        """The next segment, which was missing, has come: it, and those that waited for it."""
+        """Fill the first gap; yield `segment` and the buffered segments that it unblocks."""
         del self.gaps[self.next]
         self.next += 1
         yield segment
@@ -71,14 +74,14 @@ class Reordering(Generic[Segment]):
             yield segment
 
     def give_up(self) -> None:
-        """Nothing more is kept or missed."""
+        """Discard all buffered segments and gaps."""
         self.early, self.early_bytes, self.gaps = {}, 0, {}
         self.known = self.next
 
     def check(self) -> None:
-        """Assert what always holds; for tests."""
+        """Assert the invariants (used by tests)."""
         assert [*self.gaps] == sorted(self.gaps)
         assert sorted([*self.gaps, *self.early]) == [*range(self.next, self.known)]
-        assert self.next not in self.early, "it could be taken"
+        assert self.next not in self.early, "the next segment must not stay buffered"
         assert self.early_bytes == sum(map(self._size_of, self.early.values()))
         assert self.early_bytes <= self._bytes_max

@@ -30,19 +30,19 @@ def _unpatched(name: str) -> Any:
 
 
 def native_lock() -> _thread.LockType:
-    """Return a lock of the operating system. Its holder must not switch greenlets."""
+    """Return a native OS lock. Its holder must not switch greenlets."""
     lock: _thread.LockType = _unpatched("allocate_lock")()
     return lock
 
 
 def native_ident() -> int:
-    """Return the id of the calling thread of the operating system, never that of a greenlet."""
+    """Return the id of the calling OS thread, never that of a greenlet."""
     ident: int = _unpatched("get_ident")()
     return ident
 
 
 def start_native_thread(run: Callable[[], None], name: str) -> threading.Thread | None:
-    """Call `run` in a daemon thread of the operating system; under gevent it has no `Thread`."""
+    """Call `run` in a native daemon thread. Return its `Thread`, or None under gevent."""
     if not uses_gevent():
         thread = threading.Thread(target=run, name=name, daemon=True)
         thread.start()
@@ -60,7 +60,7 @@ def start_native_thread(run: Callable[[], None], name: str) -> threading.Thread 
 
 
 class Signal(Protocol):
-    """Its creator waits for it, and any thread sets it, once."""
+    """A one-shot event that its creator waits for and any thread can set."""
 
     def set(self) -> None: ...
     def wait(self) -> None: ...
@@ -89,7 +89,7 @@ class _GreenletSignal:
         self._event = import_module("gevent.event").Event()
 
     def set(self) -> None:
-        if (loop := self._hub.loop) is not None:  # None: the thread of the waiter has ended.
+        if (loop := self._hub.loop) is not None:  # None if the waiter's thread has ended.
             loop.run_callback_threadsafe(self._event.set)
 
     def wait(self) -> None:

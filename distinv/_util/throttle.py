@@ -1,4 +1,4 @@
-"""A rate limit for each of a bounded number of keys."""
+"""A per-key rate limiter for a bounded number of keys."""
 
 from __future__ import annotations
 
@@ -6,27 +6,27 @@ from collections.abc import Hashable
 
 
 class Throttle:
-    def __init__(self, interval_us: int, most: int) -> None:
+    def __init__(self, interval_us: int, max_keys: int) -> None:
         self._interval_us = interval_us
-        self._most = most
-        self._said: dict[Hashable, int] = {}
+        self._max_keys = max_keys
+        self._allowed_at: dict[Hashable, int] = {}
 
     def __len__(self) -> int:
-        return len(self._said)
+        return len(self._allowed_at)
 
-    def allows(self, about: Hashable, now: int) -> bool:
-        """Whether the interval for this key is over; then the next one begins.
+    def allows(self, key: Hashable, now: int) -> bool:
+        """Return whether this key's interval has elapsed, and if so start a new one.
 
-        While more than `most` keys are in use, further ones are refused: so many come from a faulty
-        or hostile sender.
+        While the maximum number of keys is in use, new keys are rejected, because only a faulty or
+        hostile sender produces that many.
         """
-        last = self._said.get(about)
+        last = self._allowed_at.get(key)
         if last is not None and now - last < self._interval_us:
             return False
-        if last is None and len(self._said) >= self._most:
-            oldest = min(self._said, key=self._said.__getitem__)
-            if now - self._said[oldest] < self._interval_us:
+        if last is None and len(self._allowed_at) >= self._max_keys:
+            oldest = min(self._allowed_at, key=self._allowed_at.__getitem__)
+            if now - self._allowed_at[oldest] < self._interval_us:
                 return False
-            del self._said[oldest]
-        self._said[about] = now
+            del self._allowed_at[oldest]
+        self._allowed_at[key] = now
         return True

@@ -4,5 +4,5 @@ from importlib.metadata import PackageNotFoundError, version
 
 try:
     __version__ = version("distinv")
-except PackageNotFoundError:  # run from a source tree
+except PackageNotFoundError:  # Running from a source tree.
     __version__ = "0"
