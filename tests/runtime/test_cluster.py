@@ -295,7 +295,9 @@ async def test_broken_invariant_stops_the_server_with_a_clear_error(tmp_path: Pa
             raise InvariantBroken("two leaders")
 
         server._engine.on_deadline = break_a_rule  # type: ignore[method-assign]
-        with pytest.raises(StorageError, match=r"an internal invariant was violated \(two leaders\)"):
+        with pytest.raises(
+            StorageError, match=r"an internal invariant was violated \(two leaders\)"
+        ):
             await server.serve()
 
 
