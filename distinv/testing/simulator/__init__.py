@@ -1,4 +1,4 @@
-"""Deterministic simulation of clusters and their clients in virtual time (docs/simulator.md).
+"""Deterministic simulation of clusters and their clients in virtual time (docs/verification.md).
 
 `plan` and `fault_generator` derive a run's settings and `faults` from a seed. `simulation` executes
 the plan in a `world` of `servers`, each with a `disk`, and `clients` that run a `workload`.
