@@ -384,7 +384,7 @@ class LinkReceiver:
     def take_ack(self, now: int) -> bytes:
         """Return an Ack chunk that lists the gaps due for retransmission.
 
-        If the stream is unreadable, return a Refuse chunk instead.
+        If the stream is unreadable, return a `Refuse` chunk instead.
         """
         self.ack_at = NEVER
         self._unacknowledged_bytes = 0
