@@ -1,4 +1,4 @@
-"""Query builders: one function per query, which turns Python arguments into an `Ask`.
+"""Query builders: one function per query, which validates and prepares its arguments.
 
 As in `calls`, the builder holds the only signature and docstring of its query, and the methods at
 the end of this module are derived from it. To add a query, write its builder and list it in

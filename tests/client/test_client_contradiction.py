@@ -18,17 +18,17 @@ def contradict(world: World, naming: Naming) -> list[Message]:
 
     Returns a list that collects the rejected messages.
     """
-    refused: list[Message] = []
+    rejected: list[Message] = []
 
     def reject(server: FakeServer, peer: NodeId, message: Message) -> bool:
         named, world.leader = world.leader, naming[server.node] or None
         reason = "not_leader" if world.leader else "no_leader"
         match message:
             case Request():
-                refused.append(message)
+                rejected.append(message)
                 server.reject(peer, message.session, message.number, message.copy, reason)
             case Query():
-                refused.append(message)
+                rejected.append(message)
                 leader = naming[server.node]
                 address = world.by_node[leader].address if leader else None
                 server.send(peer, QueryFailed(message.number, reason, "", leader, address))
@@ -39,7 +39,7 @@ def contradict(world: World, naming: Naming) -> list[Message]:
 
     for server in world.servers:
         server.intercept = reject
-    return refused
+    return rejected
 
 
 @pytest.mark.parametrize("naming", [{1: 0, 2: 0}, {1: 0, 2: 1}, {1: 2, 2: 1}])
@@ -48,11 +48,11 @@ def test_conflicting_leader_hints_cause_no_retry_storm(kind: str, naming: Naming
     """A follower points to a leader that has stepped down, or two servers point to each other."""
     world = World(2)
     world.answer(world.submit(b"0"))
-    refused = contradict(world, naming)
+    rejected = contradict(world, naming)
     asked = [world.submit(b"a") if kind == "commands" else world.query(b"a") for _ in range(50)]
     world.run_for(SECOND)
     rounds = SECOND // world.timing.client_ping_us + 2
-    assert len(refused) <= rounds * len(asked), "retries must be rate-limited"
+    assert len(rejected) <= rounds * len(asked), "retries must be rate-limited"
     for server in world.servers:
         server.intercept = None
     world.lead(2)
@@ -85,14 +85,14 @@ def test_later_rejections_do_not_delay_switch_to_new_leader() -> None:
     world.lead(None)
     named_at: list[int] = []
 
-    def name_it_in_refusals(server: FakeServer, peer: NodeId, message: Message) -> bool:
+    def report_leader_in_rejections(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Query) and world.leader and server.node != world.leader:
             named_at.append(world.now)
         hidden = isinstance(message, Ping) and not named_at
         return hidden and leaderless(server, peer, message)
 
     for server in world.servers:
-        server.intercept = name_it_in_refusals
+        server.intercept = report_leader_in_rejections
     calls = [world.query(b"q", seconds=60) for _ in range(20)]
     world.run_for(5 * SECOND)
     world.lead(2, push=False)
@@ -107,19 +107,19 @@ def test_new_leader_is_used_as_soon_as_it_is_reachable() -> None:
     world.answer(world.submit(b"0"))
     world.cut.add(world.servers[1].address)
     world.lead(2)
-    refused_at: list[int] = []
+    rejected_at: list[int] = []
 
     def watch(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Request):
-            refused_at.append(world.now)
-            if len(refused_at) == 6:
+            rejected_at.append(world.now)
+            if len(rejected_at) == 6:
                 world.cut.clear()
         return False
 
     world.servers[0].intercept = watch
     world.answer(world.submit(b"a"))
-    assert len(refused_at) == 6
-    assert world.now - refused_at[-1] < 10 * MILLISECOND
+    assert len(rejected_at) == 6
+    assert world.now - rejected_at[-1] < 10 * MILLISECOND
 
 
 def test_new_leader_is_used_immediately_after_stale_hint() -> None:

@@ -1,4 +1,4 @@
-"""How the client waits for a leader, and reacts when its server is not the leader."""
+"""Waiting for a leader, and leaving a server that is not the leader."""
 
 from __future__ import annotations
 

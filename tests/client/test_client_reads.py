@@ -1,4 +1,4 @@
-"""Where reads are sent, and when they are retried."""
+"""Routing and retrying of reads."""
 
 from __future__ import annotations
 

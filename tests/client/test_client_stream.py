@@ -63,13 +63,13 @@ def test_stream_resends_in_order_from_rejected_command() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
-    def refuse_third(server: FakeServer, peer: NodeId, message: Message) -> bool:
+    def reject_third(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Request) and message.number == 4 and message.copy == 1:
             server.reject(peer, message.session, message.number, message.copy, "overloaded")
             return True
         return False
 
-    world.servers[0].intercept = refuse_third
+    world.servers[0].intercept = reject_third
     calls = [world.submit(b"%d" % number) for number in range(1, 7)]
     world.answer(*calls)
     assert world.log.effects == [b"%d" % number for number in range(7)]
@@ -81,12 +81,12 @@ def test_late_rejection_of_old_attempt_causes_no_resend() -> None:
     world = World()
     world.answer(world.submit(b"0"))
 
-    def refuse_first_copy(server: FakeServer, peer: NodeId, message: Message) -> bool:
+    def reject_first_attempt(server: FakeServer, peer: NodeId, message: Message) -> bool:
         if isinstance(message, Request):
             server.reject(peer, message.session, message.number, 1, "overloaded")
         return isinstance(message, Request)
 
-    world.servers[0].intercept = refuse_first_copy
+    world.servers[0].intercept = reject_first_attempt
     world.submit(b"a")
     world.run_for(200 * MILLISECOND)
     assert numbers(world.servers[0])[1:] == [(2, 1, b"a"), (2, 2, b"a")]

@@ -104,13 +104,15 @@ async def test_stock_methods() -> None:
         assert receipt.seq == 4
         assert [(level.sku, level.on_hand) for level in receipt.levels] == [("a", 10), ("b", 5)]
         await inventory.ship([Line("a", 1), Line("a", 2)])
-        with pytest.raises(InsufficientStock) as refusal:
+        with pytest.raises(InsufficientStock) as rejection:
             await inventory.purchase({"a": 8, "b": 6})
-        assert [(each.sku, each.requested, each.available) for each in refusal.value.shortages] == [
+        assert [
+            (each.sku, each.requested, each.available) for each in rejection.value.shortages
+        ] == [
             ("a", 8, 7),
             ("b", 6, 5),
         ]
-        assert refusal.value.seq == 6
+        assert rejection.value.seq == 6
         await inventory.adjust("a", -1, reason="damaged")
         await inventory.adjust({"b": 2})
         await inventory.set_on_hand("b", 9, if_on_hand=7)
@@ -344,14 +346,14 @@ async def test_commands_take_effect_in_call_order() -> None:
 async def test_exception_in_client_block_propagates_unchanged() -> None:
     shop = Shop()
     async with shop.server():
-        refused = None
+        rejected = None
         try:
             async with shop.client() as inventory:
                 await inventory.put_item("a")
                 await inventory.ship({"a": 1})
         except InsufficientStock as error:
-            refused = error
-        assert refused is not None
+            rejected = error
+        assert rejected is not None
         with pytest.raises(ZeroDivisionError):
             async with shop.client():
                 raise ZeroDivisionError
@@ -494,14 +496,14 @@ async def test_resolve_returns_receipts_and_rejections_as_values() -> None:
         assert receipt.idempotency_key is not None
         async with shop.client() as other:
             assert await other.resolve(receipt.idempotency_key) == receipt
-        with pytest.raises(InsufficientStock) as refused:
+        with pytest.raises(InsufficientStock) as rejected:
             await inventory.ship({"a": 4})
         session, number = parse_session_key(receipt.idempotency_key) or (0, 0)
         key = f"s{session:016x}:{number + 1}"
         async with shop.client() as other:
-            refusal = await other.resolve(key)
-        assert isinstance(refusal, InsufficientStock)
-        assert refusal.shortages == refused.value.shortages
+            rejection = await other.resolve(key)
+        assert isinstance(rejection, InsufficientStock)
+        assert rejection.shortages == rejected.value.shortages
         await inventory.receive({"a": 1})
         with pytest.raises(OutcomeUnknown):
             await inventory.resolve(receipt.idempotency_key)

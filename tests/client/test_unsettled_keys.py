@@ -171,7 +171,7 @@ class Delay:
         await anyio.sleep(1)
 
 
-@pytest.mark.parametrize("answer", ["none", "refusal"])
+@pytest.mark.parametrize("answer", ["none", "rejection"])
 async def test_delayed_attempt_is_not_applied_after_a_negative_result(answer: str) -> None:
     async with stocked() as (cluster, till), cluster.client() as other:
         delay = Delay(till)
@@ -188,14 +188,14 @@ async def test_delayed_attempt_is_not_applied_after_a_negative_result(answer: st
 
 
 async def test_concurrent_calls_with_one_key_all_get_the_rejection() -> None:
-    async def refused(client: InventoryClient) -> None:
+    async def rejected(client: InventoryClient) -> None:
         with pytest.raises(InsufficientStock):
             await ship(client, 11)
 
     async with stocked() as (cluster, till), cluster.client() as other:  # noqa: SIM117
         async with anyio.create_task_group() as group:
             for client in (till, other) * 3:
-                group.start_soon(refused, client)
+                group.start_soon(rejected, client)
 
 
 async def test_rejection_is_not_final_while_key_is_in_flight_elsewhere() -> None:
