@@ -92,7 +92,7 @@ def test_who_still_uses_the_old_key() -> None:
     assert said.good
     assert said.text == (
         "servers understand several cluster keys. 61616161: used by south; by clients: till-7, "
-        "somebody with the key itself at 10.0.0.5 (66 min ago). 62626262: used by north; by no "
+        "a key holder at 10.0.0.5 (66 min ago). 62626262: used by north; by no "
         "client heard so far"
     )
 
@@ -389,7 +389,7 @@ def test_a_disk_that_was_put_back() -> None:
     replies = [THREE[0], replace(THREE[1], put_back_us=NOON_US), THREE[2]]
     (_, found) = diagnose("shop", replies)
     assert found.good
-    assert "the disk of south had been put back to an earlier state (2027-01-" in found.text
+    assert "the disk of south was rolled back to an earlier state (2027-01-" in found.text
     assert "Start a server with an empty directory instead" in found.text
 
 

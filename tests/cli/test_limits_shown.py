@@ -13,7 +13,10 @@ from distinv.wire.messages import ServerInfo, StatusReply
 from distinv.wire.shared_limits import told
 
 INFOS = tuple([ServerInfo(node, f"s{node}", None, "follower", 9, True) for node in (1, 2, 3)])
-SAID = "s3 takes no part with s1: keys_max is 1000000 at s1 and 5 at s3"
+SAID = (
+    "s3 is excluded because its limits differ from those of s1: "
+    "keys_max is 1000000 at s1 and 5 at s3"
+)
 
 
 def reply(node: int, role: str, limits: Limits = Limits()) -> StatusReply:  # noqa: B008

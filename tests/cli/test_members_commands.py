@@ -87,7 +87,7 @@ def test_a_server_that_is_not_there(order: str, cluster: Cluster) -> None:
     ran = cluster.run(order, "nobody", "--json")
     assert ran.status == 1
     said = one_line(ran)
-    assert said.startswith("There is no server 'nobody' in this cluster; there are ")
+    assert said.startswith("There is no server 'nobody' in this cluster. Its servers are ")
     assert ran.json == {"error": {"code": "not_found", "message": said, "retryable": False}}
     for server in cluster.processes.servers:
         assert server.name in said

@@ -11,7 +11,7 @@ def test_an_unknown_outcome_names_the_command_that_tells() -> None:
     problem = describe(error)
     assert problem["idempotency_key"] == "order 77"
     assert problem["message"] == (
-        "The command may have been applied. Ask `distinv resolve 'order 77'` what became of it."
+        "The command may have been applied. Use `distinv resolve 'order 77'` to find out."
     )
     assert exit_status(error) == 3
 

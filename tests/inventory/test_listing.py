@@ -27,7 +27,7 @@ def test_levels_are_read_consistently_in_the_requested_order(shop: CheckedStore)
     ]
     assert {level.as_of for level in levels} == {shop.seq}
     assert shop.levels([]) == ()
-    with pytest.raises(InvalidRequest, match=r"give a list, \['AB'\]"):
+    with pytest.raises(InvalidRequest, match=r"must be a list, not a string\. Use \['AB'\]"):
         shop.levels("AB")  # This must not be read as A and B.
 
 

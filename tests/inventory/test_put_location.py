@@ -52,7 +52,9 @@ def test_only_sellable_none_needs_protocol_3() -> None:
 
 
 def test_put_location_warns_when_the_default_reopens_a_location(shop: CheckedStore) -> None:
-    with pytest.warns(LocationReopenedWarning, match="'quarantine' was not sellable") as caught:
+    with pytest.warns(
+        LocationReopenedWarning, match="existing location 'quarantine' sellable"
+    ) as caught:
         assert shop.put_location("quarantine", idempotency_key="once").sellable
     assert [each.filename for each in caught] == [__file__]
     assert shop.put_location("quarantine", idempotency_key="once").replayed

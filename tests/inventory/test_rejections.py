@@ -102,7 +102,7 @@ def test_unknown_reason_falls_back_to_the_default_message() -> None:
         assert isinstance(rejected, Refused)
         error = refusal_of(rejected)
         assert type(error) is InsufficientStock
-        assert str(error).startswith("There is not enough stock")
+        assert str(error).startswith("Not enough stock")
 
 
 def test_reason_of_defaults_to_invalid() -> None:

@@ -55,10 +55,10 @@ def test_replay_with_failed_read_raises_outcome_unknown(shop: CheckedStore) -> N
     shop.reserve({"A": 1}, idempotency_key="cart-7")
     shop.open_count(idempotency_key="monday")
     intercept(shop, "ask", unreadable)
-    with pytest.raises(OutcomeUnknown, match=r"was applied then.*nobody leads") as unknown:
+    with pytest.raises(OutcomeUnknown, match=r"was applied earlier.*nobody leads") as unknown:
         shop.reserve({"A": 1}, idempotency_key="cart-7")
     assert unknown.value.idempotency_key == "cart-7"
-    with pytest.raises(OutcomeUnknown, match="was applied then"):
+    with pytest.raises(OutcomeUnknown, match="was applied earlier"):
         shop.open_count(idempotency_key="monday")
 
 
@@ -67,7 +67,7 @@ def test_replayed_hold_does_not_run_its_block_without_a_reservation(shop: Checke
     with pytest.raises(ZeroDivisionError), shop.hold({"A": 1}, idempotency_key="order-1"):
         raise ZeroDivisionError
     with (
-        pytest.raises(ReservationClosed, match="released: reserve anew") as closed,
+        pytest.raises(ReservationClosed, match=r"released\. Reserve again") as closed,
         shop.hold({"A": 1}, idempotency_key="order-1"),
     ):
         pytest.fail("the block ran without a reservation")

@@ -104,7 +104,7 @@ def test_shared_limit_accepts_any_large_number(name: str, value: float) -> None:
     [("keys_max", -1), ("keys_max", None), ("keys_max", math.nan), ("sessions_max", 0)],
 )
 def test_limit_that_cannot_be_logged_is_rejected(name: str, value: object) -> None:
-    with pytest.raises(ConfigError, match=f"Limits.{name} must be a number from"):
+    with pytest.raises(ConfigError, match=f"Limits.{name} must be a number of at least"):
         Limits(**{name: value})
 
 

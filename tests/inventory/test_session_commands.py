@@ -220,7 +220,7 @@ def test_trimmed_rejection_keeps_seq_and_code() -> None:
     log.send(session, 3, call, lowest=2)
     kept = log.machine.result(session, 3)
     assert kept == encode_outcome(Trimmed(3, log.now_us, "insufficient_stock"))
-    with pytest.raises(Exception, match="not enough stock") as caught:
+    with pytest.raises(Exception, match="Not enough stock") as caught:
         call.value(kept)
     assert getattr(caught.value, "seq", None) == 3
 

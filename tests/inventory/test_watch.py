@@ -176,7 +176,7 @@ def test_lagging_watch_raises_watch_compacted_with_oldest_token() -> None:
 
 def test_watch_from_a_future_seq_is_rejected(busy: CheckedStore) -> None:
     """Otherwise the watch could wait silently forever."""
-    with pytest.raises(InvalidRequest, match=f"seq {busy.seq + 1} yet: the last one is {busy.seq}"):
+    with pytest.raises(InvalidRequest, match=f"{busy.seq + 1} does not exist.* is {busy.seq}"):
         next(iter(busy.watch(after=busy.seq + 1)))
     assert isinstance(next(iter(busy.watch(after=busy.seq))), Progress)
 

@@ -82,7 +82,7 @@ async def test_till_credential_can_only_read_and_sell(tmp_path: Path) -> None:
 
 
 async def test_credential_cannot_use_another_name_or_run_a_server(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="cannot sign as 'boss': leave the name out"):
+    with pytest.raises(ConfigError, match="with the name 'boss'; omit the name"):
         InventoryClient("shop", name="boss", key=till())
     path = tmp_path / "till-7.key"
     path.write_text(write_credential(till()))
@@ -231,7 +231,7 @@ async def test_key_rotation_under_load_fails_no_call(tmp_path: Path) -> None:
             group.start_soon(sell, 1, seller)
         await see_sales(0)
         await see_sales(1)
-        with pytest.raises(InvalidRequest, match="you use the key"):
+        with pytest.raises(InvalidRequest, match="this client is using the key"):
             await boss.drop_key(old)
         with pytest.raises(InvalidRequest, match="clients still use the key"):
             await chief.drop_key(old)
@@ -354,7 +354,7 @@ def test_credential_commands_work_across_hosts(
             for words, answer in (
                 (("receive", "MUG=1"), "needs the right 'receive'"),
                 (("remove", "server-1", "--yes"), "needs the right 'operate'"),
-                (("ship", "MUG=1", "--actor", "boss"), "cannot sign as 'boss'"),
+                (("ship", "MUG=1", "--actor", "boss"), "used with the name 'boss'"),
                 (("serve", "--data", str(tmp_path / "x")), "only the cluster key will do here"),
             ):
                 status, said = await run(*words, *seller)
@@ -368,11 +368,11 @@ def test_credential_commands_work_across_hosts(
             file.write_text(text)
             status, said = await run("levels", *seller)
             assert (status, len(said.splitlines())) == (2, 1), said
-            assert "is this file for another cluster?" in said
+            assert "this file belongs to another cluster" in said
 
             assert "is the only key" in (await run("key", "drop", known, *boss))[1]
             assert (await run("key", "add", second, *boss))[0] == 0
-            assert "another change of the key" in (await run("key", "add", third, *boss))[1]
+            assert "another key change" in (await run("key", "add", third, *boss))[1]
             assert (await run("key", "add", third, "--yes", *boss))[0] == 0
 
     with network, network.entered():

@@ -39,7 +39,7 @@ async def test_rolled_back_follower_rejoins_as_a_new_server(
             await eventually(lambda: server.node_id != old and server.status().seq >= seq)
             await eventually(lambda: server.status().role == "follower")
             status = await shop.cluster()
-            assert [line.partition(" had been put back")[0] for line in status.put_back] == [
+            assert [line.partition(" was rolled back")[0] for line in status.put_back] == [
                 "the disk of node-2"
             ]
         async with running(kit.server(2)) as (server,):

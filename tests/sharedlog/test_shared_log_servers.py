@@ -420,7 +420,7 @@ async def test_new_limits_apply_once_every_server_has_them():
         await anyio.sleep_until(anyio.current_time() + 20)
         async with client_at(cluster, 0) as other:
             await other.ship({"MUG": 6})
-        assert "has other limits" in (await client.cluster()).other_limits[0]
+        assert "has different limits" in (await client.cluster()).other_limits[0]
         await cluster.restart(cluster.servers[1])
         await anyio.sleep_until(anyio.current_time() + 20)
         with pytest.raises(InvalidRequest):
