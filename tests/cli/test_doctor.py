@@ -466,5 +466,5 @@ def test_the_doctor_names_another_key(
             break
     assert done.status == 1
     assert "!!  heard with another key: 127.0.0.1:" in done.out
-    assert "it has no key, this process has the key" in done.out
+    assert "the peer has no key, but this process has the key" in done.out
     assert done.err == ""

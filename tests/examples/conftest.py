@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-USUAL = ("it belongs to cluster", "the cluster '")
+USUAL = ("the peer belongs to cluster", "the cluster '")
 """A server of another test may still write to a port that a client of this run was given. And
 clients warn when nobody leads, which these scripts bring about, or when a busy leader is late."""
 

@@ -137,7 +137,7 @@ async def test_a_discovery_is_told_what_stands_behind_its_name(choice: str, argu
 @pytest.mark.parametrize("name", ["beacon", "static"])
 async def test_a_built_in_discovery_takes_no_argument(name: str) -> None:
     factory = Plugins(installed=False).discovery(f"{name}:eth0")
-    with pytest.raises(ConfigError, match=f"{name} takes no argument"):
+    with pytest.raises(ConfigError, match=f"{name} discovery takes no argument"):
         await factory(DiscoveryContext(Network(), (), loopback_only=True, server=False))
 
 

@@ -131,7 +131,7 @@ async def test_wrong_key_is_reported_by_client_and_server(
                     await stranger.put_item("a")
             async with shop.client() as friend:
                 await friend.put_item("a")
-    assert any("it has the key" in record.getMessage() for record in caplog.records)
+    assert any("the peer has the key" in record.getMessage() for record in caplog.records)
 
 
 @on_asyncio

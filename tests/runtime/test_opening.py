@@ -52,7 +52,7 @@ def on_loopback(directory: Path, **settings: Any) -> Cluster:
         ({"expect": 0}, ConfigError, "expect must be between 1 and 64"),
         ({"server_name": "a\nb"}, ConfigError, "printable text"),
         ({"server_name": "é" * 51}, ConfigError, "at most 100 bytes"),
-        ({"servers": ["10.0.0.1:x"]}, ConfigError, "give HOST:PORT"),
+        ({"servers": ["10.0.0.1:x"]}, ConfigError, "expected HOST:PORT"),
         ({"key": b"short"}, ConfigError, "a cluster key has 32 bytes, not 5"),
         ({"key": "/nowhere/key"}, ConfigError, "cannot read the key file /nowhere/key"),
     ],

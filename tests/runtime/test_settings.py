@@ -28,7 +28,7 @@ def test_parse_address_accepts_valid_forms(text: str, address: tuple[str, int]) 
 
 @pytest.mark.parametrize("text", ["a:b", "a:-1", "a:65536", "a:b:1", "a:", "a:١"])
 def test_parse_address_rejects_invalid_forms(text: str) -> None:
-    with pytest.raises(ConfigError, match="give HOST:PORT"):
+    with pytest.raises(ConfigError, match="expected HOST:PORT"):
         parse_address(text, "127.0.0.1", 4747)
 
 

@@ -69,6 +69,6 @@ def test_chunk_write_fails_if_the_incoming_file_is_gone(tmp_path: Path) -> None:
     snapshots = FileSnapshots(tmp_path, Limits())
     snapshots.begin(HEAD)
     (tmp_path / "incoming.sqlite3").unlink()
-    with pytest.raises(StorageError, match="the system refused"):
+    with pytest.raises(StorageError, match="a file operation failed"):
         snapshots.write(PIECE, DATA[PIECE:])
     assert snapshots.resume() is None

@@ -41,7 +41,7 @@ def test_peer_with_another_key_is_logged_once_a_minute() -> None:
 @pytest.mark.parametrize("cluster", ["depot", "shop"])
 def test_other_cluster_is_an_error_only_with_the_same_name(cluster: str) -> None:
     lines = logged_while(PlainSeal(), cluster)
-    assert any("it belongs to cluster" in line.text for line in lines if line.level == "debug")
+    assert any("belongs to cluster" in line.text for line in lines if line.level == "debug")
     loud = [line for line in lines if line.level != "debug"]
     assert bool(loud) == (cluster == "shop")
     assert all("is also named 'shop'" in line.text for line in loud)
