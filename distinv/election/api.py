@@ -1,12 +1,12 @@
-"""The extension point "election": who should lead next?
+"""The "election" extension point, which chooses the server that should lead next.
 
-An election only *nominates*. The core prepares a ballot for the nominee, and a quorum decides: a
-faulty election can only delay. The core's own watchdog nominates when no leader comes of it.
+An election only *nominates*. The core prepares a ballot for the nominee and a quorum decides, so a
+faulty election can only cause delay. If no leader emerges, the core's watchdog starts a campaign
+itself.
 
-Who calls: the core, between other events, always with the current time in microseconds. Every
-method is pure: no clock, no I/O, no global randomness; whatever is random comes from
-`ElectionContext.random`. Raising is tolerated: it is logged, and the election is asked nothing
-more about that event.
+The core calls the election between other events, passing the current time in microseconds. Methods
+must be deterministic: no clock, no I/O, and no randomness other than `ElectionContext.random`. If a
+method raises an exception, the core logs it and does not call the election again for that event.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from distinv.entry import Ballot, NodeId
 
 @frozen
 class SendElection:
-    """Send `body` to one peer's election of the same name. It may be lost."""
+    """Action: send `body` to the election of the same name on one peer. The message may be lost."""
 
     to: NodeId
     body: bytes
@@ -31,7 +31,9 @@ class SendElection:
 
 @frozen
 class Nominate:
-    """Let `node` campaign. Another node is sent a hint, this one prepares a ballot."""
+    """Action: ask `node` to campaign. The local server starts a campaign; any other server is sent
+    a hint.
+    """
 
     node: NodeId
 
@@ -41,7 +43,7 @@ ElectionAction: TypeAlias = SendElection | Nominate
 
 @frozen
 class ElectionContext:
-    """What an election factory receives."""
+    """The argument passed to an election factory."""
 
     self_id: NodeId
     random: Random
@@ -52,27 +54,44 @@ class Election(Protocol):
     """One server's part of an election algorithm."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Iterable[ElectionAction]:
-        """The leader is late or gone (None: there was none). May be called again."""
+        """Handle the suspicion that the leader is late or gone. May be called repeatedly.
+
+        Args:
+            leader: The suspected leader, or None if there was no leader.
+            now: Current time in microseconds.
+        """
         ...
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Iterable[ElectionAction]:
-        """A peer's election sent this. The bytes are untrusted."""
+        """Handle a message from a peer's election.
+
+        Args:
+            source: The sender, which is always a voter.
+            body: The body of the peer's `SendElection`. It must be treated as untrusted.
+            now: Current time in microseconds.
+        """
         ...
 
     def on_leader(self, leader: NodeId, ballot: Ballot, now: int) -> Iterable[ElectionAction]:
-        """A leader is in office: the election is over."""
+        """Handle the news that `leader` leads in `ballot`, which ends the election."""
         ...
 
     def on_members(self, voters: Sequence[NodeId], now: int) -> Iterable[ElectionAction]:
-        """Who may be nominated from now on, in ascending order; this server may be among them."""
+        """Handle a change of the voters.
+
+        Args:
+            voters: The servers that may be nominated from now on, in ascending order. May include
+                this server.
+            now: Current time in microseconds.
+        """
         ...
 
     def on_deadline(self, now: int) -> Iterable[ElectionAction]:
-        """The time that `deadline` named has come."""
+        """Handle the expiry of the time returned by `deadline`."""
         ...
 
     def deadline(self) -> int | None:
-        """When to call `on_deadline`, or None."""
+        """Return the time in microseconds at which to call `on_deadline`, or None."""
         ...
 
 

@@ -1,36 +1,37 @@
-"""The bully election: the highest id that lives should lead.
+"""The bully election, which nominates the live server with the highest id.
 
-H. Garcia-Molina, "Elections in a Distributed Computing System", IEEE Transactions on Computers
-C-31(1), 1982, section IV. A server that misses the leader asks all higher ids; one that answers
-takes over and asks in turn; who hears no answer has won and announces it.
+See H. Garcia-Molina, "Elections in a Distributed Computing System", IEEE Transactions on Computers
+C-31(1), 1982, section IV. A server that suspects the leader sends ELECTION to all higher ids. A
+server that answers takes over and does the same. A server that receives no ANSWER has won, and
+announces this with COORDINATOR.
 
-Where this leaves the paper:
+Differences from the paper:
 
-- The winner is only nominated: the core's quorum decides, so the paper's assumptions
-  (no lost messages, bounded delays) are needed for speed only. The announcement just makes the
-  others wait instead of competing.
-- The leader that is suspected is asked nothing and not waited for: the highest of the others
-  wins at once instead of after one time-out.
-- A lower id's announcement is not fought at once. It may win; if it does not in time, the
-  election starts again and the higher id has its turn.
-- Elections are numbered, and an answer to an earlier one is dropped.
+- The winner is only nominated, and the core's quorum decides. The paper's assumptions (no lost
+  messages, bounded delays) therefore matter only for speed. The announcement merely makes the other
+  servers wait instead of competing.
+- The suspected leader is neither contacted nor waited for, so the highest remaining server wins
+  immediately instead of after a timeout.
+- An announcement from a lower id is not challenged immediately. That server may become the leader.
+  If it does not do so in time, the election restarts and the higher id gets its turn.
+- Elections are numbered, and answers to earlier elections are dropped.
 
 ```
-phase     left by                                               to
+phase     event                                                 next phase
 IDLE      suspicion, or ELECTION from a lower id                ASKING
           COORDINATOR, no leader known                          WAITING
 ASKING    ANSWER to this election                               ANSWERED
           COORDINATOR                                           WAITING
-          no answer in time, or nobody to ask:
+          no answer in time, or no higher id:
             won, COORDINATOR to all, Nominate(self)             WAITING
 ANSWERED  COORDINATOR                                           WAITING
-          none in time                                          ASKING, or IDLE *
+          no COORDINATOR in time                                ASKING, or IDLE *
 WAITING   no leader in time                                     ASKING, or IDLE *
-          suspicion, having won while it heard the leader:
+          suspicion, after winning while it had a leader:
             wins again                                          WAITING
-any       a leader is in office, or no longer a voter           IDLE
+any       a leader is elected, or no longer a voter             IDLE
 
-* IDLE when this server hears a leader: the election was another server's wish only.
+* IDLE if this server still has a leader, so that only another server wanted an election.
 ```
 """
 
@@ -43,7 +44,7 @@ from typing import Annotated, TypeAlias
 import msgspec
 
 from distinv.election.api import ElectionAction, ElectionContext, Nominate, SendElection
-from distinv.election.patience import patience_us
+from distinv.election.backoff import backoff_us
 from distinv.entry import Ballot, NodeId
 from distinv.errors import BadDatagram
 
@@ -51,20 +52,20 @@ _Number: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 
 
 class ElectionCall(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """ELECTION: you have a higher id. Do you live?"""
+    """The ELECTION message, which asks a server with a higher id whether it is alive."""
 
     number: _Number
-    """The asker's election; echoed."""
+    """The sender's election number, which the answer echoes."""
 
 
 class Answer(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """ANSWER: I live, leave it to me."""
+    """The ANSWER message: the sender is alive and takes over the election."""
 
     number: _Number
 
 
 class Coordinator(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """COORDINATOR: nobody higher answered me; I am about to lead, or I lead already."""
+    """The COORDINATOR message: the sender has won and is about to lead, or already leads."""
 
 
 BullyMessage: TypeAlias = ElectionCall | Answer | Coordinator
@@ -76,17 +77,21 @@ _COORDINATOR = _encode(Coordinator())
 
 
 def decode_untrusted(body: bytes) -> BullyMessage:
-    """One message of this election. Raises BadDatagram."""
+    """Decode a message of the bully election.
+
+    Raises:
+        BadDatagram: The body is too long or malformed.
+    """
     if len(body) > _BODY_BYTES_MAX:
-        raise BadDatagram("a bully message is too long")
+        raise BadDatagram("bully message is too long")
     try:
         return _decoder.decode(body)
     except msgspec.MsgspecError as error:
-        raise BadDatagram(f"not a bully message: {error}") from error
+        raise BadDatagram(f"invalid bully message: {error}") from error
 
 
 class Phase(Enum):
-    """See the table above."""
+    """Phase of the bully election. The module docstring lists the transitions."""
 
     IDLE = "idle"
     ASKING = "asking"
@@ -95,7 +100,9 @@ class Phase(Enum):
 
 
 class Bully:
-    """One server's part. Its state is a few integers and the list of voters."""
+    """One server's part of the bully election. Its state is a few integers and the list of
+    voters.
+    """
 
     __slots__ = (
         "_deadline",
@@ -118,40 +125,43 @@ class Bully:
         self._random = context.random
         self._members: tuple[NodeId, ...] = ()
         self._leader: NodeId | None = None
-        """In office, and not suspected since."""
+        """The current leader, or None if there is none or it is suspected."""
         self._suspected: NodeId | None = None
         self._nominee: NodeId | None = None
-        """Whose announcement this server waits upon; meaningful in WAITING."""
+        """The announced winner that this server is waiting for. Meaningful only in WAITING."""
         self._number = context.random.getrandbits(32)
-        """Random at first: an answer to a former life of this server must not fit."""
+        """The election number. It starts at random, so that answers sent before a restart do not
+        match.
+        """
         self._rounds = 0
-        """Elections started since the last leader."""
+        """Number of elections started since the last leader."""
         self._deadline: int | None = None
 
-    # --- the core's events --------------------------------------------------------------------
+    # --- events from the core -----------------------------------------------------------------
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Iterable[ElectionAction]:
-        heard, self._leader = self._leader is not None, None
+        had_leader, self._leader = self._leader is not None, None
         self._suspected = leader
         if self.phase is Phase.IDLE:
             return self._start(now)
         if self.phase is Phase.ASKING and not self._higher():
-            return self._win(now)  # it only waited for the one that is now suspected
-        if heard and self.phase is Phase.WAITING and self._nominee == self.self_id:
-            return self._win(now)  # the core ignored its nomination while it heard that leader
+            return self._win(now)  # The only higher id is now suspected.
+        if had_leader and self.phase is Phase.WAITING and self._nominee == self.self_id:
+            # The core ignored the nomination while it was in contact with that leader.
+            return self._win(now)
         return ()
 
     def on_leader(self, leader: NodeId, ballot: Ballot, now: int) -> Iterable[ElectionAction]:
         self._leader = leader
         self._suspected = None
         self._rounds = 0
-        self._rest()
+        self._become_idle()
         return ()
 
     def on_members(self, voters: Sequence[NodeId], now: int) -> Iterable[ElectionAction]:
         self._members = tuple(voters)
         if self.self_id not in self._members:
-            self._rest()
+            self._become_idle()
         return ()
 
     def deadline(self) -> int | None:
@@ -163,11 +173,11 @@ class Bully:
         if self.phase is Phase.ASKING:
             return self._win(now)
         if self._leader is not None:
-            self._rest()
+            self._become_idle()
             return ()
         return self._start(now)
 
-    # --- the peers' messages ------------------------------------------------------------------
+    # --- messages from peers ------------------------------------------------------------------
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Iterable[ElectionAction]:
         if source not in self._members or self.self_id not in self._members:
@@ -186,31 +196,33 @@ class Bully:
 
     def _on_call(self, source: NodeId, call: ElectionCall, now: int) -> list[ElectionAction]:
         if source >= self.self_id:
-            return []  # only lower ids ask
+            return []  # Only lower ids send ELECTION.
         if self._leader == self.self_id:
             return [SendElection(source, _COORDINATOR)]
         actions: list[ElectionAction] = [SendElection(source, _encode(Answer(call.number)))]
         if self.phase is Phase.WAITING and self._nominee == self.self_id:
-            actions.append(SendElection(source, _COORDINATOR))  # the first one may be lost
+            # Repeat the announcement in case it was lost.
+            actions.append(SendElection(source, _COORDINATOR))
         elif self.phase is Phase.IDLE:
             actions.extend(self._start(now))
         return actions
 
     def _on_answer(self, source: NodeId, answer: Answer, now: int) -> None:
         if self.phase is Phase.ASKING and answer.number == self._number and source > self.self_id:
-            self._enter(Phase.ANSWERED, now + self._patience_us())
+            self._enter(Phase.ANSWERED, now + self._timeout_us())
 
     def _on_coordinator(self, source: NodeId, now: int) -> None:
         if self._leader is None and self.phase is not Phase.WAITING:
-            # In WAITING the deadline stands: repeated announcements must not postpone it.
+            # In WAITING the deadline is left alone, so that repeated announcements cannot postpone
+            # it.
             self._nominee = source
-            self._enter(Phase.WAITING, now + self._patience_us())
+            self._enter(Phase.WAITING, now + self._timeout_us())
 
     # --- transitions --------------------------------------------------------------------------
 
     def _start(self, now: int) -> list[ElectionAction]:
         if self.self_id not in self._members:
-            self._rest()
+            self._become_idle()
             return []
         self._number += 1
         self._rounds += 1
@@ -223,7 +235,7 @@ class Bully:
 
     def _win(self, now: int) -> list[ElectionAction]:
         self._nominee = self.self_id
-        self._enter(Phase.WAITING, now + self._patience_us())
+        self._enter(Phase.WAITING, now + self._timeout_us())
         actions: list[ElectionAction] = [Nominate(self.self_id)]
         actions.extend(
             SendElection(member, _COORDINATOR) for member in self._members if member != self.self_id
@@ -234,7 +246,7 @@ class Bully:
         self.phase = phase
         self._deadline = deadline
 
-    def _rest(self) -> None:
+    def _become_idle(self) -> None:
         self.phase = Phase.IDLE
         self._nominee = None
         self._deadline = None
@@ -242,12 +254,12 @@ class Bully:
     # --- helpers ------------------------------------------------------------------------------
 
     def _higher(self) -> list[NodeId]:
-        """Who goes before this server, but for the leader it misses."""
+        """Return the voters with higher ids, except for the suspected leader."""
         return [
             member
             for member in self._members
             if member > self.self_id and member != self._suspected
         ]
 
-    def _patience_us(self) -> int:
-        return patience_us(self._timing, self._random, self._rounds)
+    def _timeout_us(self) -> int:
+        return backoff_us(self._timing, self._random, self._rounds)

@@ -1,35 +1,35 @@
-"""The ring election: the best candidate's id that comes back to its owner has won.
+"""The ring election, in which a server wins when its id has traveled around the whole ring.
 
-E. Chang and R. Roberts, "An Improved Algorithm for Decentralized Extrema-Finding in Circular
+See E. Chang and R. Roberts, "An Improved Algorithm for Decentralized Extrema-Finding in Circular
 Configurations of Processes", Communications of the ACM 22(5), 1979. The voters form a ring in
-ascending order of their ids. An ELECTION message carries the best id seen so far; a server puts
-its own in when that is higher, and swallows a message that is worse than what it has passed on.
-The owner of the id that comes all the way round has won; ELECTED then tells the others.
+ascending order of id. An ELECTION message carries the highest id seen so far. A server substitutes
+its own id if that is higher, and drops a message whose id is lower than an id that it has already
+forwarded. The server whose id comes back to it has won, and informs the others with ELECTED.
 
-Where this leaves the paper, whose ring is unidirectional, reliable and complete:
+Differences from the paper, whose ring is unidirectional, reliable and complete:
 
 - Every hop is acknowledged. A successor that stays silent for `Timing.election_answer_us` is
-  left out for the rest of this election, and the message goes to the one behind it. A leader
-  that is suspected is left out from the start.
-- Elections are numbered. A higher number ends what a server knows of a lower one, a lower one
-  is dropped, and the acknowledgement says which number is current, so that a server which
-  slept catches up. In one election a server passes on only what is better than what it has
-  passed on before; with the bound on hops nothing circulates for ever, also when the owner of
-  the best id died on the way.
-- The winner is only nominated: the core's quorum decides.
+  skipped for the rest of the election, and the message goes to the next server. A suspected leader
+  is skipped from the start.
+- Elections are numbered. A higher number supersedes a server's current election, and messages with
+  a lower number are dropped. Acknowledgements carry the current number, so that a server that was
+  paused can catch up. Within one election, a server forwards only ids higher than any that it has
+  forwarded before. Together with the hop limit, this ensures that no message circulates forever,
+  even if the server with the highest id crashes in the meantime.
+- The winner is only nominated, and the core's quorum decides.
 
 ```
-phase          left by                                          to
+phase          event                                            next phase
 IDLE           suspicion, or ELECTION with a higher number      PARTICIPATING
                ELECTED with a higher number                     ELECTED
-PARTICIPATING  the own id came back, or all others are silent:
-                 won, ELECTED goes round, Nominate(self)        ELECTED
+PARTICIPATING  its own id came back, or all others are silent:
+                 won, ELECTED circulates, Nominate(self)        ELECTED
                ELECTED                                          ELECTED
                neither in time                                  PARTICIPATING, or IDLE *
 ELECTED        no leader in time                                PARTICIPATING, or IDLE *
-any            a leader is in office, or no longer a voter      IDLE
+any            a leader is elected, or no longer a voter        IDLE
 
-* IDLE when this server hears a leader: the election was another server's wish only.
+* IDLE if this server still has a leader, so that only another server wanted an election.
 ```
 """
 
@@ -43,7 +43,7 @@ import msgspec
 from attrs import define
 
 from distinv.election.api import ElectionAction, ElectionContext, Nominate, SendElection
-from distinv.election.patience import jitter_us, patience_us
+from distinv.election.backoff import backoff_us, jitter_us
 from distinv.entry import Ballot, NodeId
 from distinv.errors import BadDatagram
 
@@ -54,19 +54,19 @@ _Hops: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=65_535)]
 
 
 class Token(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """ELECTION: the best candidate among those this message has passed."""
+    """The ELECTION message, which carries the highest id among the servers that it has visited."""
 
     number: _Number
-    """The election's."""
+    """The election number."""
     candidate: _Id
     hops: _Hops
-    """How many servers have passed it on."""
+    """Number of servers that have forwarded the message."""
     serial: _Number
-    """The sender's; echoed in the acknowledgement."""
+    """The sender's serial number, which the acknowledgement echoes."""
 
 
 class Elected(msgspec.Struct, frozen=True, array_like=True, tag=2):
-    """ELECTED: the candidate's id came back to it."""
+    """The ELECTED message, which announces that `candidate` has won."""
 
     number: _Number
     candidate: _Id
@@ -75,37 +75,43 @@ class Elected(msgspec.Struct, frozen=True, array_like=True, tag=2):
 
 
 class Ack(msgspec.Struct, frozen=True, array_like=True, tag=3):
-    """I live and have your message."""
+    """Acknowledgement of a `Token` or `Elected` message."""
 
     serial: _Number
     number: _Number
-    """The highest election the sender knows of."""
+    """The highest election number that the sender knows."""
 
 
 RingMessage: TypeAlias = Token | Elected | Ack
 
 _BODY_BYTES_MAX = 64
 _NUMBER_JUMP_MAX = 2**32
-"""A number further ahead than this is nonsense: elections are counted one by one."""
+"""Election numbers increase one at a time, so a number further ahead than this is invalid."""
 _TRIES = 3
-"""How often a message is sent to one successor within the answer time: one datagram may be lost."""
+"""Number of times that a message is sent to one successor within `election_answer_us`, since
+datagrams can be lost.
+"""
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder: msgspec.msgpack.Decoder[RingMessage] = msgspec.msgpack.Decoder(RingMessage)
 
 
 def decode_untrusted(body: bytes) -> RingMessage:
-    """One message of this election. Raises BadDatagram."""
+    """Decode a message of the ring election.
+
+    Raises:
+        BadDatagram: The body is too long or malformed.
+    """
     if len(body) > _BODY_BYTES_MAX:
-        raise BadDatagram("a ring message is too long")
+        raise BadDatagram("ring message is too long")
     try:
         return _decoder.decode(body)
     except msgspec.MsgspecError as error:
-        raise BadDatagram(f"not a ring message: {error}") from error
+        raise BadDatagram(f"invalid ring message: {error}") from error
 
 
 class Phase(Enum):
-    """See the table above."""
+    """Phase of the ring election. The module docstring lists the transitions."""
 
     IDLE = "idle"
     PARTICIPATING = "participating"
@@ -114,7 +120,7 @@ class Phase(Enum):
 
 @define
 class _Hop:
-    """The one message that is under way to a successor and not yet acknowledged."""
+    """The message that was sent to a successor and is not acknowledged yet."""
 
     message: Token | Elected
     target: NodeId
@@ -123,7 +129,9 @@ class _Hop:
 
 
 class Ring:
-    """One server's part. Its state is one message under way, a few integers and the voters."""
+    """One server's part of the ring election. Its state is one message in flight, a few integers
+    and the voters.
+    """
 
     __slots__ = (
         "_best",
@@ -149,22 +157,26 @@ class Ring:
         self._random = context.random
         self._members: tuple[NodeId, ...] = ()
         self._leader: NodeId | None = None
-        """In office, and not suspected since."""
+        """The current leader, or None if there is none or it is suspected."""
         self._suspected: NodeId | None = None
         self._number = 0
-        """The highest election known. IDLE: it is over, and its messages are old."""
+        """The highest known election number. In IDLE that election is over, and its messages are
+        stale.
+        """
         self._best: int = 0
-        """The best candidate passed on in this election."""
+        """The highest id forwarded in this election."""
         self._silent: tuple[NodeId, ...] = ()
-        """Who did not acknowledge in this election; voters only, so bounded."""
+        """Servers that failed to acknowledge in this election. Only voters are listed, so the size
+        is bounded.
+        """
         self._hop: _Hop | None = None
         self._serial = context.random.getrandbits(32)
         self._rounds = 0
-        """Elections started since the last leader."""
+        """Number of elections started since the last leader."""
         self._deadline: int | None = None
-        """When to give this election up."""
+        """Time at which to abandon this election."""
 
-    # --- the core's events --------------------------------------------------------------------
+    # --- events from the core -----------------------------------------------------------------
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Iterable[ElectionAction]:
         self._leader = None
@@ -179,14 +191,14 @@ class Ring:
         self._leader = leader
         self._suspected = None
         self._rounds = 0
-        self._rest()
+        self._become_idle()
         return ()
 
     def on_members(self, voters: Sequence[NodeId], now: int) -> Iterable[ElectionAction]:
         self._members = tuple(voters)
         self._silent = tuple(member for member in self._silent if member in self._members)
         if self.self_id not in self._members:
-            self._rest()
+            self._become_idle()
         return ()
 
     def deadline(self) -> int | None:
@@ -198,12 +210,12 @@ class Ring:
         if self._deadline is not None and now >= self._deadline:
             if self._leader is None:
                 return self._start(now)
-            self._rest()
+            self._become_idle()
         elif self._hop is not None and now >= self._hop.deadline:
             return self._repeat(self._hop, now)
         return ()
 
-    # --- the peers' messages ------------------------------------------------------------------
+    # --- messages from peers ------------------------------------------------------------------
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Iterable[ElectionAction]:
         if source not in self._members or self.self_id not in self._members:
@@ -217,7 +229,7 @@ class Ring:
             return ()
         if message.number > self._number + _NUMBER_JUMP_MAX:
             return ()
-        actions = self._on_passed(message, now)
+        actions = self._on_forwarded(message, now)
         ack = _encode(Ack(message.serial, self._number))
         return [SendElection(source, ack), *actions]
 
@@ -227,13 +239,16 @@ class Ring:
             return
         self._hop = None
         if self._number < ack.number <= self._number + _NUMBER_JUMP_MAX:
-            # This server slept and counted too low: its message was dropped. Start anew above,
-            # but at a time of its own choosing, lest a peer could make it spin.
+            # This server missed elections, so its number was too low and its message was dropped.
+            # Restart with a higher number, but only after a random delay, so that a peer cannot
+            # make this server spin.
             self._number = ack.number
             self._deadline = now + 1 + jitter_us(self._timing, self._random)
 
-    def _on_passed(self, message: Token | Elected, now: int) -> list[ElectionAction]:
-        """What follows from a message that goes round, its acknowledgement apart."""
+    def _on_forwarded(self, message: Token | Elected, now: int) -> list[ElectionAction]:
+        """Handle a circulating message, and return the resulting actions other than its
+        acknowledgement.
+        """
         if message.candidate not in self._members or message.number < self._number:
             return []
         if message.number > self._number:
@@ -246,9 +261,10 @@ class Ring:
 
     def _on_token(self, token: Token, now: int) -> list[ElectionAction]:
         if self._leader == self.self_id:
-            # In office: who started this has not heard so. Nothing to nominate.
+            # This server already leads and the initiator has not noticed, so no nomination is
+            # needed.
             self._enter_elected(now)
-            return self._pass_on(Elected(token.number, self.self_id, 0, 0), now)
+            return self._forward(Elected(token.number, self.self_id, 0, 0), now)
         if token.candidate == self.self_id:
             return self._win(now) if self._best == self.self_id else []
         if max(token.candidate, self.self_id) <= self._best:
@@ -259,26 +275,26 @@ class Ring:
         else:
             self._best = self.self_id
             hops = 0
-        return self._pass_on(Token(token.number, self._best, hops, 0), now)
+        return self._forward(Token(token.number, self._best, hops, 0), now)
 
     def _on_elected(self, elected: Elected, now: int) -> list[ElectionAction]:
         self._enter_elected(now)
         hops = elected.hops + 1
-        return self._pass_on(Elected(elected.number, elected.candidate, hops, 0), now)
+        return self._forward(Elected(elected.number, elected.candidate, hops, 0), now)
 
     # --- transitions --------------------------------------------------------------------------
 
     def _start(self, now: int) -> list[ElectionAction]:
         if self.self_id not in self._members or self._number >= _NUMBER_MAX:
-            self._rest()
+            self._become_idle()
             return []
         self._rounds += 1
         self._join(self._number + 1, now)
         self._best = self.self_id
-        return self._pass_on(Token(self._number, self.self_id, 0, 0), now)
+        return self._forward(Token(self._number, self.self_id, 0, 0), now)
 
     def _join(self, number: int, now: int) -> None:
-        """Take part in election `number`, about which nothing is known yet."""
+        """Join election `number`, discarding the state of earlier elections."""
         self.phase = Phase.PARTICIPATING
         self._number = number
         self._best = 0
@@ -289,15 +305,15 @@ class Ring:
 
     def _win(self, now: int) -> list[ElectionAction]:
         self._enter_elected(now)
-        passed = self._pass_on(Elected(self._number, self.self_id, 0, 0), now)
+        passed = self._forward(Elected(self._number, self.self_id, 0, 0), now)
         return [Nominate(self.self_id), *passed]
 
     def _enter_elected(self, now: int) -> None:
         self.phase = Phase.ELECTED
         self._hop = None
-        self._deadline = now + patience_us(self._timing, self._random, self._rounds)
+        self._deadline = now + backoff_us(self._timing, self._random, self._rounds)
 
-    def _rest(self) -> None:
+    def _become_idle(self) -> None:
         self.phase = Phase.IDLE
         self._silent = ()
         self._hop = None
@@ -305,14 +321,17 @@ class Ring:
 
     # --- one hop ------------------------------------------------------------------------------
 
-    def _pass_on(self, message: Token | Elected, now: int) -> list[ElectionAction]:
-        """Send to the next that may live. Replaces what was under way: this is newer and better."""
+    def _forward(self, message: Token | Elected, now: int) -> list[ElectionAction]:
+        """Send the message to the next server that may be alive, superseding any message in
+        flight.
+        """
         self._hop = None
         target = self._successor()
         if message.hops > len(self._members):
             return []
         if target is None:
-            # Nobody else answers. The own candidacy has been all the way round, so to speak.
+            # No other server responds, so this server's own token counts as having completed the
+            # ring.
             own = isinstance(message, Token) and message.candidate == self.self_id
             return self._win(now) if own else []
         self._serial += 1
@@ -329,12 +348,12 @@ class Ring:
 
     def _skip(self, hop: _Hop, now: int) -> list[ElectionAction]:
         self._silent = (*self._silent, hop.target)
-        return self._pass_on(hop.message, now)
+        return self._forward(hop.message, now)
 
     def _successor(self) -> NodeId | None:
-        """The next in ring order that is not known to be silent, None when nobody is left."""
-        place = self._members.index(self.self_id)
-        ring = self._members[place + 1 :] + self._members[:place]
+        """Return the next server in the ring that is not known to be silent, or None."""
+        position = self._members.index(self.self_id)
+        ring = self._members[position + 1 :] + self._members[:position]
         for member in ring:
             if member != self._suspected and member not in self._silent:
                 return member

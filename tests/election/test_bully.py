@@ -33,7 +33,7 @@ def bully(node: int, leader: int | None = 5) -> Bully:
     return election
 
 
-def said(actions: list[ElectionAction]) -> list[tuple[int, BullyMessage]]:
+def sent(actions: list[ElectionAction]) -> list[tuple[int, BullyMessage]]:
     return [
         (action.to, decode_untrusted(action.body))
         for action in actions
@@ -41,58 +41,58 @@ def said(actions: list[ElectionAction]) -> list[tuple[int, BullyMessage]]:
     ]
 
 
-def hear(election: Bully, source: int, message: BullyMessage, now: int) -> list[ElectionAction]:
+def receive(election: Bully, source: int, message: BullyMessage, now: int) -> list[ElectionAction]:
     return list(election.on_message(NodeId(source), msgspec.msgpack.encode(message), now))
 
 
-def ask(election: Bully, now: int = 0) -> int:
-    """Make it suspect the leader; returns the number of the election it starts."""
-    calls = said(list(election.on_suspect(NodeId(5), now)))
+def start_election(election: Bully, now: int = 0) -> int:
+    """Make the server suspect the leader, and return the number of the election that it starts."""
+    calls = sent(list(election.on_suspect(NodeId(5), now)))
     number = calls[0][1]
     assert isinstance(number, ElectionCall)
     return number.number
 
 
-def test_it_asks_all_higher_ids_but_the_suspected_leader() -> None:
-    calls = said(list(bully(2).on_suspect(NodeId(5), 0)))
+def test_bully_calls_all_higher_ids_except_the_suspected_leader() -> None:
+    calls = sent(list(bully(2).on_suspect(NodeId(5), 0)))
     assert [to for to, _ in calls] == [3, 4]
 
 
-def test_the_highest_of_the_rest_wins_at_once_and_tells_everybody() -> None:
+def test_highest_remaining_id_wins_immediately_and_announces_it() -> None:
     actions = list(bully(4).on_suspect(NodeId(5), 0))
     assert actions[0] == Nominate(NodeId(4))
-    assert said(actions) == [(to, Coordinator()) for to in (1, 2, 3, 5)]
+    assert sent(actions) == [(to, Coordinator()) for to in (1, 2, 3, 5)]
 
 
-def test_silence_of_all_higher_ids_is_a_victory() -> None:
+def test_bully_wins_if_no_higher_id_answers() -> None:
     election = bully(2)
-    ask(election)
+    start_election(election)
     assert election.deadline() == ANSWER_US
     assert list(election.on_deadline(ANSWER_US - 1)) == []
     assert Nominate(NodeId(2)) in list(election.on_deadline(ANSWER_US))
 
 
-def test_one_that_waits_only_for_the_leader_wins_when_it_suspects_it_itself() -> None:
+def test_bully_waiting_only_for_the_leader_wins_on_suspecting_it() -> None:
     election = bully(4)
-    assert said(hear(election, 1, ElectionCall(7), 10)) == [
+    assert sent(receive(election, 1, ElectionCall(7), 10)) == [
         (1, Answer(7)),
         (5, ElectionCall(election._number)),
     ]
     assert Nominate(NodeId(4)) in list(election.on_suspect(NodeId(5), 20))
 
 
-def test_an_answer_silences_it_and_a_winner_that_never_leads_is_asked_again() -> None:
+def test_bully_restarts_if_the_answering_server_never_leads() -> None:
     election = bully(2)
-    number = ask(election)
-    assert hear(election, 4, Answer(number), 10) == []
+    number = start_election(election)
+    assert receive(election, 4, Answer(number), 10) == []
     assert election.phase is Phase.ANSWERED
     due = election.deadline()
     assert due is not None
-    again = said(list(election.on_deadline(due)))
+    again = sent(list(election.on_deadline(due)))
     assert again == [(3, ElectionCall(number + 1)), (4, ElectionCall(number + 1))]
 
 
-def test_each_fruitless_round_waits_longer_up_to_a_bound() -> None:
+def test_bully_timeout_doubles_each_round_up_to_a_limit() -> None:
     election = bully(4)
     now, waits = 0, []
     list(election.on_suspect(NodeId(5), now))
@@ -107,66 +107,67 @@ def test_each_fruitless_round_waits_longer_up_to_a_bound() -> None:
 
 
 @pytest.mark.parametrize("source", [1, 2, 9])
-def test_only_a_higher_member_can_answer(source: int) -> None:
+def test_answer_counts_only_from_a_higher_member(source: int) -> None:
     election = bully(2)
-    hear(election, source, Answer(ask(election)), 10)
+    receive(election, source, Answer(start_election(election)), 10)
     assert election.phase is Phase.ASKING
 
 
-def test_an_answer_to_another_election_is_dropped() -> None:
+def test_answer_to_another_election_is_dropped() -> None:
     election = bully(2)
-    number = ask(election)
-    hear(election, 4, Answer(number - 1), 10)
-    hear(election, 4, Answer(number + 1), 10)
+    number = start_election(election)
+    receive(election, 4, Answer(number - 1), 10)
+    receive(election, 4, Answer(number + 1), 10)
     assert election.phase is Phase.ASKING
 
 
-def test_a_lower_id_is_answered_and_the_election_taken_over() -> None:
+def test_bully_answers_a_lower_id_and_takes_over_the_election() -> None:
     election = bully(3)
-    assert said(hear(election, 1, ElectionCall(7), 10)) == [
+    assert sent(receive(election, 1, ElectionCall(7), 10)) == [
         (1, Answer(7)),
         (4, ElectionCall(election._number)),
         (5, ElectionCall(election._number)),
     ]
-    # Asked again, it only answers: one election at a time.
-    assert said(hear(election, 2, ElectionCall(8), 11)) == [(2, Answer(8))]
+    # A second call only gets an answer, because a server runs one election at a time.
+    assert sent(receive(election, 2, ElectionCall(8), 11)) == [(2, Answer(8))]
 
 
-def test_a_higher_id_that_asks_is_not_answered() -> None:
-    assert hear(bully(3), 4, ElectionCall(7), 10) == []
+def test_call_from_a_higher_id_is_ignored() -> None:
+    assert receive(bully(3), 4, ElectionCall(7), 10) == []
 
 
-def test_a_leader_in_office_says_so_instead_of_electing() -> None:
-    assert said(hear(bully(5), 2, ElectionCall(7), 10)) == [(2, Coordinator())]
+def test_leader_answers_a_call_with_coordinator() -> None:
+    assert sent(receive(bully(5), 2, ElectionCall(7), 10)) == [(2, Coordinator())]
     assert bully(5).deadline() is None
 
 
-def test_a_winner_that_is_asked_repeats_its_announcement() -> None:
+def test_winner_repeats_its_announcement_when_called() -> None:
     election = bully(4)
     list(election.on_suspect(NodeId(5), 0))
-    assert said(hear(election, 2, ElectionCall(7), 10)) == [(2, Answer(7)), (2, Coordinator())]
+    assert sent(receive(election, 2, ElectionCall(7), 10)) == [(2, Answer(7)), (2, Coordinator())]
 
 
-def test_an_announcement_is_waited_upon_once() -> None:
+def test_repeated_announcement_does_not_extend_the_deadline() -> None:
     election = bully(2)
-    ask(election)
-    hear(election, 4, Coordinator(), 10)
+    start_election(election)
+    receive(election, 4, Coordinator(), 10)
     assert election.phase is Phase.WAITING
     due = election.deadline()
-    hear(election, 4, Coordinator(), 20)
+    receive(election, 4, Coordinator(), 20)
     assert election.deadline() == due
 
 
-def test_an_announcement_under_a_healthy_leader_changes_nothing() -> None:
+def test_announcement_is_ignored_while_there_is_a_leader() -> None:
     election = bully(2)
-    hear(election, 4, Coordinator(), 10)
+    receive(election, 4, Coordinator(), 10)
     assert election.phase is Phase.IDLE
 
 
-def test_an_election_somebody_else_wished_for_ends_when_the_leader_is_heard() -> None:
+def test_election_started_by_a_peer_ends_if_the_leader_is_healthy() -> None:
     election = bully(4)
-    hear(election, 1, ElectionCall(7), 0)
-    for _ in range(2):  # nobody answers: it is nominated; then nothing comes of it
+    receive(election, 1, ElectionCall(7), 0)
+    # The first deadline nominates this server, and the second ends the election.
+    for _ in range(2):
         due = election.deadline()
         assert due is not None
         election.on_deadline(due)
@@ -177,23 +178,23 @@ def test_an_election_somebody_else_wished_for_ends_when_the_leader_is_heard() ->
 @pytest.mark.parametrize(
     "body", [b"", b"\x00", b"\x91\x01", b"\x92\x01\xff", b"\x92\x09\x01", bytes(100)]
 )
-def test_what_is_not_a_message_is_a_bad_datagram(body: bytes) -> None:
+def test_malformed_bully_message_raises_bad_datagram(body: bytes) -> None:
     with pytest.raises(BadDatagram):
         decode_untrusted(body)
 
 
-def test_the_scene_of_the_paper() -> None:
-    """Five servers, the leader dead, server 2 notices: who says what, in order."""
+def test_bully_message_sequence_matches_the_paper() -> None:
+    """The leader of five servers has crashed, and server 2 notices first."""
     net = Electorate(Bully, 5, delays_us=range(1, 2))
     net.lead(5)
     net.kill(5)
     net.suspect([2], 5)
     net.run(ANSWER_US + 1_000)
-    scene = [(each.at, f"{each.by} nominates {each.whom}") for each in net.nominations]
+    trace = [(each.at, f"{each.by} nominates {each.whom}") for each in net.nominations]
     for when, source, send in net.sends:
         name = type(decode_untrusted(send.body)).__name__
-        scene.append((when, f"{source} > {send.to} {name}"))
-    assert [line for _, line in sorted(scene, key=itemgetter(0))] == [
+        trace.append((when, f"{source} > {send.to} {name}"))
+    assert [line for _, line in sorted(trace, key=itemgetter(0))] == [
         "2 > 3 ElectionCall",
         "2 > 4 ElectionCall",
         "3 > 2 Answer",
@@ -210,9 +211,11 @@ def test_the_scene_of_the_paper() -> None:
     ]
 
 
-def test_a_victory_while_it_heard_the_leader_is_repeated_when_it_suspects_it() -> None:
-    """The core ignores a nomination while it hears a leader, and a lower id may miss that first."""
+def test_bully_repeats_an_early_win_when_it_suspects_the_leader() -> None:
+    """A lower id may suspect the leader first, and the core ignores a nomination while it still has
+    a leader.
+    """
     election = bully(5, leader=2)
-    assert Nominate(NodeId(5)) in hear(election, 1, ElectionCall(7), 0)
+    assert Nominate(NodeId(5)) in receive(election, 1, ElectionCall(7), 0)
     assert Nominate(NodeId(5)) in list(election.on_suspect(NodeId(2), 2_000))
-    assert list(election.on_suspect(None, 3_000)) == [], "this one counted"
+    assert list(election.on_suspect(None, 3_000)) == [], "the second nomination was effective"

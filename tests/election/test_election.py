@@ -1,4 +1,4 @@
-"""What every election must do: with messages lost, servers dead, and bytes from anybody."""
+"""Requirements for every election, under message loss, crashes and hostile input."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ ELECTIONS = [Bully, Ring]
 SECOND = 1_000_000
 
 electorate = partial(Electorate, insistent=False)
-"""Nobody suspects twice: whatever comes of it is the elections' own doing."""
+"""No server suspects twice, so any recovery must come from the election itself."""
 
 each_election = pytest.mark.parametrize("factory", ELECTIONS)
 
 
 @each_election
 @pytest.mark.parametrize("count", [1, 2, 3, 5, 9])
-def test_the_highest_that_lives_is_nominated_when_all_suspect_at_once(
+def test_highest_live_id_is_nominated_when_all_suspect_at_once(
     factory: ElectionFactory, count: int
 ) -> None:
     net = electorate(factory, count + 1)
@@ -36,7 +36,9 @@ def test_the_highest_that_lives_is_nominated_when_all_suspect_at_once(
 
 @each_election
 @pytest.mark.parametrize("starter", [1, 2, 3, 4])
-def test_one_that_suspects_is_enough(factory: ElectionFactory, starter: int) -> None:
+def test_one_suspecting_server_is_enough_for_a_nomination(
+    factory: ElectionFactory, starter: int
+) -> None:
     net = electorate(factory, 5)
     net.lead(5)
     net.kill(5)
@@ -45,7 +47,7 @@ def test_one_that_suspects_is_enough(factory: ElectionFactory, starter: int) -> 
 
 
 @each_election
-def test_the_dead_in_between_are_passed_over(factory: ElectionFactory) -> None:
+def test_election_skips_crashed_servers(factory: ElectionFactory) -> None:
     net = electorate(factory, 9)
     net.lead(9)
     net.kill(9, 8, 7, 5, 2)
@@ -54,7 +56,7 @@ def test_the_dead_in_between_are_passed_over(factory: ElectionFactory) -> None:
 
 
 @each_election
-def test_a_leader_in_office_ends_the_election_everywhere(factory: ElectionFactory) -> None:
+def test_new_leader_ends_the_election_on_all_servers(factory: ElectionFactory) -> None:
     net = electorate(factory, 5, elects=True)
     net.lead(5)
     net.kill(5)
@@ -67,7 +69,7 @@ def test_a_leader_in_office_ends_the_election_everywhere(factory: ElectionFactor
 
 @each_election
 @pytest.mark.parametrize("loss", [0.0, 0.1, 0.3])
-def test_a_live_server_is_nominated_in_bounded_time(factory: ElectionFactory, loss: float) -> None:
+def test_live_server_is_nominated_in_bounded_time(factory: ElectionFactory, loss: float) -> None:
     for seed in range(60):
         random = Random(seed)
         count = random.choice([3, 5, 7])
@@ -81,7 +83,7 @@ def test_a_live_server_is_nominated_in_bounded_time(factory: ElectionFactory, lo
 
 
 @each_election
-def test_with_loss_the_cluster_comes_to_rest_behind_a_leader(factory: ElectionFactory) -> None:
+def test_election_ends_with_a_leader_despite_message_loss(factory: ElectionFactory) -> None:
     for seed in range(40):
         net = electorate(factory, 5, seed=seed, loss=0.2, elects=True)
         net.lead(5)
@@ -93,7 +95,7 @@ def test_with_loss_the_cluster_comes_to_rest_behind_a_leader(factory: ElectionFa
 
 
 @each_election
-def test_a_crash_in_the_middle_only_costs_a_round(factory: ElectionFactory) -> None:
+def test_crash_during_an_election_costs_only_a_round(factory: ElectionFactory) -> None:
     for seed in range(60):
         random = Random(seed)
         net = electorate(factory, 7, seed=seed, elects=True)
@@ -102,7 +104,7 @@ def test_a_crash_in_the_middle_only_costs_a_round(factory: ElectionFactory) -> N
         net.suspect(net.alive(), 7)
         net.at(random.randrange(2 * ANSWER_US), partial(net.kill, 6))
         net.run(3 * SECOND)
-        if net.leader is None:  # it was in office when it died: its followers find out
+        if net.leader is None:  # Server 6 was already the leader when it crashed.
             net.suspect(net.alive(), 6)
             net.run(6 * SECOND)
         assert net.leader == 5, f"seed {seed}"
@@ -110,7 +112,7 @@ def test_a_crash_in_the_middle_only_costs_a_round(factory: ElectionFactory) -> N
 
 
 @each_election
-def test_one_that_is_nominated_and_never_leads_is_nominated_again_at_a_bounded_rate(
+def test_nominee_that_never_leads_is_renominated_at_a_bounded_rate(
     factory: ElectionFactory,
 ) -> None:
     net = electorate(factory, 5)
@@ -121,8 +123,8 @@ def test_one_that_is_nominated_and_never_leads_is_nominated_again_at_a_bounded_r
 
 
 @each_election
-def test_an_election_against_a_healthy_leader_dies_down(factory: ElectionFactory) -> None:
-    """Server 1 has not heard the leader for a while; everybody else has, and it comes back."""
+def test_election_against_a_healthy_leader_ends(factory: ElectionFactory) -> None:
+    """Only server 1 loses contact with the leader, and later regains it."""
     net = electorate(factory, 5)
     net.lead(5)
     net.call(1, lambda election: election.on_suspect(NodeId(5), net.now))
@@ -133,10 +135,12 @@ def test_an_election_against_a_healthy_leader_dies_down(factory: ElectionFactory
 
 
 @each_election
-def test_a_healthy_leader_is_not_voted_against_for_ever_by_those_who_hear_it(
+def test_servers_with_a_healthy_leader_do_not_prolong_an_election(
     factory: ElectionFactory,
 ) -> None:
-    """Server 1 goes on suspecting: the others answer, and start nothing of their own."""
+    """Server 1 keeps suspecting the leader. The others respond, but start no elections of their
+    own.
+    """
     net = electorate(factory, 5)
     net.lead(5)
     net.call(1, lambda election: election.on_suspect(NodeId(5), net.now))
@@ -149,7 +153,7 @@ def test_a_healthy_leader_is_not_voted_against_for_ever_by_those_who_hear_it(
 
 
 @each_election
-def test_a_replica_takes_no_part(factory: ElectionFactory) -> None:
+def test_learner_takes_no_part_in_an_election(factory: ElectionFactory) -> None:
     context = ElectionContext(NodeId(9), Random(1), TIMING)
     replica = factory(context)
     assert list(replica.on_members((NodeId(1), NodeId(2)), 0)) == []
@@ -163,7 +167,7 @@ def test_a_replica_takes_no_part(factory: ElectionFactory) -> None:
 
 
 @each_election
-def test_one_that_is_voted_out_in_the_middle_stops(factory: ElectionFactory) -> None:
+def test_server_removed_during_an_election_stops(factory: ElectionFactory) -> None:
     node = factory(ElectionContext(NodeId(1), Random(1), TIMING))
     list(node.on_members((NodeId(1), NodeId(2), NodeId(3)), 0))
     assert list(node.on_suspect(NodeId(3), 0))
@@ -172,7 +176,7 @@ def test_one_that_is_voted_out_in_the_middle_stops(factory: ElectionFactory) -> 
 
 
 @each_election
-def test_the_same_seed_gives_the_same_election(factory: ElectionFactory) -> None:
+def test_same_seed_gives_the_same_election(factory: ElectionFactory) -> None:
     def play(seed: int) -> list[str]:
         net = electorate(factory, 5, seed=seed, loss=0.2)
         net.suspect(net.alive(), None)
@@ -184,7 +188,7 @@ def test_the_same_seed_gives_the_same_election(factory: ElectionFactory) -> None
 
 
 def bodies(factory: ElectionFactory) -> list[bytes]:
-    """Every body of a real election."""
+    """Return every message body of a real election."""
     net = electorate(factory, 4, seed=5)
     net.suspect(net.alive(), None)
     net.run(SECOND)
@@ -195,7 +199,7 @@ BODIES: dict[type[Bully] | type[Ring], list[bytes]] = {Bully: bodies(Bully), Rin
 
 
 @each_election
-def test_hostile_bytes_never_raise_and_start_nothing_that_does_not_end(
+def test_hostile_bytes_cause_no_exception_and_no_endless_election(
     factory: type[Bully] | type[Ring],
 ) -> None:
     for seed in range(300):
@@ -232,7 +236,7 @@ def feed_hostile_bytes(factory: type[Bully] | type[Ring], random: Random) -> Non
 def test_repeated_messages_do_not_postpone_the_nomination(
     factory: type[Bully] | type[Ring],
 ) -> None:
-    """A peer that repeats everything it ever heard, as fast as it can, keeps nobody waiting."""
+    """A peer that replays every message as fast as it can must not delay the election."""
     node = factory(ElectionContext(NodeId(2), Random(1), TIMING))
     list(node.on_members((NodeId(1), NodeId(2), NodeId(3)), 0))
     known = BODIES[factory]

@@ -1,4 +1,4 @@
-"""The example's election keeps the contract, and nominates the server with the least to do."""
+"""The example election follows the plugin contract and nominates the least busy server."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ EXAMPLES = Path(__file__).parents[2] / "examples"
 SECOND = 1_000_000
 
 electorate = partial(Electorate, insistent=False)
-"""Nobody suspects twice: whatever comes of it is the elections' own doing."""
+"""No server suspects twice, so any recovery must come from the election itself."""
 
 
 def load(path: Path) -> ModuleType:
@@ -28,7 +28,7 @@ def load(path: Path) -> ModuleType:
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)
-    sys.modules[path.stem] = module  # where its annotations are looked up
+    sys.modules[path.stem] = module  # Annotations are resolved through `sys.modules`.
     spec.loader.exec_module(module)
     return module
 
@@ -42,14 +42,14 @@ def lowest_load(context: ElectionContext) -> Election:
 
 
 def make_busy(election: Election, delay_us: int) -> None:
-    """Call it late, as a busy event loop does."""
+    """Call the election late, as a busy event loop would."""
     for _ in range(30):
         due = election.deadline()
         assert due is not None
         list(election.on_deadline(due + delay_us))
 
 
-def test_among_equals_the_highest_id_is_nominated_by_everybody() -> None:
+def test_highest_id_is_nominated_when_loads_are_equal() -> None:
     net = electorate(lowest_load, 5)
     net.lead(5)
     net.kill(5)
@@ -58,7 +58,7 @@ def test_among_equals_the_highest_id_is_nominated_by_everybody() -> None:
     assert [each.whom for each in net.nominations] == [4, 4, 4, 4]
 
 
-def test_the_least_busy_is_nominated() -> None:
+def test_least_busy_server_is_nominated() -> None:
     net = electorate(lowest_load, 5)
     for node, delay_us in ((1, 9_000), (2, 500), (3, 90_000), (4, 20_000)):
         make_busy(net.machines[NodeId(node)], delay_us)
@@ -67,7 +67,7 @@ def test_the_least_busy_is_nominated() -> None:
     assert net.run_until_nominated(SECOND) == 2
 
 
-def test_a_live_server_is_nominated_in_bounded_time_under_loss() -> None:
+def test_live_server_is_nominated_in_bounded_time_under_loss() -> None:
     for seed in range(40):
         net = electorate(lowest_load, 5, seed=seed, loss=0.3)
         net.lead(5)
@@ -77,7 +77,7 @@ def test_a_live_server_is_nominated_in_bounded_time_under_loss() -> None:
         assert net.run_until_nominated(SECOND) is not None, f"seed {seed}"
 
 
-def test_a_leader_ends_it() -> None:
+def test_new_leader_ends_the_lowest_load_election() -> None:
     net = electorate(lowest_load, 5, elects=True)
     net.suspect(net.alive(), None)
     net.run(5 * SECOND)
@@ -85,7 +85,7 @@ def test_a_leader_ends_it() -> None:
     assert len(net.nominations) == 5
 
 
-def test_while_none_leads_it_asks_again_less_and_less_often() -> None:
+def test_lowest_load_election_backs_off_without_a_leader() -> None:
     net = electorate(lowest_load, 3)
     net.suspect([1], None)
     net.run(20 * SECOND)
@@ -93,7 +93,7 @@ def test_while_none_leads_it_asks_again_less_and_less_often() -> None:
     assert 5 <= len(times) <= 20
 
 
-def test_a_replica_takes_no_part() -> None:
+def test_learner_takes_no_part_in_the_lowest_load_election() -> None:
     replica = lowest_load(ElectionContext(NodeId(9), Random(1), TIMING))
     list(replica.on_members((NodeId(1), NodeId(2)), 0))
     assert list(replica.on_suspect(NodeId(1), 0)) == []

@@ -1,0 +1,31 @@
+"""Timeouts with which an election waits for the nominee's campaign.
+
+A nominee has to win a pre-vote, get promises written to disk, synchronize its log and commit an
+entry. Waiting slightly too long costs only that time, whereas restarting too early makes two
+candidates compete. Each unsuccessful round therefore doubles the timeout, up to a limit. Random
+jitter keeps servers that started together from restarting together.
+"""
+
+from __future__ import annotations
+
+from random import Random
+
+from distinv.config import Timing
+
+_DOUBLINGS_MAX = 4
+"""The timeout grows from one to sixteen times `election_answer_us`. A campaign needs two round
+trips and two disk writes.
+"""
+
+
+def backoff_us(timing: Timing, random: Random, rounds: int) -> int:
+    """Return the timeout in microseconds after `rounds` elections without a leader, counting from
+    1.
+    """
+    doublings = min(max(rounds - 1, 0), _DOUBLINGS_MAX)
+    return (timing.election_answer_us << doublings) + jitter_us(timing, random)
+
+
+def jitter_us(timing: Timing, random: Random) -> int:
+    """Return a random delay of up to `election_answer_us`."""
+    return random.randrange(timing.election_answer_us + 1)
