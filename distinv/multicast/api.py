@@ -1,11 +1,13 @@
-"""The extension point "multicast": how one message reaches all peers.
+"""The "multicast" extension point, which delivers one message to several peers.
 
-The promise: FIFO per sender, gap-free or stalled, and nothing else. Delivered is not applied:
-the core verifies and commits what a multicast delivers.
+A strategy must deliver each sender's messages in FIFO order and without gaps, stalling if
+necessary. Nothing else is required. Delivery does not mean that a message is applied, because the
+core still verifies and commits whatever a strategy delivers.
 
-Who calls: the server's engine, with the current time in microseconds. Methods are pure, like
-an election's. `Unicast` rides on the reliable FIFO link to one peer; `Group` is one unreliable
-datagram to everybody, where transport and network carry such.
+The server's engine calls the strategy, passing the current time in microseconds. As with an
+election, methods must be deterministic and do no I/O. `Unicast` uses the reliable FIFO link to one
+peer. `Group` sends one unreliable datagram to all servers, if the transport and the network support
+it.
 """
 
 from __future__ import annotations
@@ -22,7 +24,7 @@ from distinv.entry import NodeId
 
 @frozen
 class Unicast:
-    """Send over the reliable FIFO link to one peer."""
+    """Action: send `body` over the reliable FIFO link to one peer."""
 
     to: NodeId
     body: bytes
@@ -30,14 +32,18 @@ class Unicast:
 
 @frozen
 class Group:
-    """Send one unreliable datagram to the whole group; not longer than `group_bytes`."""
+    """Action: send one unreliable datagram to the whole group. `body` must not exceed
+    `group_bytes`.
+    """
 
     body: bytes
 
 
 @frozen
 class Deliver:
-    """Hand to the core what `source` multicast, in answer to whichever call."""
+    """Action: deliver a message that `source` multicast to the core. Any method may return this
+    action.
+    """
 
     source: NodeId
     body: bytes
@@ -45,11 +51,11 @@ class Deliver:
 
 @frozen
 class Tell:
-    """A line for people."""
+    """Action: write a message to the server's log."""
 
     text: str
     level: str = "warning"
-    """debug, info, warning or error"""
+    """One of "debug", "info", "warning" or "error"."""
 
 
 MulticastAction: TypeAlias = Unicast | Group | Deliver | Tell
@@ -57,33 +63,33 @@ MulticastAction: TypeAlias = Unicast | Group | Deliver | Tell
 
 @frozen
 class MulticastContext:
-    """What a multicast factory receives."""
+    """The argument passed to a multicast factory."""
 
     self_id: NodeId
     random: Random
     timing: Timing
     limits: Limits
     group_bytes: int = 0
-    """The longest body of a `Group`; 0 when there is no group to send to."""
+    """Maximum size of the body of a `Group`, or 0 if the transport has no group."""
 
 
 class Multicast(Protocol):
-    """One server's part of a strategy.
+    """One server's part of a multicast strategy.
 
-    One that never sends to the group says so by an attribute `uses_group = False`: then the server
-    joins none.
+    A strategy that never sends to the group should set the attribute `uses_group = False`, so that
+    the server does not join a multicast group.
     """
 
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Iterable[MulticastAction]:
-        """The core multicasts `body` to `peers`."""
+        """Multicast the core's message `body` to `peers`."""
         ...
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Iterable[MulticastAction]:
-        """A peer's multicast sent this (what `Unicast` or `Group` carried)."""
+        """Handle the body of a `Unicast` or `Group` that the strategy on `source` sent."""
         ...
 
     def on_peer_lost(self, peer: NodeId, now: int) -> Iterable[MulticastAction]:
-        """The link to a peer was reset: what was under way to it is gone."""
+        """Handle a reset of the link to `peer`. All messages in flight to that peer are lost."""
         ...
 
     def on_deadline(self, now: int) -> Iterable[MulticastAction]: ...
@@ -92,18 +98,21 @@ class Multicast(Protocol):
 
 
 class OnlyLinks:
-    """A multicast that does nothing but send over each peer's link: a server does so by itself, and
-    does not ask it."""
+    """Marker for a strategy that only sends over each peer's link.
+
+    The server then does this directly, without calling the strategy.
+    """
 
 
 @runtime_checkable
 class Acknowledged(Protocol):
-    """What a multicast has besides when it keeps what it sent until it has arrived."""
+    """Optional interface for a strategy that keeps sent messages until they have arrived."""
 
     def on_acknowledged(self, peer: NodeId, count: int, now: int) -> Iterable[MulticastAction]:
-        """The peer has what the first `count` calls of `on_send` were for, as far as it was meant.
+        """Note that `peer` has received everything that the first `count` calls of `on_send`
+        addressed to it.
 
-        It is called for most messages some milliseconds after they were sent, and not for all.
+        This is called a few milliseconds after sending for most messages, but not for all.
         """
         ...
 

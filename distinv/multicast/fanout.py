@@ -1,7 +1,7 @@
-"""The built-in multicast "fanout": over the reliable FIFO link, once to each peer.
+"""The built-in "fanout" strategy, which sends a copy to each peer over its reliable FIFO link.
 
-The link already gives what a multicast promises (FIFO per sender, gap-free or stalled), so
-there is nothing to remember here and nothing to wait for.
+The link already delivers each sender's messages in order and without gaps, so this strategy needs
+no state and no timers.
 """
 
 from __future__ import annotations
@@ -32,9 +32,11 @@ class Fanout:
 
 
 class _Fanout(Fanout, OnlyLinks):
-    """Who inherits from `Fanout`, or wraps it, is asked."""
+    """`Fanout` with the `OnlyLinks` shortcut. It is a separate class so that subclasses and
+    wrappers of `Fanout` are still called.
+    """
 
 
 def fanout(context: MulticastContext) -> Fanout:
-    """The factory that is registered under the name "fanout"."""
+    """Create the strategy that is registered as "fanout"."""
     return _Fanout()

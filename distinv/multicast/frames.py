@@ -1,10 +1,10 @@
-"""The bytes of the multicast "group", and what may become of bytes that are none.
+"""Wire format of the "group" multicast strategy, and parsing of untrusted frames.
 
     frame  0xC1 · kind u8 · stream u64 · number u64 · content
 
-No msgpack begins with 0xC1, so a message of the core is told from a frame, and goes over a link
-as it is: a peer that runs another multicast understands it. All integers are big-endian; kinds
-are append-only.
+No msgpack value begins with 0xC1, so core messages can be distinguished from frames and sent over a
+link unchanged. A peer that runs another strategy therefore still understands them. All integers are
+big-endian. Frame kinds are append-only.
 """
 
 from __future__ import annotations
@@ -19,35 +19,43 @@ MARK = b"\xc1"
 _MARK = MARK[0]
 
 PLAIN = 0
-"""The content is a message that itself begins with 0xC1."""
+"""Wraps a message that itself begins with 0xC1."""
 PART = 1
-"""Segment `number` of the stream; its message goes on in the next."""
+"""Segment `number` of the stream. The message continues in the next segment."""
 LAST = 2
-"""Segment `number` of the stream, where a message ends."""
+"""Segment `number` of the stream, and the last segment of its message."""
 BEGIN = 3
-"""Over the link: what follows is segment `number` of this stream, by whatever way it comes."""
+"""Sent over the link: the receiver should expect segment `number` of this stream next, by either
+path.
+"""
 ANNOUNCE = 4
-"""To the group: all segments below `number` were sent; the content names those who shall answer."""
+"""Sent to the group: all segments below `number` were sent. The content lists the servers that must
+acknowledge.
+"""
 ACK = 5
-"""All segments below `number` have arrived; the content names those that are missing."""
+"""Acknowledges all segments below `number`. The content lists the ranges of missing segments."""
 PROBE = 6
-"""To the group: who hears this? The content is padding."""
+"""Sent to the group to find out which servers receive it. The content is padding."""
 HEARD = 7
-"""The answer, over the link. An `ACK` as well, of the stream that is known, or of none (0)."""
+"""The response to `PROBE`, sent over the link. It also serves as an `ACK` of the known stream, or
+has stream 0 if none is known.
+"""
 
 _HEAD = Struct(">BBQQ")
 HEAD_BYTES = _HEAD.size
 _RANGE = Struct(">QH")
 RANGES_MAX = 32
-"""Gaps named at once; the next time the next."""
+"""Maximum number of gaps in one `ACK`. Further gaps are reported in the next `ACK`."""
 _NODE_BYTES = 8
 _COUNT_MAX = (1 << 16) - 1
 _NUMBER_MAX = (1 << 63) - 1
-"""No stream comes this far, and whoever begins one here has room to count on."""
+"""Highest valid segment number. No real stream gets this far, and a stream that starts here cannot
+overflow 64 bits.
+"""
 
 
 class Frame(NamedTuple):
-    """One frame, read."""
+    """A parsed frame."""
 
     kind: int
     stream: int
@@ -60,7 +68,7 @@ def encode_frame(kind: int, stream: int, number: int, content: bytes = b"") -> b
 
 
 def parse_frame_untrusted(body: bytes) -> Frame | None:
-    """None for what is no frame, or of a kind that only later versions know."""
+    """Parse a frame. Return None if it is malformed or of a kind introduced by a later version."""
     if len(body) < HEAD_BYTES:
         return None
     mark, kind, stream, number = _HEAD.unpack_from(body)
@@ -70,12 +78,14 @@ def parse_frame_untrusted(body: bytes) -> Frame | None:
 
 
 def encode_plain(body: bytes) -> bytes:
-    """A message as it goes to a peer of which nothing is known."""
+    """Encode a message for a peer whose strategy is unknown."""
     return encode_frame(PLAIN, 0, 0, body) if body[:1] == MARK else body
 
 
 def ranges_of(missing: Sequence[int]) -> list[tuple[int, int]]:
-    """Ascending numbers as ranges, first and count; what is beyond `RANGES_MAX` is left out."""
+    """Convert ascending numbers to at most `RANGES_MAX` ranges of (first, count), dropping the
+    rest.
+    """
     ranges: list[tuple[int, int]] = []
     for number in missing:
         first, count = ranges[-1] if ranges else (0, 0)
@@ -97,14 +107,14 @@ def encode_nodes(nodes: Iterable[NodeId]) -> bytes:
 
 
 def names(content: bytes, node: NodeId) -> bool:
-    """Whether it is among the encoded nodes."""
+    """Return whether `node` is in the encoded list of nodes."""
     sought = node.to_bytes(_NODE_BYTES, "big")
     starts = range(0, len(content), _NODE_BYTES)
     return any(content.startswith(sought, start) for start in starts)
 
 
 def parse_ranges_untrusted(content: bytes) -> list[tuple[int, int]]:
-    """First number and count of each range; nothing for what holds no ranges."""
+    """Return the (first, count) of each range, or an empty list if the content is malformed."""
     if len(content) % _RANGE.size or len(content) > RANGES_MAX * _RANGE.size:
         return []
     return [(first, count) for first, count in _RANGE.iter_unpack(content)]

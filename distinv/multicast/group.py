@@ -1,13 +1,15 @@
-"""The built-in multicast "group": IP multicast, repaired where somebody asks for it.
+"""The built-in "group" strategy: IP multicast with retransmission on request.
 
-A message leaves once, however many servers hear it (`group_sender`); who misses a part of it asks
-for that over its link (`group_receiver`). Where the network carries no multicast, everybody is
-served over the links, as by "fanout", and both may run in one cluster.
+A message is sent once, however many servers receive it (see `group_sender`). A server that misses a
+segment requests it over its link (see `group_receiver`). If the network does not support multicast,
+all peers are served over their links, as with "fanout". Both strategies can be mixed in one
+cluster.
 
-Gaps are asked for by negative acknowledgements with a random delay, after S. Floyd and others, "A
-Reliable Multicast Framework for Light-weight Sessions" (1995), but only the sender repairs, which
-has everything: there are few servers, and they ask over links that lose nothing. What all have is
-known by the acknowledgements of entries, which the core wants anyway.
+Gaps are reported by negative acknowledgements with a random delay, following S. Floyd et al., "A
+Reliable Multicast Framework for Light-weight Sessions" (1995). Unlike in that paper, only the
+sender retransmits: it has every segment, there are few servers, and their requests use reliable
+links. The sender learns which segments have arrived from the acknowledgements of log entries, which
+the core needs anyway.
 """
 
 from __future__ import annotations
@@ -35,7 +37,7 @@ from distinv.multicast.group_receiver import GroupReceiver
 from distinv.multicast.group_sender import GroupSender
 
 _SEGMENTS = (LAST, PART)
-_ANSWERS = (ACK, HEARD)
+_RESPONSES = (ACK, HEARD)
 
 
 class GroupMulticast:
@@ -43,7 +45,9 @@ class GroupMulticast:
         self._context = context
         self.sender = GroupSender(context)
         self.receivers: dict[NodeId, GroupReceiver] = {}
-        """Of those that have begun a stream, the one heard of last at the end."""
+        """A receiver for each sender that has begun a stream, with the most recently begun stream
+        last.
+        """
 
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Iterable[MulticastAction]:
         return self.sender.send(peers, body, now)
@@ -60,19 +64,23 @@ class GroupMulticast:
             if receiver is None or receiver.stream != frame.stream:
                 return ()
             return receiver.on_segment(frame, now)
-        if kind in _ANSWERS:
-            return self.sender.on_answer(source, frame, now)
+        if kind in _RESPONSES:
+            return self.sender.on_response(source, frame, now)
         if kind == PLAIN:
             return self._take_plain(source, frame.content)
-        return self._on_word(source, frame, now)
+        return self._on_control_frame(source, frame, now)
 
     def _take_plain(self, source: NodeId, body: bytes) -> Iterable[MulticastAction]:
-        """It came over the link, behind all that was for this server: a stream has ended."""
+        """Deliver an unframed message and end the sender's stream. The link has already delivered
+        all earlier segments for this server.
+        """
         self.receivers.pop(source, None)
         return (Deliver(source, body),)
 
-    def _on_word(self, source: NodeId, frame: Frame, now: int) -> Iterable[MulticastAction]:
-        """What a sender says about its stream."""
+    def _on_control_frame(
+        self, source: NodeId, frame: Frame, now: int
+    ) -> Iterable[MulticastAction]:
+        """Handle a `BEGIN`, `PROBE` or `ANNOUNCE` frame."""
         receiver = self.receivers.get(source)
         if frame.kind == BEGIN:
             return (self._begin(source, frame).acknowledge(),)
@@ -80,7 +88,7 @@ class GroupMulticast:
             if receiver is None:
                 return (Unicast(source, encode_frame(HEARD, 0, 0)),)
             return (receiver.acknowledge(HEARD),)
-        assert frame.kind == ANNOUNCE, "all others were looked at"
+        assert frame.kind == ANNOUNCE, "unexpected frame kind"
         if receiver is not None and receiver.stream == frame.stream:
             asked = names(frame.content, self._context.self_id)
             receiver.on_announce(frame.number, now, asked=asked)
@@ -90,7 +98,7 @@ class GroupMulticast:
         context = self._context
         known = self.receivers.get(source)
         if known is not None and known.stream == frame.stream and known.has(frame.number):
-            return known  # it has come further since it asked
+            return known  # The receiver has advanced since it sent its request.
         self.receivers.pop(source, None)
         if len(self.receivers) >= context.limits.servers_max:
             del self.receivers[next(iter(self.receivers))]
@@ -122,12 +130,12 @@ class GroupMulticast:
         return first
 
     def check(self) -> None:
-        """Assert what always holds; for tests."""
+        """Assert the invariants; used by tests."""
         self.sender.check()
         for receiver in self.receivers.values():
             receiver.check()
 
 
 def group(context: MulticastContext) -> GroupMulticast:
-    """The factory that is registered under the name "group"."""
+    """Create the strategy that is registered as "group"."""
     return GroupMulticast(context)

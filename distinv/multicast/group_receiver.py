@@ -1,8 +1,9 @@
-"""What one server hears of another one's stream: in order, without gaps, each segment once.
+"""Receives another server's stream, and delivers each segment once, in order and without gaps.
 
-By which way a segment comes, from the group or over the link, makes no difference. What is
-missing is asked for over the link after a short random time: if several miss the same, the first
-two that ask make the sender repeat it to all, and the others need not ask any more.
+Segments are treated alike whether they arrive from the group or over the link. A missing segment is
+requested over the link after a short random delay. If several servers miss the same segment, the
+first two requests make the sender retransmit it to the group, so the other servers need not request
+it.
 """
 
 from __future__ import annotations
@@ -16,10 +17,11 @@ from distinv.multicast.api import Deliver, MulticastAction, Unicast
 from distinv.multicast.frames import ACK, LAST, Frame, encode_frame, encode_ranges, ranges_of
 
 ACKS_PER_WINDOW = 8
-"""For what is larger than the window. Else the server's own acknowledgements tell enough, and
-when they are late, the sender asks."""
+"""Acknowledgements per window, needed for messages that are larger than the window. Otherwise the
+core's acknowledgements suffice, and the sender polls if they are late.
+"""
 _DOUBLINGS_MAX = 2
-"""A gap is asked for at least every four `link_nak_us`: all that follows waits for it."""
+"""A gap is requested at least every four `link_nak_us`, because it blocks all later segments."""
 
 
 def _size_of(frame: Frame) -> int:
@@ -27,7 +29,7 @@ def _size_of(frame: Frame) -> int:
 
 
 class GroupReceiver:
-    """One stream of one sender."""
+    """Receiver of one stream from one sender."""
 
     def __init__(
         self,
@@ -44,35 +46,37 @@ class GroupReceiver:
         self._timing = timing
         self._limits = limits
         self._order = Reordering[Frame](first, _size_of, 2 * limits.link_window_bytes)
-        self._ask_at: int | None = None
-        """Not later than the first of the gaps wants to be asked for."""
+        self._request_at: int | None = None
+        """Time of the next check for gaps to request; never later than the earliest gap is due."""
         self._ack_at: int | None = None
         self._unacknowledged = 0
         self._unacknowledged_bytes = 0
         self._message: list[bytes] = []
-        """The beginning of a message whose end has not come."""
+        """The segments of a message that is not complete yet."""
         self._message_bytes = 0
         self.broken = False
-        """It sent a message that is too long: nothing more of this stream is believed."""
+        """Whether the sender exceeded the message size limit. The rest of the stream is then
+        ignored.
+        """
 
     def has(self, number: int) -> bool:
-        """All below `number`."""
+        """Return whether all segments below `number` have arrived."""
         return self._order.next >= number
 
-    # --- what comes in ------------------------------------------------------------------------
+    # --- input --------------------------------------------------------------------------------
 
     def on_segment(self, frame: Frame, now: int) -> list[MulticastAction]:
-        """A segment of this stream."""
+        """Handle a segment of this stream."""
         order, number = self._order, frame.number
         offset = number - order.next
         if self.broken or not 0 <= offset < self._limits.link_window_fragments:
             return []
         if offset:
             known = order.known
-            ask_at = now if number < known else self._some_time_after(now)
+            ask_at = now if number < known else self._request_time(now)
             order.keep(number, frame, ask_at)
             if order.known > known:
-                self._miss(known, number, ask_at)
+                self._schedule_request(known, number, ask_at)
             return []
         actions: list[MulticastAction] = []
         if number == order.known:
@@ -82,7 +86,7 @@ class GroupReceiver:
             for segment in order.close_gap(frame):
                 self._take(segment, actions)
             if not order.gaps:
-                self._ask_at = None
+                self._request_at = None
         limits = self._limits
         if (
             self._unacknowledged * ACKS_PER_WINDOW >= limits.link_window_fragments
@@ -92,32 +96,36 @@ class GroupReceiver:
         return actions
 
     def on_announce(self, end: int, now: int, *, asked: bool) -> None:
-        """Everything below `end` was sent, a while ago; the sender asks how far it is."""
+        """Handle the sender's announcement that it has sent all segments below `end`, and
+        acknowledge if `asked`.
+        """
         if self.broken:
             return
         order = self._order
         end = min(end, order.next + self._limits.link_window_fragments)
         if end > order.known:
-            known, ask_at = order.known, self._some_time_after(now)
+            known, ask_at = order.known, self._request_time(now)
             order.reveal(end, ask_at)
-            self._miss(known, end, ask_at)
+            self._schedule_request(known, end, ask_at)
         if asked and not order.gaps:
-            # Others are asked, too, and need not answer at the same moment.
+            # Add a random delay, so that the polled servers do not all respond at once.
             soon = now + self._random.randrange(self._timing.link_ack_us)
             self._ack_at = soon if self._ack_at is None else min(self._ack_at, soon)
 
-    def _some_time_after(self, now: int) -> int:
-        """When to ask for what is missing: others may miss it, too."""
+    def _request_time(self, now: int) -> int:
+        """Return a random time at which to request a gap, since other servers may have the same
+        gap.
+        """
         spread_us = self._timing.link_ack_us
         return now + spread_us // 4 + self._random.randrange(spread_us)
 
-    def _miss(self, first: int, end: int, ask_at: int) -> None:
-        """Segments `first` .. `end - 1` are known to be missing from now on."""
-        if first < end and (self._ask_at is None or ask_at < self._ask_at):
-            self._ask_at = ask_at
+    def _schedule_request(self, first: int, end: int, ask_at: int) -> None:
+        """Schedule a request for the newly missing segments `first` .. `end - 1`."""
+        if first < end and (self._request_at is None or ask_at < self._request_at):
+            self._request_at = ask_at
 
     def _take(self, frame: Frame, actions: list[MulticastAction]) -> None:
-        """The next segment in order."""
+        """Consume the next segment in order, and deliver its message if it is complete."""
         self._unacknowledged += 1
         self._unacknowledged_bytes += len(frame.content)
         if frame.kind == LAST and not self._message:
@@ -134,15 +142,17 @@ class GroupReceiver:
         self._message, self._message_bytes = [], 0
 
     def _break(self) -> None:
-        """What waits is not delivered, and what is missing is not asked for."""
+        """Abandon the stream, without delivering buffered segments or requesting missing
+        segments.
+        """
         self.broken = True
         self._order.give_up()
-        self._ask_at = self._ack_at = None
+        self._request_at = self._ack_at = None
 
-    # --- what goes out ------------------------------------------------------------------------
+    # --- output -------------------------------------------------------------------------------
 
     def acknowledge(self, kind: int = ACK, missing: bytes = b"") -> Unicast:
-        """How far it has come."""
+        """Return an acknowledgement of all segments received in order so far."""
         self._ack_at = None
         self._unacknowledged = self._unacknowledged_bytes = 0
         return Unicast(self._source, encode_frame(kind, self.stream, self._order.next, missing))
@@ -150,13 +160,13 @@ class GroupReceiver:
     # --- time ---------------------------------------------------------------------------------
 
     def deadline(self) -> int | None:
-        ask_at, ack_at = self._ask_at, self._ack_at
+        ask_at, ack_at = self._request_at, self._ack_at
         if ask_at is None or ack_at is None:
             return ack_at if ask_at is None else ask_at
         return ask_at if ask_at < ack_at else ack_at
 
     def on_deadline(self, now: int) -> list[MulticastAction]:
-        if self._ask_at is not None and self._ask_at <= now:
+        if self._request_at is not None and self._request_at <= now:
             ranges = self._take_due_gaps(now)
             if ranges:
                 return [self.acknowledge(missing=encode_ranges(ranges))]
@@ -165,7 +175,9 @@ class GroupReceiver:
         return []
 
     def _take_due_gaps(self, now: int) -> list[tuple[int, int]]:
-        """What to ask for now: with the gaps that are due those that were never asked for."""
+        """Return the ranges to request now: the gaps that are due, along with any that were never
+        requested.
+        """
         gaps = self._order.gaps
         missing: list[int] = []
         if any(gap.ask_at <= now for gap in gaps.values()):
@@ -176,10 +188,12 @@ class GroupReceiver:
             wait_us = self._timing.link_nak_us << min(gap.asked, _DOUBLINGS_MAX)
             gap.ask_at = now + wait_us * 3 // 4 + self._random.randrange(wait_us // 2)
             gap.asked += 1
-        self._ask_at = max(now + 1, min(gap.ask_at for gap in gaps.values()))
+        self._request_at = max(now + 1, min(gap.ask_at for gap in gaps.values()))
         return ranges
 
     def check(self) -> None:
-        """Assert what always holds; for tests."""
+        """Assert the invariants; used by tests."""
         self._order.check()
-        assert bool(self._order.gaps) == (self._ask_at is not None), "what is missing is asked for"
+        assert bool(self._order.gaps) == (self._request_at is not None), (
+            "a request must be scheduled exactly when there are gaps"
+        )

@@ -1,17 +1,17 @@
-"""One server's stream to the group: each message sent once, however many hear it.
+"""Sends one server's stream to the group, each message once for all receivers.
 
-Everybody is served over the links until it has proved that it hears the group:
+Each peer is served over its link until it has proved that it receives group datagrams:
 
-    stranger ── HEARD, then BEGIN ──► member, over its link ── it has caught up ──► grouped
+    stranger ── HEARD, then BEGIN ──► member, over its link ──── caught up ──────► grouped
        ▲                                  ▲                                            │
-       └── its link was lost, or the core └── silent, or it keeps the window shut ─────┘
-           does not multicast to it any more
+       └── its link was lost, or the core └── silent, or it is blocking the window ────┘
+           no longer multicasts to it
 
-So a network without multicast costs a probe now and then, and nothing waits for it. A member gets
-all segments in order, whichever way each one takes; a stranger gets the messages as they are.
-
-Whenever somebody leaves, another stream begins for those who stay, after what was under way has
-been repeated over their links: who has left hears that stream, and does not take it for its own.
+On a network without multicast, the only cost is an occasional probe, which delays nothing. A member
+receives all segments in order, whichever path each takes. A stranger receives the unframed
+messages. When a member leaves, the segments in flight are resent over the links and a new stream
+begins for the remaining members. The former member still receives the new stream's datagrams, but
+does not mistake them for its own stream.
 """
 
 from __future__ import annotations
@@ -40,54 +40,66 @@ from distinv.multicast.frames import (
 )
 
 GROUPED_MIN = 2
-"""One alone is served better over its link."""
+"""A single peer is better served over its link."""
 CAUGHT_UP = 64
-"""Segments that may be on their way over its link when a member is grouped."""
+"""Maximum number of segments that may still be in flight on a member's link when it is grouped."""
 REPAIRS_MAX = 48
-"""Segments repeated for one question; the next one asks for the rest."""
+"""Maximum number of segments retransmitted per request. The receiver's next request covers the
+rest.
+"""
 PROBES = 10
-"""So many are sent at an even pace; nobody misses them all by chance."""
-REST_DOUBLINGS = 3
-"""Who was taken out of the group rests for 0.8 s, and for twice as long the next time."""
+"""Number of probes sent at a fixed interval before backing off. Random loss is very unlikely to
+drop them all.
+"""
+EXCLUSION_DOUBLINGS = 3
+"""A peer that was dropped from the group is excluded for 0.8 s, and for twice as long each further
+time.
+"""
 _DOUBLINGS_MAX = 9
-"""Probes become rarer, and rests longer, up to a minute."""
+"""The probe interval and the exclusion time grow to about a minute."""
 
 
 class _GroupSegment(msgspec.Struct):
     frame: bytes
     end: int
-    """How many bytes of the stream have gone by with it."""
+    """Total size of the stream up to and including this segment, in bytes."""
     asked_by: NodeId | None = None
-    """Who got it repeated last, and when."""
+    """The peer that last requested a retransmission, at time `asked_at`."""
     asked_at: int = 0
     repeated_at: int = -1_000_000_000
-    """When it was repeated to the group."""
+    """Time of the last retransmission to the group."""
 
 
 @define
 class _Member:
-    """A server that has been told where the stream begins."""
+    """A peer that has been sent the `BEGIN` of the stream."""
 
     acked: int = 0
-    """While grouped: it has all segments below, or they are on its link."""
+    """For a grouped member, all segments below this number have arrived or are in flight on its
+    link.
+    """
     progressed_at: int = 0
     hears: bool = True
-    """It has answered a probe since it was served over its link for a reason."""
+    """Whether the member has responded to a probe since it was last dropped from the group."""
     ready: bool = False
     grouped: bool = False
 
 
 class GroupSender:
-    """Invariant: `_kept` are the segments `_base` .. `_next` - 1, and `_base` is the least that a
-    grouped member has acknowledged; those from `_sent` on wait for the window."""
+    """Sender of one server's stream.
+
+    Invariant: `_kept` holds the segments `_base` .. `_next - 1`, where `_base` is the lowest number
+    acknowledged by a grouped member. The segments from `_sent` onward are waiting for the window to
+    open.
+    """
 
     def __init__(self, context: MulticastContext) -> None:
         self._timing = context.timing
         self._limits = context.limits
-        self._room_bytes = context.group_bytes - HEAD_BYTES
+        self._segment_bytes = context.group_bytes - HEAD_BYTES
         self._stream = context.random.randrange(1, 1 << 63)
         self._audience: tuple[NodeId, ...] = ()
-        """To whom the core multicast last."""
+        """The recipients of the core's latest multicast."""
         self._members: dict[NodeId, _Member] = {}
         self._grouped: tuple[NodeId, ...] = ()
         self._direct: tuple[NodeId, ...] = ()
@@ -97,29 +109,33 @@ class GroupSender:
         self._sent = 0
         self._next = 0
         self._messages = 0
-        """Calls of `send`."""
+        """Number of calls of `send`."""
         self._ends: deque[tuple[int, int]] = deque()
-        """Of the messages in `_kept`: which call it was, and the segment after its last."""
+        """For each message in `_kept`, its call number and the number after its last segment."""
         self._timed = (0, 0)
-        """A message, and when it was sent…"""
+        """Call number and send time of the message whose acknowledgement time is being measured."""
         self._timed_by: dict[NodeId, None] = {}
-        """… and who has not acknowledged it yet."""
+        """The members that have not acknowledged the measured message yet."""
         self._smoothed_us = 0
-        """What that takes when nothing was missed: a message is durable by then."""
+        """Smoothed acknowledgement time in the absence of loss, including the receiver's disk
+        write.
+        """
         self._bytes = 0
-        """Of all segments so far."""
+        """Total size of all segments so far."""
         self._acked_bytes = 0
-        """Of those below `_base`."""
-        self._shut_at: int | None = None
-        """Since when the window is shut."""
-        self._look_at: int | None = None
+        """Total size of the segments below `_base`."""
+        self._window_full_at: int | None = None
+        """Time since which the window has been full, or None."""
+        self._next_check_at: int | None = None
         self._probes = 0
-        """Since somebody was found to hear the group."""
+        """Number of probes since a peer was last found to receive the group."""
         self._probe_at = 0
-        self._rests: dict[NodeId, tuple[int, int]] = {}
-        """Who was taken out of the group: how often, and until when for this time."""
-        self._told: bool | None = None
-        """Whether people believe that the group is heard."""
+        self._exclusions: dict[NodeId, tuple[int, int]] = {}
+        """For each peer dropped from the group, the number of times and the end of its current
+        exclusion.
+        """
+        self._logged_working: bool | None = None
+        """Whether the last log message said that the group works, or None if nothing was logged."""
 
     # --- sending ------------------------------------------------------------------------------
 
@@ -147,11 +163,11 @@ class GroupSender:
         return actions
 
     def _queue(self, body: bytes, actions: list[MulticastAction], now: int) -> None:
-        """Cut it into segments that a datagram holds."""
-        room = self._room_bytes
-        for start in range(0, len(body) or 1, room):
-            payload = body[start : start + room]
-            kind = LAST if start + room >= len(body) else PART
+        """Split a message into segments that each fit in a datagram, and queue them."""
+        size = self._segment_bytes
+        for start in range(0, len(body) or 1, size):
+            payload = body[start : start + size]
+            kind = LAST if start + size >= len(body) else PART
             frame = encode_frame(kind, self._stream, self._next, payload)
             self._next += 1
             self._bytes += len(payload)
@@ -161,13 +177,14 @@ class GroupSender:
         self._ends.append((self._messages, self._next))
         if not self._timed_by or now - self._timed[1] > self._timing.quorum_us:
             self._timed, self._timed_by = (self._messages, now), dict.fromkeys(self._grouped)
-        if self._look_at is None:
-            self._look_at = now + self._patience_us
+        if self._next_check_at is None:
+            self._next_check_at = now + self._timeout_us
             for peer in self._grouped:
-                self._members[peer].progressed_at = now  # until now there was nothing to answer
+                # The member had nothing to acknowledge until now.
+                self._members[peer].progressed_at = now
 
     def _pump(self, actions: list[MulticastAction], now: int) -> None:
-        """Send what waits, as far as the window of the slowest that is grouped allows."""
+        """Send queued segments as far as the window of the slowest grouped member allows."""
         limits, kept, base = self._limits, self._kept, self._base
         while self._sent < self._next:
             segment = kept[self._sent - base]
@@ -176,27 +193,31 @@ class GroupSender:
                 in_flight >= limits.link_window_fragments
                 or segment.end - self._acked_bytes > limits.link_window_bytes
             ):
-                if self._shut_at is None:
-                    self._shut_at = now
-                    self._look_at = now + self._timing.link_ack_us
+                if self._window_full_at is None:
+                    self._window_full_at = now
+                    self._next_check_at = now + self._timing.link_ack_us
                 return
             actions.append(Group(segment.frame))
             self._sent += 1
-        self._shut_at = None
+        self._window_full_at = None
 
-    # --- who is served how --------------------------------------------------------------------
+    # --- choice of delivery path --------------------------------------------------------------
 
     def _change_audience(
         self, audience: tuple[NodeId, ...], actions: list[MulticastAction], now: int
     ) -> None:
         self._audience = audience
         self._probes, self._probe_at = 0, 0
-        self._rests = {peer: rest for peer, rest in self._rests.items() if peer in audience}
+        self._exclusions = {
+            peer: rest for peer, rest in self._exclusions.items() if peer in audience
+        }
         staying = audience if len(audience) >= GROUPED_MIN else ()
         self._leave([peer for peer in self._members if peer not in staying], actions, now)
 
     def lose(self, peer: NodeId, now: int) -> list[MulticastAction]:
-        """What was under way to it is gone, and will not be repeated."""
+        """Drop a peer whose link was reset. The segments in flight to it are lost and are not
+        resent.
+        """
         actions: list[MulticastAction] = []
         self._probes, self._probe_at = 0, 0
         member = self._members.get(peer)
@@ -206,7 +227,9 @@ class GroupSender:
         return actions
 
     def _leave(self, leaving: Sequence[NodeId], actions: list[MulticastAction], now: int) -> None:
-        """End the stream, so that nobody who leaves takes for its own what others are sent."""
+        """Remove members and begin a new stream, so that they do not accept segments meant for the
+        others.
+        """
         if leaving:
             for peer, member in self._members.items():
                 if member.grouped:
@@ -221,7 +244,9 @@ class GroupSender:
         self._arrange(actions, now)
 
     def _arrange(self, actions: list[MulticastAction], now: int) -> None:
-        """Decide who is served by the group, and see to it that nobody misses anything."""
+        """Decide which members are served through the group, ensuring that none misses a
+        segment.
+        """
         members = self._members
         ready = [peer for peer, member in members.items() if member.ready]
         grouped = ready if len(ready) >= GROUPED_MIN else []
@@ -231,7 +256,7 @@ class GroupSender:
                 member.grouped = False
             elif not member.grouped and peer in grouped:
                 member.grouped = True
-                member.acked = self._next  # all before is on its link
+                member.acked = self._next  # All earlier segments were sent on its link.
                 member.progressed_at = now
         self._grouped = tuple(grouped)
         self._direct = tuple([peer for peer in members if peer not in grouped])
@@ -239,12 +264,12 @@ class GroupSender:
         self._free()
 
     def _repeat_all(self, peer: NodeId, member: _Member, actions: list[MulticastAction]) -> None:
-        """All that it may lack, over its link."""
+        """Resend every segment that the member may lack over its link."""
         for index in range(member.acked - self._base, len(self._kept)):
             actions.append(Unicast(peer, self._kept[index].frame))
 
     def _free(self) -> None:
-        """Forget what every grouped member has."""
+        """Discard the segments that every grouped member has acknowledged."""
         if not self._grouped:
             self._forget_all()
             return
@@ -256,50 +281,53 @@ class GroupSender:
             self._ends.popleft()
         self._sent = max(self._sent, self._base)
         if self._base == self._next:
-            self._shut_at = self._look_at = None
+            self._window_full_at = self._next_check_at = None
 
     def _forget_all(self) -> None:
         self._kept.clear()
         self._ends.clear()
         self._base = self._sent = self._next
         self._acked_bytes = self._bytes
-        self._shut_at = self._look_at = None
+        self._window_full_at = self._next_check_at = None
 
-    # --- who hears the group ------------------------------------------------------------------
+    # --- probing ------------------------------------------------------------------------------
 
     def _probe(self, actions: list[MulticastAction], now: int) -> None:
-        """Ask who hears the group, if there is somebody of whom that is not known."""
-        if self._room_bytes <= 0:
+        """Send a probe to the group, unless all peers are already grouped."""
+        if self._segment_bytes <= 0:
             self._probe_at = now + (self._timing.retry_us << _DOUBLINGS_MAX)
-            self._tell(_NO_GROUP, actions)
+            self._warn_once(_NO_GROUP, actions)
             return
         if len(self._grouped) == len(self._audience):
             self._probe_at = now + self._timing.retry_us
             return
-        # As long as the longest segment: a path that drops those must not pass for one that works.
-        actions.append(Group(encode_frame(PROBE, self._stream, 0, bytes(self._room_bytes))))
+        # Pad the probe to the maximum segment size, so that a path that drops large datagrams fails
+        # the probe too.
+        actions.append(Group(encode_frame(PROBE, self._stream, 0, bytes(self._segment_bytes))))
         self._probes += 1
         doublings = min(max(self._probes - PROBES, 0), _DOUBLINGS_MAX)
         self._probe_at = now + (self._timing.retry_us << doublings)
         if self._probes > PROBES and not any(each.hears for each in self._members.values()):
-            self._tell(_NO_ANSWER, actions)
+            self._warn_once(_NO_ANSWER, actions)
 
-    def _tell(self, text: str, actions: list[MulticastAction]) -> None:
-        if self._told is not False:
-            self._told = False
-            actions.append(Tell(f"{text}: every server is served over its own link, as by fanout"))
+    def _warn_once(self, text: str, actions: list[MulticastAction]) -> None:
+        if self._logged_working is not False:
+            self._logged_working = False
+            actions.append(
+                Tell(f"{text}; sending to each server over its own link, as fanout does")
+            )
 
-    def on_answer(self, source: NodeId, frame: Frame, now: int) -> list[MulticastAction]:
-        """An `ACK`, or a `HEARD`."""
+    def on_response(self, source: NodeId, frame: Frame, now: int) -> list[MulticastAction]:
+        """Handle an `ACK` or `HEARD` frame."""
         actions: list[MulticastAction] = []
         member = self._members.get(source)
         if frame.kind == HEARD and source in self._audience:
-            resting = self._rests.get(source, (0, 0))[1] > now
+            excluded = self._exclusions.get(source, (0, 0))[1] > now
             if member is None and len(self._audience) >= GROUPED_MIN:
                 self._members[source] = _Member()
                 actions.append(Unicast(source, encode_frame(BEGIN, self._stream, self._next)))
                 self._arrange(actions, now)
-            elif member is not None and not resting:
+            elif member is not None and not excluded:
                 member.hears = True
         if member is None or frame.stream != self._stream or frame.number > self._next:
             return actions
@@ -312,13 +340,15 @@ class GroupSender:
             member.ready = True
             self._arrange(actions, now)
             self._probes = 0
-            if self._grouped and not self._told:
-                self._told = True
-                actions.append(Tell("batches go to the cluster's multicast group, once", "info"))
+            if self._grouped and not self._logged_working:
+                self._logged_working = True
+                actions.append(
+                    Tell("sending each batch once, to the cluster's multicast group", "info")
+                )
         return actions
 
     def on_acknowledged(self, peer: NodeId, count: int, now: int) -> list[MulticastAction]:
-        """The peer has the messages of the first `count` calls of `send`."""
+        """Note that the peer has received the messages of the first `count` calls of `send`."""
         actions: list[MulticastAction] = []
         member = self._members.get(peer)
         if peer in self._timed_by and count >= self._timed[0]:
@@ -350,18 +380,21 @@ class GroupSender:
     def _repair(
         self, source: NodeId, content: bytes, actions: list[MulticastAction], now: int
     ) -> None:
-        """Over the link to who asks first; to the group when a second one asks for the same."""
+        """Retransmit the requested segments: over the link for the first requester, and to the
+        group if a second peer requests them.
+        """
         repairs = 0
         ranges = parse_ranges_untrusted(content)
         if ranges and ranges[0][0] < self._members[source].acked:
-            # It is said to have that: by another way, or since it has asked.
+            # These segments count as acknowledged, because they arrived by another path or after
+            # the request was sent.
             acked = self._members[source].acked
             actions.append(Unicast(source, encode_frame(BEGIN, self._stream, acked)))
         for first, count in ranges:
             for number in range(max(first, self._base), min(first + count, self._sent)):
                 segment = self._kept[number - self._base]
                 if now - segment.repeated_at < self._timing.link_ack_us:
-                    continue  # under way to all
+                    continue  # Already being retransmitted to the group.
                 repairs += 1
                 if repairs > REPAIRS_MAX:
                     return
@@ -376,49 +409,59 @@ class GroupSender:
     # --- time ---------------------------------------------------------------------------------
 
     def deadline(self) -> int | None:
-        return self._look_at
+        return self._next_check_at
 
     def on_deadline(self, now: int) -> list[MulticastAction]:
-        """Something is not acknowledged yet."""
+        """Deal with overdue acknowledgements."""
         actions: list[MulticastAction] = []
-        if self._look_at is None or self._look_at > now:
+        if self._next_check_at is None or self._next_check_at > now:
             return actions
         slow = self._stragglers(now)
         if slow:
             self._serve_over_links(slow, actions, now)
             self._pump(actions, now)
-        if self._look_at is not None:
-            patience_us = self._patience_us
+        if self._next_check_at is not None:
+            timeout_us = self._timeout_us
             since = [(self._members[peer].progressed_at, peer) for peer in self._grouped]
-            late = [peer for at, peer in since if now - at >= patience_us]
+            late = [peer for at, peer in since if now - at >= timeout_us]
             if late:
-                self._ask(late, actions)
-            self._look_at = (now if late else min(since)[0]) + patience_us
+                self._poll(late, actions)
+            self._next_check_at = (now if late else min(since)[0]) + timeout_us
         return actions
 
     @property
-    def _patience_us(self) -> int:
-        """How long an acknowledgement is waited for before it is asked for."""
+    def _timeout_us(self) -> int:
+        """Time to wait for an acknowledgement before polling for it."""
         timing = self._timing
         return min(max(timing.link_nak_us, 2 * self._smoothed_us), timing.suspect_floor_us // 4)
 
-    def _ask(self, late: Sequence[NodeId], actions: list[MulticastAction]) -> None:
-        """How far are they? Most often just the last segment was lost: that saves a round trip."""
+    def _poll(self, late: Sequence[NodeId], actions: list[MulticastAction]) -> None:
+        """Poll late members for acknowledgements.
+
+        The last segment is resent too. It is usually the only segment lost, so this saves a round
+        trip.
+        """
         last = self._kept[self._sent - 1 - self._base].frame
         announcement = encode_frame(ANNOUNCE, self._stream, self._sent, encode_nodes(late))
         actions += [Group(last), Group(announcement)]
 
     def _stragglers(self, now: int) -> list[NodeId]:
-        """Who has not moved for too long, and who keeps the window shut for most of the others."""
-        patience_us = self._timing.suspect_floor_us  # a shorter silence is loss, or a busy machine
+        """Return the members that have made no progress for too long, or that block the window for
+        most of the others.
+        """
+        # A shorter silence may be mere packet loss or a busy machine.
+        timeout_us = self._timing.suspect_floor_us
         members = [(peer, self._members[peer]) for peer in self._grouped]
         slow = []
         for peer, member in members:
             if member.acked >= self._next:
-                member.progressed_at = now  # there is nothing for it to answer
-            elif now - member.progressed_at >= patience_us:
+                member.progressed_at = now  # The member has nothing to acknowledge.
+            elif now - member.progressed_at >= timeout_us:
                 slow.append(peer)
-        if self._shut_at is not None and now - self._shut_at >= self._timing.link_ack_us:
+        if (
+            self._window_full_at is not None
+            and now - self._window_full_at >= self._timing.link_ack_us
+        ):
             half = self._base + (self._sent - self._base) // 2
             behind = [peer for peer, member in members if member.acked < half]
             if 2 * len(behind) <= len(members):
@@ -428,31 +471,35 @@ class GroupSender:
     def _serve_over_links(
         self, slow: Sequence[NodeId], actions: list[MulticastAction], now: int
     ) -> None:
-        """For a while, and for longer each time."""
+        """Drop slow members from the group temporarily, for longer each time."""
         for peer in slow:
             member = self._members[peer]
             member.ready = member.hears = False
-            times, until = self._rests.get(peer, (0, 0))
+            times, until = self._exclusions.get(peer, (0, 0))
             if now - until > self._timing.retry_us << _DOUBLINGS_MAX:
-                times = 0  # that was long ago
-            rest_us = self._timing.retry_us << min(REST_DOUBLINGS + times, _DOUBLINGS_MAX)
-            self._rests[peer] = (times + 1, now + rest_us)
-            self._probes, self._probe_at = 0, now + rest_us
+                times = 0  # The last exclusion was long ago.
+            exclusion_us = self._timing.retry_us << min(EXCLUSION_DOUBLINGS + times, _DOUBLINGS_MAX)
+            self._exclusions[peer] = (times + 1, now + exclusion_us)
+            self._probes, self._probe_at = 0, now + exclusion_us
         self._arrange(actions, now)
 
     def check(self) -> None:
-        """Assert what always holds; for tests."""
+        """Assert the invariants; used by tests."""
         assert self._base <= self._sent <= self._next
         assert len(self._kept) == self._next - self._base
         acked = [self._members[peer].acked for peer in self._grouped]
-        assert self._base == min(acked, default=self._next), "keeps what somebody may lack"
-        assert len(self._grouped) != 1, "one alone is served over its link"
+        assert self._base == min(acked, default=self._next), (
+            "the buffer must start at the lowest unacknowledged segment"
+        )
+        assert len(self._grouped) != 1, "a single member must be served over its link"
         assert {*self._grouped, *self._direct} == {*self._members} <= {*self._audience}
-        assert (self._look_at is None) == (self._base == self._next), "what is sent is watched"
+        assert (self._next_check_at is None) == (self._base == self._next), (
+            "a timer must run exactly when segments are unacknowledged"
+        )
 
 
-_NO_GROUP = "the transport has no way to send to a group"
+_NO_GROUP = "the transport does not support multicast"
 _NO_ANSWER = (
-    "nobody answers on the cluster's multicast group: the network does not carry it, its MTU is "
-    "too small, or the others run another strategy"
+    "no server responds on the cluster's multicast group (the network does not support "
+    "multicast, its MTU is too small, or the other servers use another strategy)"
 )

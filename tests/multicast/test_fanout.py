@@ -1,4 +1,6 @@
-"""Fanout: one unicast to each peer, in order; what arrives is delivered."""
+"""The fanout strategy sends one unicast to each peer, in order, and delivers every message that
+arrives.
+"""
 
 from __future__ import annotations
 
@@ -19,17 +21,17 @@ def make() -> Multicast:
     )
 
 
-def test_one_unicast_to_each_peer() -> None:
+def test_fanout_sends_one_unicast_to_each_peer() -> None:
     multicast = make()
     assert list(multicast.on_send(PEERS, b"body", 0)) == [Unicast(peer, b"body") for peer in PEERS]
     assert list(multicast.on_send([], b"body", 0)) == []
 
 
-def test_what_arrives_is_delivered_once() -> None:
+def test_fanout_delivers_each_message_once() -> None:
     assert list(make().on_message(NodeId(7), b"body", 0)) == [Deliver(NodeId(7), b"body")]
 
 
-def test_there_is_nothing_to_wait_for() -> None:
+def test_fanout_has_no_deadline() -> None:
     multicast = make()
     list(multicast.on_send(PEERS, b"body", 0))
     assert list(multicast.on_peer_lost(NodeId(7), 1)) == []

@@ -1,8 +1,8 @@
-"""`group`: once to the group, repaired where it is missed, and over the links where it must be.
+"""The `group` strategy: one send to the group, retransmission of gaps, and fallback to the links.
 
-What every multicast promises is tested by its suite (tests/testing/test_conformance_multicast.py).
-Here are the schedules that each part of this one is there for; the invariants of both ends
-(`check`) hold after every step.
+The requirements for every strategy are tested in tests/testing/test_conformance_multicast.py. These
+tests cover the mechanisms specific to `group`, and check the invariants of sender and receiver
+after every step.
 """
 
 from __future__ import annotations
@@ -46,16 +46,20 @@ SEGMENTS = (LAST, PART)
 
 
 class Net(Assembly):
-    """Servers that check themselves at every step; what 1 sends is counted."""
+    """A network that checks every server's invariants at each step, and counts what server 1
+    sends.
+    """
 
     def __init__(self, count: int, **settings: object) -> None:
         super().__init__(group, count, **settings)  # type: ignore[arg-type]
         self.out: Counter[str] = Counter()
-        """What 1 sent: "group", "group word", "link", "link word", "tell"."""
+        """Actions of server 1 by kind: "group", "group control", "link", "link control" and
+        "tell".
+        """
         self.asked: Counter[int] = Counter()
-        """How often each server named something that it missed."""
+        """Number of retransmission requests from each server."""
         self.drop: Callable[[int, Frame], bool] = lambda to, frame: False
-        """What a hearer of the group does not get."""
+        """Predicate for the group frames that a receiver loses."""
 
     def group_machine(self, node: int) -> GroupMulticast:
         machine = self.machines[NodeId(node)]
@@ -77,7 +81,7 @@ class Net(Assembly):
             frame = parse_frame_untrusted(action.body)
             if source == SENDER:
                 way = "group" if isinstance(action, Group) else "link"
-                self.out[way + " word" * (frame is not None and frame.kind not in SEGMENTS)] += 1
+                self.out[way + " control" * (frame is not None and frame.kind not in SEGMENTS)] += 1
             elif frame is not None and frame.kind == ACK and frame.content:
                 self.asked[source] += 1
 
@@ -87,7 +91,7 @@ class Net(Assembly):
             super()._hear(source, to, body)
 
     def settle(self) -> None:
-        """Until everybody is served by the group, if it can be."""
+        """Send a few messages, so that every server that can be grouped is grouped."""
         for number in range(3):
             self.send(1, b"hello %d" % number)
             self.run(self.now + 200 * MS)
@@ -96,7 +100,7 @@ class Net(Assembly):
 
 
 def lose_once(*, number: int, at: tuple[int, ...]) -> Callable[[int, Frame], bool]:
-    """The first copy of a segment is lost on its way to some."""
+    """Return a filter that drops the first copy of a segment for the receivers in `at`."""
     left = list(at)
 
     def drop(to: int, frame: Frame) -> bool:
@@ -112,7 +116,7 @@ def next_number(net: Net) -> int:
     return net.group_machine(1).sender._next
 
 
-# --- once, however many listen ----------------------------------------------------------------
+# --- one send for all receivers ---------------------------------------------------------------
 
 
 @pytest.mark.parametrize("count", [3, 5, 7])
@@ -127,7 +131,7 @@ def test_each_message_is_sent_once(count: int) -> None:
     assert net.out["link"] == 0
 
 
-def test_one_alone_is_served_over_its_link_and_never_asked() -> None:
+def test_single_peer_is_served_over_its_link_without_probes() -> None:
     net = Net(2)
     net.settle()
     net.send(1, b"to two")
@@ -136,7 +140,7 @@ def test_one_alone_is_served_over_its_link_and_never_asked() -> None:
     assert net.out == {"link": 1}
 
 
-def test_a_large_message_takes_as_many_datagrams_as_it_needs() -> None:
+def test_large_message_is_split_into_datagrams() -> None:
     net = Net(5)
     net.settle()
     net.send(1, bytes(10_000))
@@ -148,7 +152,7 @@ def test_a_large_message_takes_as_many_datagrams_as_it_needs() -> None:
 # --- repair -----------------------------------------------------------------------------------
 
 
-def test_who_misses_a_segment_gets_it_over_its_link() -> None:
+def test_missed_segment_is_retransmitted_over_the_link() -> None:
     net = Net(5)
     net.settle()
     net.drop = lose_once(number=next_number(net), at=(3,))
@@ -160,9 +164,10 @@ def test_who_misses_a_segment_gets_it_over_its_link() -> None:
     assert net.asked == {3: 1}
 
 
-def test_what_all_miss_is_repeated_to_all_and_not_by_each_ones_wish() -> None:
-    """Seven servers behind one switch that dropped a datagram: without an answer to all, the
-    sender would send six."""
+def test_segment_missed_by_all_is_retransmitted_to_the_group() -> None:
+    """A switch drops a datagram for six receivers. Retransmitting to each separately would take six
+    sends.
+    """
     repeated, asked = [], []
     for seed in range(20):
         net = Net(7, seed=seed)
@@ -178,8 +183,8 @@ def test_what_all_miss_is_repeated_to_all_and_not_by_each_ones_wish() -> None:
     assert sum(asked) / len(asked) < 5
 
 
-def test_the_last_one_is_missed_as_well() -> None:
-    """Nothing comes after it that would show the gap: the sender says how far it has come."""
+def test_loss_of_the_last_segment_is_detected() -> None:
+    """No later segment reveals the gap, so the sender must announce its position."""
     net = Net(3)
     net.settle()
     net.drop = lose_once(number=next_number(net), at=(2, 3))
@@ -188,7 +193,7 @@ def test_the_last_one_is_missed_as_well() -> None:
     net.check_complete()
 
 
-def test_a_repetition_may_be_lost_too() -> None:
+def test_lost_retransmission_is_requested_again() -> None:
     for seed in range(5):
         net = Net(7, seed=seed, loss=0.5)
         net.settle()
@@ -198,7 +203,7 @@ def test_a_repetition_may_be_lost_too() -> None:
         net.check_complete()
 
 
-def test_more_gaps_than_one_question_names() -> None:
+def test_more_gaps_than_fit_in_one_request_are_repaired() -> None:
     net = Net(3)
     net.settle()
     first = next_number(net)
@@ -218,7 +223,7 @@ def test_more_gaps_than_one_question_names() -> None:
 # --- stability and flow control ---------------------------------------------------------------
 
 
-def test_what_all_have_is_forgotten() -> None:
+def test_sender_discards_segments_that_all_receivers_have() -> None:
     net = Net(4, loss=0.1)
     net.settle()
     sender = net.group_machine(1).sender
@@ -235,8 +240,8 @@ def test_what_all_have_is_forgotten() -> None:
     assert sender.deadline() is None
 
 
-def test_a_slow_disk_is_not_asked_again_and_again() -> None:
-    """An entry that is durable after 25 ms is no lost one; the first few cannot be told apart."""
+def test_receiver_with_a_slow_disk_is_not_polled_repeatedly() -> None:
+    """A 25 ms sync must not be mistaken for loss, except for the first few messages."""
     net = Net(5)
     net.settle()
     net.durable_us = 25 * MS
@@ -244,11 +249,11 @@ def test_a_slow_disk_is_not_asked_again_and_again() -> None:
         net.at(net.now + number * 30 * MS, partial(net.send, 1, b"%d" % number))
     net.run(net.now + 10 * SECOND)
     net.check_complete()
-    assert net.out["group word"] < 15
+    assert net.out["group control"] < 15
     assert net.out["link"] == 0
 
 
-def test_no_more_is_under_way_than_the_window_holds() -> None:
+def test_data_in_flight_is_limited_by_the_window() -> None:
     net = Net(3)
     net.settle()
     sender = net.group_machine(1).sender
@@ -257,12 +262,13 @@ def test_no_more_is_under_way_than_the_window_holds() -> None:
     assert sender._sent < sender._next
     net.run(net.now + SECOND)
     net.check_complete()
-    assert net.out["link"] == 0, "nobody was taken for a straggler"
+    assert net.out["link"] == 0, "no receiver may be treated as a straggler"
 
 
-def test_a_straggler_holds_nobody_up() -> None:
-    """One server stands still, and much is sent: the others go on at once, and it gets the rest
-    over its link."""
+def test_straggler_does_not_delay_the_other_receivers() -> None:
+    """One server stalls under heavy traffic. The others continue immediately, and it is served over
+    its link.
+    """
     net = Net(5)
     net.settle()
     asleep = {"now": True}
@@ -273,12 +279,13 @@ def test_a_straggler_holds_nobody_up() -> None:
     net.run(net.now + 70 * MS)
     for peer in (2, 4, 5):
         net.check_arrived(1, peer, bodies)
-    asleep["now"] = False  # what was on its link is lost here too, so only the others are complete
+    # Its link traffic is dropped here too, so only the other servers are complete.
+    asleep["now"] = False
     assert net.group_machine(1).sender._direct == (3,)
 
 
-def test_who_hears_the_group_no_more_is_served_over_its_link_and_comes_back() -> None:
-    """A switch that forgets who listens, as some do after minutes."""
+def test_peer_that_loses_multicast_uses_its_link_and_later_rejoins() -> None:
+    """Some switches forget group memberships after a few minutes."""
     net = Net(4)
     net.settle()
     deaf = {"now": True}
@@ -302,7 +309,7 @@ def test_who_hears_the_group_no_more_is_served_over_its_link_and_comes_back() ->
 # --- without multicast ------------------------------------------------------------------------
 
 
-def test_without_multicast_it_is_fanout_and_says_so_once() -> None:
+def test_group_falls_back_to_links_without_multicast_and_warns_once() -> None:
     net = Net(4, loss=1.0)
     for number in range(3_000):
         net.at(number * 10 * MS, partial(net.send, 1, b"%d" % number))
@@ -311,10 +318,10 @@ def test_without_multicast_it_is_fanout_and_says_so_once() -> None:
     assert net.out["link"] == 3 * 3_000
     assert net.out["group"] == 0
     assert net.out["tell"] == 1
-    assert net.out["group word"] < 25, "it asks less and less often"
+    assert net.out["group control"] < 25, "the probes must back off"
 
 
-def test_a_transport_without_groups_is_not_asked() -> None:
+def test_no_probe_is_sent_if_the_transport_has_no_group() -> None:
     context = MulticastContext(SENDER, Random(1), Timing(), Limits(), group_bytes=0)
     multicast = group(context)
     peers = [NodeId(2), NodeId(3)]
@@ -324,17 +331,17 @@ def test_a_transport_without_groups_is_not_asked() -> None:
     assert later == [Unicast(peer, b"b") for peer in peers]
 
 
-class Neighbour(Fanout):
-    """`fanout` as the engine sees it: what is no message of the core goes nowhere."""
+class FanoutPeer(Fanout):
+    """`fanout` as the engine sees it: anything that is not a core message is dropped."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> list[MulticastAction]:
         return [] if body[:1] == MARK else [Deliver(source, body)]
 
 
-def test_it_gets_on_with_fanout() -> None:
-    """While a cluster changes from one to the other."""
+def test_group_interoperates_with_fanout() -> None:
+    """Both strategies are in use while a cluster switches between them."""
     net = Net(5)
-    net.machines[NodeId(3)] = Neighbour()
+    net.machines[NodeId(3)] = FanoutPeer()
     net.settle()
     for source in (1, 3):
         for number in range(20):
@@ -344,11 +351,13 @@ def test_it_gets_on_with_fanout() -> None:
     assert (net.out["group"], net.out["link"]) == (20, 20)
 
 
-# --- who belongs to it ------------------------------------------------------------------------
+# --- membership -------------------------------------------------------------------------------
 
 
-def test_who_is_not_meant_does_not_listen() -> None:
-    """The core multicasts to those that keep up; the others hear the group all the same."""
+def test_message_is_not_delivered_to_peers_outside_the_audience() -> None:
+    """The core multicasts only to the followers that keep up, but the others still receive group
+    datagrams.
+    """
     net = Net(4)
     net.settle()
     net.send(1, b"for two and three", peers=(2, 3))
@@ -359,7 +368,7 @@ def test_who_is_not_meant_does_not_listen() -> None:
     net.check_complete()
 
 
-def test_who_is_lost_takes_nothing_of_the_others_for_its_own() -> None:
+def test_peer_with_a_reset_link_ignores_the_stream_of_the_others() -> None:
     net = Net(4)
     net.settle()
     net.send(1, b"before")
@@ -372,46 +381,46 @@ def test_who_is_lost_takes_nothing_of_the_others_for_its_own() -> None:
 
 
 @pytest.mark.parametrize("seed", sweep(range(40), default=5))
-def test_whatever_happens_it_is_in_order_and_goes_on(seed: int) -> None:
-    """Loss, lost links, others whom the core means, and other sizes, all by chance."""
+def test_delivery_stays_ordered_and_live_under_random_faults(seed: int) -> None:
+    """Packet loss, link resets, recipients and message sizes are all random."""
     random = Random(seed)
     count = random.choice((3, 4, 5, 7))
     loss = random.choice((0.0, 0.05, 0.2, 0.5, 1.0))
     net = Net(count, seed=seed, loss=loss, reordering=random.random() < 0.5)
     if random.random() < 0.2:
-        net.machines[NodeId(2)] = Neighbour()
-    everybody = range(1, count + 1)
-    meant = {1: list(everybody), 2: list(everybody)}
+        net.machines[NodeId(2)] = FanoutPeer()
+    all_nodes = range(1, count + 1)
+    recipients = {1: list(all_nodes), 2: list(all_nodes)}
     number = 0
     for _ in range(30):
         what, source = random.random(), random.choice((1, 1, 1, 2))
         if what < 0.1:
-            meant[source] = sorted(random.sample(everybody, random.randrange(count + 1)))
+            recipients[source] = sorted(random.sample(all_nodes, random.randrange(count + 1)))
         elif what < 0.15:
-            net.reset(random.choice(everybody), random.choice(everybody))
+            net.reset(random.choice(all_nodes), random.choice(all_nodes))
         else:
             for _ in range(random.choice((1, 1, 3, 20))):
                 number += 1
                 body = b"%d " % number + bytes(random.choice((0, 10, 3_000)))
-                net.send(source, body, meant[source])
+                net.send(source, body, recipients[source])
         net.run(net.now + random.choice((0, 100, MS, 20 * MS, 200 * MS)))
     net.run(net.now + 3 * SECOND)
     net.check()
-    for source in meant:
+    for source in recipients:
         net.send(source, b"the end of %d" % source)
     net.run(net.now + 2 * SECOND)
     net.check()
-    for source in meant:
-        for to in everybody:
+    for source in recipients:
+        for to in all_nodes:
             if to != source:
                 net.check_arrived(source, to, [b"the end of %d" % source])
 
 
-# --- bytes ------------------------------------------------------------------------------------
+# --- encoding and untrusted input -------------------------------------------------------------
 
 
 @pytest.mark.parametrize("count", [2, 3])
-def test_a_message_may_begin_as_a_frame_does(count: int) -> None:
+def test_message_may_begin_with_the_frame_marker(count: int) -> None:
     net = Net(count)
     for _ in range(3):
         net.send(1, MARK)
@@ -420,7 +429,7 @@ def test_a_message_may_begin_as_a_frame_does(count: int) -> None:
     net.check_complete()
 
 
-def test_a_message_without_an_end_is_not_kept() -> None:
+def test_endless_message_is_not_buffered() -> None:
     limits = evolve(Limits(), message_bytes=1_000)
     multicast = group(MulticastContext(NodeId(2), Random(1), Timing(), limits, 1_000))
     multicast.on_message(SENDER, encode_frame(BEGIN, 7, 0), 0)
@@ -432,22 +441,24 @@ def test_a_message_without_an_end_is_not_kept() -> None:
     assert multicast.receivers[SENDER]._message == []
 
 
-def test_what_waits_behind_a_message_that_is_too_long_is_not_believed_either() -> None:
-    """The rest of it had come before its beginning, and its end was delivered as a message."""
+def test_segments_buffered_after_an_oversized_message_are_dropped() -> None:
+    """The end of the message arrives before its beginning, and must not be delivered as a separate
+    message.
+    """
     limits = evolve(Limits(), message_bytes=100)
     receiver = GroupReceiver(SENDER, 5, 0, Random(1), Timing(), limits)
     for number, kind in ((2, LAST), (5, LAST), (1, PART)):
         assert receiver.on_segment(Frame(kind, 5, number, bytes(60)), 0) == []
-    assert receiver.deadline() is not None, "it asks for what is missing"
+    assert receiver.deadline() is not None, "the receiver must request the gaps"
     assert receiver.on_segment(Frame(PART, 5, 0, bytes(60)), 0) == []
     receiver.check()
     assert receiver.broken
     receiver.on_announce(9, 0, asked=True)
-    assert receiver.deadline() is None, "nothing more is asked for"
+    assert receiver.deadline() is None, "the receiver must request nothing more"
     assert receiver.on_segment(Frame(LAST, 5, 2, b"later"), 0) == []
 
 
-def test_streams_of_others_are_bounded() -> None:
+def test_number_of_received_streams_is_bounded() -> None:
     limits = evolve(Limits(), servers_max=3)
     multicast = group(MulticastContext(SENDER, Random(1), Timing(), limits, 1_000))
     for source in range(2, 9):
@@ -455,7 +466,7 @@ def test_streams_of_others_are_bounded() -> None:
     assert list(multicast.receivers) == [6, 7, 8]
 
 
-def test_an_answer_about_what_was_never_sent_counts_for_nothing() -> None:
+def test_ack_for_segments_that_were_never_sent_is_ignored() -> None:
     net = Net(3)
     net.settle()
     sender = net.group_machine(1).sender
@@ -471,8 +482,10 @@ def test_an_answer_about_what_was_never_sent_counts_for_nothing() -> None:
         assert net.call(1, lambda each: each.on_message(NodeId(2), body, net.now)) == answers  # noqa: B023
 
 
-def test_who_is_said_to_have_what_it_misses_goes_on_behind_it() -> None:
-    """An entry may reach a server by another way; then it is forgotten, and cannot be repeated."""
+def test_receiver_skips_a_segment_that_the_core_has_acknowledged() -> None:
+    """An entry can reach a server by another path. The sender then discards the segment and cannot
+    retransmit it.
+    """
     net = Net(4)
     net.settle()
     number = next_number(net)
@@ -487,7 +500,7 @@ def test_who_is_said_to_have_what_it_misses_goes_on_behind_it() -> None:
     assert net.group_machine(1).sender.deadline() is None
 
 
-def test_ranges() -> None:
+def test_ranges_are_built_encoded_and_parsed() -> None:
     assert ranges_of([]) == []
     assert ranges_of([3, 4, 5, 9, 11, 12]) == [(3, 3), (9, 1), (11, 2)]
     assert len(ranges_of(range(0, 200, 2))) == 32
@@ -498,5 +511,5 @@ def test_ranges() -> None:
 
 
 @pytest.mark.parametrize("body", [b"", MARK, MARK + bytes(16), MARK + b"\x08" + bytes(16)])
-def test_no_frame(body: bytes) -> None:
+def test_malformed_frame_parses_as_none(body: bytes) -> None:
     assert parse_frame_untrusted(body) is None
