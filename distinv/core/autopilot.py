@@ -1,14 +1,15 @@
-"""Who should vote: a pure answer to what the leader sees (design of the voter set).
+"""Choice of the voter set, as a pure function of the leader's view of the cluster.
 
-Voters are odd in number, at most `voters_max`, and as many of the members as that allows: servers
-that vote, and learners that have kept up for a while. A server that is gone for long is replaced,
-or, with nobody to replace it, let go; but never are there less than `voters_min` because of that.
+The number of voters is odd, at most `voters_max`, and otherwise as large as the eligible servers
+allow. Current voters are eligible, and so are learners that have kept up for a while. A voter that
+has been gone for a long time is replaced, or dropped if there is no replacement, but dropping it
+never takes the set below `voters_min`.
 
-When there will be fewer voters, those that do not work lose their seats first: servers that are
-silent, or do not keep up. Each seat that such a server keeps means that one failure less is
-survived: of five servers one is down and another is removed; of the three voters that remain one
-more may fail, but only if all three work. Else the lowest ids stay. While the number stays the same
-nobody loses a seat for a short silence: a restart must not cost a vote.
+When the set shrinks, unhealthy servers (silent or lagging) lose their votes first, because each
+unhealthy voter reduces the number of tolerated failures by one. For example, if one of five servers
+is down and another is removed, the three remaining voters tolerate a further failure only if all
+three are healthy. Among equals, the lowest ids stay. As long as the size of the set does not
+change, a short silence never costs a server its vote, so restarts are harmless.
 """
 
 from __future__ import annotations
@@ -27,52 +28,56 @@ class Member:
 
     node: NodeId
     votes: bool
-    """In the last voter set of the log."""
+    """Whether the server is in the latest voter set of the log."""
     gone: bool = False
-    """Silent for so long that nobody waits for it any more."""
-    heard: bool = True
-    """It answers."""
-    works: bool = True
-    """It answers, and holds what was committed a while ago."""
+    """Whether the server has been silent for so long that it is not expected to return."""
+    responsive: bool = True
+    """Whether the server responds."""
+    healthy: bool = True
+    """Whether the server responds and holds everything that was committed a while ago."""
     ready: bool = True
-    """It has kept up with the log for a while."""
+    """Whether the server has kept up with the log for a while."""
     leaving: bool = False
-    """It was asked to give its vote up, or not to take one."""
+    """Whether the server was asked to give up its vote, or not to accept a vote."""
 
 
 def best_voters(
     members: Sequence[Member], leader: NodeId, *, voters_max: int, voters_min: int
 ) -> tuple[NodeId, ...]:
-    """Who should vote, ascending; the present voters when nothing is to be changed.
+    """Return the best voter set in ascending order; this is the current set if no change is needed.
 
-    `members` are the leader itself, all present voters, and the learners that are heard.
+    `members` must contain the leader, all current voters, and the learners that respond.
     """
     present = tuple(sorted([each.node for each in members if each.votes]))
-    stay = [each for each in members if each.votes and not each.gone and not each.leaving]
-    come = [each for each in members if not each.votes and not each.leaving and each.ready]
+    staying = [each for each in members if each.votes and not each.gone and not each.leaving]
+    promotable = [each for each in members if not each.votes and not each.leaving and each.ready]
     gone = [each for each in members if each.votes and each.gone and not each.leaving]
     leaving = sum(each.votes and each.leaving for each in members)
-    able = [each.node for each in (*_by_seat(stay, leader), *_by_seat(come, leader))]
-    count = odd_voters(len(able), voters_max)
-    if count < len(present):  # then a replica that works comes before a voter that is silent
-        able = [each.node for each in _by_seat([*stay, *come], leader)]
-    least = min(voters_min, len(present) - leaving)
-    if count < least and gone:
-        # Not below the least by itself: who is gone keeps a seat, though nobody waits for it.
-        able += [each.node for each in _by_seat(gone, leader)]
-        count = odd_voters(min(len(able), len(present)), voters_max)
-    if not able:
+    eligible = [each.node for each in (*_by_seat(staying, leader), *_by_seat(promotable, leader))]
+    count = odd_voters(len(eligible), voters_max)
+    # When the set shrinks, a healthy learner is preferred to a silent voter.
+    if count < len(present):
+        eligible = [each.node for each in _by_seat([*staying, *promotable], leader)]
+    minimum = min(voters_min, len(present) - leaving)
+    if count < minimum and gone:
+        # Never shrink below the minimum automatically: absent voters keep their votes instead.
+        eligible += [each.node for each in _by_seat(gone, leader)]
+        count = odd_voters(min(len(eligible), len(present)), voters_max)
+    if not eligible:
         return present
-    return tuple(sorted(able[:count]))
+    return tuple(sorted(eligible[:count]))
 
 
 def _by_seat(members: Sequence[Member], leader: NodeId) -> list[Member]:
-    """The leader first, then who works, then who is only slow, as all are on slow disks; of equals
-    the lowest ids."""
+    """Sort by priority for a vote: the leader, healthy servers, lagging servers, silent servers.
+
+    Lagging is not treated like silence, because on slow disks every server lags. Ties go to current
+    voters, then to the lowest ids.
+    """
     return sorted(
         members,
         key=lambda each: (
-            *(each.node != leader, not each.heard, not each.works),
+            *(each.node != leader, not each.responsive, not each.healthy),
             *(not each.votes, each.node),
         ),
     )

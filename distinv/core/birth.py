@@ -1,16 +1,18 @@
-"""How a cluster comes into being without anybody configuring it.
+"""Cluster bootstrap: how uninitialized servers form a cluster without any configuration.
 
-The proposal *is* the log's first entry: a cluster id and a voter set. Each server accepts
-durably at most one proposal, and durably refuses for ever every other one it is shown. Once a
-majority of the proposed set has accepted, the cluster exists, whoever notices first; any
-acceptor may finish the work of a proposer that died. An acceptance is dropped only when so many
-of its set have refused it for ever that it can never win.
+A proposal consists of a cluster id and a voter set, and becomes the first entry of the log. Each
+server durably accepts at most one proposal, and durably and permanently rejects every other
+proposal that it is offered. The cluster exists as soon as a majority of the proposed set has
+accepted, regardless of which server notices first, so any acceptor can finish the work of a
+proposer that crashed. A server abandons an accepted proposal only when so many of the proposed
+voters have permanently rejected it that it can never win.
 
-A server proposes only after it has listened for an existing cluster for a whole discovery window,
-unless all expected servers are there and others have to agree. Time counts only while it runs and
-announces itself: not before its id is durable, and not while its process is paused.
+Before it proposes, a server listens for an existing cluster for a whole discovery window, unless
+all expected servers are present and the proposal needs the consent of others. The window advances
+only while the server is running and announcing itself: not before its id is durable, and not while
+its process is paused.
 
-The machine is pure; `Node` makes its records durable before its answers leave.
+This state machine does no I/O. `Node` makes its records durable before sending its responses.
 """
 
 from __future__ import annotations
@@ -27,16 +29,18 @@ from distinv.storage.api import BirthRecord
 from distinv.transport.api import Address
 from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer
 
-_PROMPT = 3
-"""Proposals given up before the pauses grow: some are, when several servers propose at once."""
+_ATTEMPTS_WITHOUT_BACKOFF = 3
+"""Number of abandoned proposals before the backoff starts to grow. A few are normal when several
+servers propose at once.
+"""
 _DOUBLINGS_MAX = 12
 _WINDOW_STEPS = 6
-"""The discovery window is counted in so many steps. A pause of any length uses up one of them."""
+"""Number of steps in the discovery window. A process pause of any length uses up one step."""
 
 
 @define
-class _Blank:
-    """Another server without a cluster."""
+class _UninitializedPeer:
+    """Another server that does not belong to a cluster yet."""
 
     name: str
     expect: int
@@ -46,50 +50,50 @@ class _Blank:
 
 
 @frozen
-class Remember:
-    """Make this birth state durable."""
+class Persist:
+    """Action: make this bootstrap state durable."""
 
     record: BirthRecord
 
 
 @frozen
-class SendAnswer:
-    """Send once everything remembered is durable."""
+class SendResponse:
+    """Action: send the response once all earlier records are durable."""
 
     to: NodeId
     message: BirthAnswer
 
 
 @frozen
-class Offer:
+class SendOffer:
     to: NodeId
     message: BirthOffer
 
 
 @frozen
-class Exists:
-    """A majority accepted: this is the cluster's first entry."""
+class ProposalChosen:
+    """Action: start the log with this proposal, which a majority has accepted."""
 
     proposal: VoterSet
 
 
 @frozen
-class Say:
+class LogMessage:
     level: str
     text: str
 
 
-BirthAction: TypeAlias = Remember | SendAnswer | Offer | Exists | Say
+BootstrapAction: TypeAlias = Persist | SendResponse | SendOffer | ProposalChosen | LogMessage
 
 
 def odd_voters(members: int, voters_max: int) -> int:
-    """The largest odd number of voters that `members` servers give."""
+    """Return the largest odd number of voters that is possible with `members` servers."""
     usable = min(members, voters_max)
     return usable if usable % 2 else max(1, usable - 1)
 
 
-class Birth:
-    """The state of one blank server."""
+class Bootstrap:
+    """Bootstrap state of one uninitialized server."""
 
     def __init__(
         self,
@@ -105,7 +109,7 @@ class Birth:
         now: int,
         joins: int = 0,
     ) -> None:
-        """`joins`: a cluster that is known to exist already."""
+        """If a cluster is already known to exist, `joins` is its id."""
         self._self_id = self_id
         self._server_name = server_name
         self._cluster_name = cluster_name
@@ -118,32 +122,38 @@ class Birth:
         self._agreed: list[NodeId] = []
         self._denied: list[NodeId] = []
         self._accepted_durable = record.accepted is not None
-        self._blanks: dict[NodeId, _Blank] = {}
+        self._blanks: dict[NodeId, _UninitializedPeer] = {}
         self._existing = self._joins = 0 if record.accepted is not None else joins
-        self._heard_at = now
-        """When the cluster was heard that it waits for, or an answer about one to be founded."""
+        self._last_contact_at = now
+        """Time of the last beacon of the awaited cluster, or of the last response to a proposal."""
         self._step_us = timing.discovery_window_us // _WINDOW_STEPS
         self._steps_left = _WINDOW_STEPS
         self._propose_at = now + self._step_us
-        """Or to count the next step of the discovery window."""
-        self._given_up = 0
-        """Proposals, since another server has begun to look for this one."""
-        self._rests_until = now
-        """Each one that is refused is remembered for ever, and there is room for so many only."""
+        """Time of the next attempt to propose, or of the next step of the discovery window."""
+        self._abandoned = 0
+        """Number of proposals abandoned since another server last started to list this server in
+        its beacons.
+        """
+        self._backoff_until = now
+        """End of the backoff. Rejected proposals are stored permanently, and their number is
+        limited.
+        """
         self._offer_at = now
-        self._told_waiting = 0
+        self._waiting_logged_at = 0
         self._alarm_at = now
 
-    # --- what others may know -----------------------------------------------------------------
+    # --- state visible to other servers -------------------------------------------------------
 
     @property
     def cluster_id(self) -> int:
-        """Whose messages this server takes part in: its proposal's, or the cluster it heard of."""
+        """Id of the accepted proposal, or else of the discovered cluster. The server takes part in
+        the traffic of this cluster.
+        """
         return self.accepted.cluster_id if self.accepted is not None else self._existing
 
     @property
     def sees(self) -> tuple[int, ...]:
-        """With whom it would found a cluster."""
+        """The servers with which this server would bootstrap a cluster."""
         return () if self._existing else tuple(sorted(self._blanks))
 
     def record(self) -> BirthRecord:
@@ -156,140 +166,170 @@ class Birth:
 
     def on_beacon(
         self, source: NodeId, beacon: Beacon, now: int, address: Address | None = None
-    ) -> list[BirthAction]:
-        """Another server of this cluster name made itself known, at `address`."""
+    ) -> list[BootstrapAction]:
+        """Handle a beacon from another server with this cluster name, received from `address`."""
         if beacon.cluster_id:
             self._blanks.pop(source, None)
             return self._on_cluster(beacon, now)
         self._forget_at(address, source)
         if source in self._blanks or len(self._blanks) < self._limits.servers_max:
             before = self._blanks.get(source)
-            looks = self._self_id in beacon.blank_peers
-            if looks and self._given_up and (before is None or self._self_id not in before.sees):
-                self._given_up, self._rests_until = 0, now  # it may have waited for a cluster
+            lists_us = self._self_id in beacon.blank_peers
+            if (
+                lists_us
+                and self._abandoned
+                and (before is None or self._self_id not in before.sees)
+            ):
+                # Reset the backoff: that server may have been waiting for another cluster until
+                # now.
+                self._abandoned, self._backoff_until = 0, now
                 self._propose_at = min(self._propose_at, now + self._timing.retry_us)
-            self._blanks[source] = _Blank(
+            self._blanks[source] = _UninitializedPeer(
                 beacon.server_name, beacon.expect, beacon.blank_peers, now, address
             )
             if self._odd(self._expect) > 1 and len(self._blanks) + 1 >= self._expect:
-                # No reason to wait for the end of the window: who has heard of a cluster refuses.
+                # Skipping the rest of the window is safe, because a server that knows of an
+                # existing cluster rejects the proposal.
                 self._steps_left = 0
-                self._propose_at = min(self._propose_at, max(now, self._rests_until))
+                self._propose_at = min(self._propose_at, max(now, self._backoff_until))
             if before is None:
                 found = len(self._blanks) + 1
                 awaited = f" of {self._expect}" if self._expect else ""
-                return [Say("info", f"found server {beacon.server_name} ({found}{awaited} so far)")]
+                return [
+                    LogMessage(
+                        "info", f"found server {beacon.server_name} ({found}{awaited} so far)"
+                    )
+                ]
         return []
 
-    def _on_cluster(self, beacon: Beacon, now: int) -> list[BirthAction]:
-        """There is a cluster of this name. The first one heard is joined; another one that has a
-        leader, when nothing has been heard of the first for long. But who knew its own keeps to it:
-        it may have had to begin anew in it."""
-        silent = now - self._heard_at > self._timing.link_idle_us
+    def _on_cluster(self, beacon: Beacon, now: int) -> list[BootstrapAction]:
+        """Handle a beacon from an existing cluster of this name.
+
+        The server joins the first cluster that it discovers. It switches to another cluster only if
+        that cluster has a leader and the first has been silent for a long time. A server that was
+        started with `joins` never switches, because it may be rejoining its former cluster after a
+        reset.
+        """
+        silent = now - self._last_contact_at > self._timing.link_idle_us
         other = beacon.leader and silent and self._existing != self._joins
         if beacon.cluster_id == self._existing:
-            self._heard_at = now
+            self._last_contact_at = now
         elif self.accepted is None and (not self._existing or other):
-            self._existing, self._heard_at = beacon.cluster_id, now
-            return [Say("info", f"found cluster {beacon.cluster_id:016x}, joining it")]
+            self._existing, self._last_contact_at = beacon.cluster_id, now
+            return [LogMessage("info", f"found cluster {beacon.cluster_id:016x}, joining it")]
         return []
 
     def wait(self, now: int) -> None:
-        """A server of this name is there with which none may be founded, nor without it."""
-        self._propose_at = max(self._propose_at, now + self._patience_us)
+        """Postpone proposing, because an incompatible server with this cluster name is present.
+
+        A cluster must not be bootstrapped either with that server or without it.
+        """
+        self._propose_at = max(self._propose_at, now + self._peer_timeout_us)
 
     def _forget_at(self, address: Address | None, source: NodeId) -> None:
-        """One process lives at an address. Who was there before lost its disk, and with it its
-        id: it would be counted twice, and get a seat that nobody takes."""
+        """Forget any other server that was seen at `address`.
+
+        Only one process can run at an address, so the earlier server must have lost its disk and
+        its id. If it were kept, the machine would be counted twice, and an id that no longer exists
+        would get a vote.
+        """
         if address is None:
             return
-        for node, blank in list(self._blanks.items()):
-            if blank.address == address and node != source:
+        for node, peer in list(self._blanks.items()):
+            if peer.address == address and node != source:
                 del self._blanks[node]
 
-    def on_offer(self, source: NodeId, proposal: VoterSet, now: int) -> list[BirthAction]:
-        """Somebody shows a proposal: accept it, or refuse it for ever."""
+    def on_offer(self, source: NodeId, proposal: VoterSet, now: int) -> list[BootstrapAction]:
+        """Accept an offered proposal, or reject it permanently."""
         if proposal.cluster_name != self._cluster_name or self._self_id not in proposal.ids:
             return []
         if not self._well_formed(proposal):
             return []
         cluster_id = proposal.cluster_id
         if self.accepted is not None and self.accepted.cluster_id == cluster_id:
-            return [SendAnswer(source, BirthAnswer(cluster_id, True, None))]
+            return [SendResponse(source, BirthAnswer(cluster_id, True, None))]
         if cluster_id in self._refused:
-            return [SendAnswer(source, BirthAnswer(cluster_id, False, self.accepted))]
+            return [SendResponse(source, BirthAnswer(cluster_id, False, self.accepted))]
         if self.accepted is not None:
-            return self._refuse(source, cluster_id)
+            return self._reject(source, cluster_id)
         if self._existing not in (0, cluster_id):
-            return self._refuse(source, cluster_id)
+            return self._reject(source, cluster_id)
         if self._expect and len(proposal.voters) != self._odd(self._expect):
-            # Refused, not ignored: its proposer has to be free to propose anew.
+            # Reject the proposal rather than ignore it, so that its proposer is free to propose
+            # again.
             return [
-                Say(
+                LogMessage(
                     "warning",
-                    f"was offered a cluster of {len(proposal.voters)} voters, but expect="
-                    f"{self._expect} asks for {self._odd(self._expect)}: refused",
+                    f"rejected a proposed cluster of {len(proposal.voters)} voters: "
+                    f"expect={self._expect} requires {self._odd(self._expect)}",
                 ),
-                *self._refuse(source, cluster_id),
+                *self._reject(source, cluster_id),
             ]
-        if self._may_refuse_no_more():
+        if self._rejections_full():
             return []
         return [
             *self._accept(proposal, now),
-            SendAnswer(source, BirthAnswer(cluster_id, True, None)),
+            SendResponse(source, BirthAnswer(cluster_id, True, None)),
         ]
 
-    def on_answer(self, source: NodeId, answer: BirthAnswer, now: int) -> list[BirthAction]:
-        """A member of the accepted proposal's set answered an offer."""
+    def on_response(self, source: NodeId, answer: BirthAnswer, now: int) -> list[BootstrapAction]:
+        """Handle a voter's response to the proposal that this server has accepted."""
         accepted = self.accepted
         if accepted is None or answer.cluster_id != accepted.cluster_id:
             return []
         if source not in accepted.ids or source in self._agreed or source in self._denied:
             return []
-        self._heard_at = now
+        self._last_contact_at = now
         if answer.accepted:
             self._agreed.append(source)
-            return self._maybe_exists()
+            return self._check_majority()
         self._denied.append(source)
         if can_win([accepted.ids], self._denied):
             return []
-        actions = self._give_up(accepted, now)
+        actions = self._abandon(accepted, now)
         if answer.rival is not None:
-            actions += self._consider(answer.rival, now)
+            actions += self._accept_rival(answer.rival, now)
         return actions
 
-    def on_gone(self, cluster_id: int, now: int) -> list[BirthAction]:
-        """That cluster is dissolved: what was expected of it is not to be waited for."""
+    def on_dissolved(self, cluster_id: int, now: int) -> list[BootstrapAction]:
+        """Stop waiting for a cluster that has been dissolved."""
         if self.accepted is not None and self.accepted.cluster_id == cluster_id:
-            return self._give_up(self.accepted, now)
+            return self._abandon(self.accepted, now)
         if self._existing == cluster_id:
             self._existing = 0
             self._steps_left, self._propose_at = _WINDOW_STEPS, now + self._step_us
-            return [Say("info", f"cluster {cluster_id:016x} is dissolved: looking for another")]
+            return [
+                LogMessage("info", f"cluster {cluster_id:016x} was dissolved; looking for another")
+            ]
         return []
 
-    def on_durable(self) -> list[BirthAction]:
-        """What was remembered is on disk: the own acceptance counts."""
+    def on_durable(self) -> list[BootstrapAction]:
+        """Count this server's own acceptance, which is now durable."""
         if self.accepted is None:
             return []
         self._accepted_durable = True
-        return self._maybe_exists()
+        return self._check_majority()
 
-    def on_deadline(self, now: int, *, announces: bool = True) -> list[BirthAction]:
-        """`announces`: this server sends beacons, which an existing cluster would answer."""
+    def on_deadline(self, now: int, *, announces: bool = True) -> list[BootstrapAction]:
+        """Resend the accepted proposal, advance the discovery window, or propose.
+
+        `announces` says whether this server is sending beacons, which an existing cluster would
+        respond to.
+        """
         if self.accepted is not None:
             if now < self._offer_at:
                 return []
             self._offer_at = now + self._timing.retry_us
-            if exists := self._maybe_exists():
-                return exists  # a sole voter that crashed after its acceptance was durable
+            if chosen := self._check_majority():
+                # This happens to a sole voter that crashed after its acceptance became durable.
+                return chosen
             answered = (*self._agreed, *self._denied, self._self_id)
             offers = [
-                Offer(voter, BirthOffer(self.accepted))
+                SendOffer(voter, BirthOffer(self.accepted))
                 for voter in self.accepted.ids
                 if voter not in answered
             ]
-            return [*offers, *self._complain(now)]
+            return [*offers, *self._warn_if_stuck(now)]
         if now < self._propose_at:
             return []
         if self._steps_left and announces:
@@ -303,29 +343,30 @@ class Birth:
     # --- steps --------------------------------------------------------------------------------
 
     @property
-    def _patience_us(self) -> int:
-        """Who has said nothing for so long has gone."""
+    def _peer_timeout_us(self) -> int:
+        """Length of silence after which an uninitialized peer is considered gone."""
         return 4 * self._timing.beacon_unjoined_us + self._timing.discovery_window_us
 
-    def _maybe_propose(self, now: int) -> list[BirthAction]:
+    def _maybe_propose(self, now: int) -> list[BootstrapAction]:
         self._propose_at = (
             now + self._timing.retry_us + self._random.randrange(self._timing.retry_us)
         )
-        if self._existing or self._may_refuse_no_more():
-            return self._complain(now)
-        stale = now - self._patience_us
-        self._blanks = {
-            node: blank for node, blank in self._blanks.items() if blank.last_seen > stale
-        }
-        ready = [node for node, blank in self._blanks.items() if blank.expect in (0, self._expect)]
+        if self._existing or self._rejections_full():
+            return self._warn_if_stuck(now)
+        stale = now - self._peer_timeout_us
+        self._blanks = {node: peer for node, peer in self._blanks.items() if peer.last_seen > stale}
+        ready = [node for node, peer in self._blanks.items() if peer.expect in (0, self._expect)]
         found = sorted([*ready, self._self_id])
         if len(found) < self._expect:
-            if now - self._told_waiting < self._timing.beacon_us:
+            if now - self._waiting_logged_at < self._timing.beacon_us:
                 return []
-            self._told_waiting = now
-            return [Say("info", f"waiting for servers: {len(found)} of {self._expect} are here")]
+            self._waiting_logged_at = now
+            return [
+                LogMessage("info", f"waiting for servers: found {len(found)} of {self._expect}")
+            ]
         if found[0] != self._self_id:
-            return []  # the lowest proposes; should it die, it grows stale here
+            # Only the lowest id proposes. If that server crashes, it expires from the list above.
+            return []
         members = found[: self._expect] if self._expect else found
         voters = tuple(
             Voter(node, self._server_name if node == self._self_id else self._blanks[node].name)
@@ -334,13 +375,15 @@ class Birth:
         cluster_id = ClusterId(self._random.randrange(1, 1 << 63))
         proposal = VoterSet(self._cluster_name, cluster_id, voters)
         return [
-            Say("info", "proposing the cluster: " + ", ".join(each.name for each in voters)),
+            LogMessage("info", "proposing the cluster: " + ", ".join(each.name for each in voters)),
             *self._accept(proposal, now),
         ]
 
-    def _complain(self, now: int) -> list[BirthAction]:
-        """It waits for what may never come: only a person knows."""
-        waited_us = now - self._heard_at
+    def _warn_if_stuck(self, now: int) -> list[BootstrapAction]:
+        """Warn the operator if bootstrap seems stuck, since only a person can tell whether waiting
+        will help.
+        """
+        waited_us = now - self._last_contact_at
         full = self.accepted is None and not self._existing
         if now < self._alarm_at or not (full or waited_us > self._timing.link_idle_us):
             return []
@@ -350,60 +393,66 @@ class Birth:
             answered = (*self._agreed, *self._denied, self._self_id)
             silent = [each.name for each in self.accepted.voters if each.node not in answered]
             text = (
-                f"founding a cluster: {', '.join(silent)} did not answer for {seconds} s. If they "
-                "run, and have lost their data directories meanwhile, remove that of this server "
-                "as well: it holds nothing yet"
+                f"cannot bootstrap the cluster: no response from {', '.join(silent)} for "
+                f"{seconds} s. If those servers are running but have lost their data "
+                "directories, remove this server's data directory as well; it holds no data yet"
             )
         elif self._existing:
             text = (
-                f"waiting for cluster {self._existing:016x}: none of its servers was heard for "
-                f"{seconds} s. If it is gone for good, restart this server and each other one that "
-                "waits for it: then they found a new cluster"
+                f"waiting for cluster {self._existing:016x}: none of its servers has been seen "
+                f"for {seconds} s. If that cluster is permanently gone, restart this server and "
+                "all others that are waiting for it, and they will bootstrap a new cluster"
             )
         else:
             text = (
-                "this server has refused too many proposals of a cluster to take part in another "
-                "one. It holds nothing yet: stop it, remove its data directory, and start it again"
+                "this server has rejected too many bootstrap proposals to take part in another. "
+                "It holds no data yet: stop it, remove its data directory, and start it again"
             )
-        return [Say("warning", text)]
+        return [LogMessage("warning", text)]
 
-    def _accept(self, proposal: VoterSet, now: int) -> list[BirthAction]:
+    def _accept(self, proposal: VoterSet, now: int) -> list[BootstrapAction]:
         self.accepted = proposal
         self._accepted_durable = False
         self._agreed, self._denied = [], []
-        self._offer_at = self._heard_at = now
-        return [Remember(self.record())]
+        self._offer_at = self._last_contact_at = now
+        return [Persist(self.record())]
 
-    def _refuse(self, source: NodeId, cluster_id: int) -> list[BirthAction]:
-        if self._may_refuse_no_more():
+    def _reject(self, source: NodeId, cluster_id: int) -> list[BootstrapAction]:
+        if self._rejections_full():
             return []
         self._refused.append(cluster_id)
         return [
-            Remember(self.record()),
-            SendAnswer(source, BirthAnswer(cluster_id, False, self.accepted)),
+            Persist(self.record()),
+            SendResponse(source, BirthAnswer(cluster_id, False, self.accepted)),
         ]
 
-    def _may_refuse_no_more(self) -> bool:
-        """Who accepts must be able to refuse for ever what it accepted."""
+    def _rejections_full(self) -> bool:
+        """Return whether the list of rejected proposals is full.
+
+        If so, the server must not accept a proposal either, because it may have to reject that
+        proposal permanently later.
+        """
         return len(self._refused) >= self._limits.births_refused
 
-    def _give_up(self, accepted: VoterSet, now: int) -> list[BirthAction]:
-        """The accepted proposal cannot win any more: refuse it too, and be free again."""
+    def _abandon(self, accepted: VoterSet, now: int) -> list[BootstrapAction]:
+        """Abandon and reject the accepted proposal, which can no longer win, so that another can be
+        accepted.
+        """
         self._refused.append(accepted.cluster_id)
         self.accepted = None
         self._accepted_durable = False
-        self._given_up += 1
-        doublings = min(max(0, self._given_up - _PROMPT), _DOUBLINGS_MAX)
-        self._rests_until = now + self._random.randrange(self._timing.campaign_us << doublings)
-        self._propose_at = self._rests_until
+        self._abandoned += 1
+        doublings = min(max(0, self._abandoned - _ATTEMPTS_WITHOUT_BACKOFF), _DOUBLINGS_MAX)
+        self._backoff_until = now + self._random.randrange(self._timing.campaign_us << doublings)
+        self._propose_at = self._backoff_until
         return [
-            Say("info", "the proposed cluster cannot win any more; starting over"),
-            Remember(self.record()),
+            LogMessage("info", "the proposed cluster can no longer get a majority; starting over"),
+            Persist(self.record()),
         ]
 
-    def _consider(self, rival: VoterSet, now: int) -> list[BirthAction]:
+    def _accept_rival(self, rival: VoterSet, now: int) -> list[BootstrapAction]:
         usable = (
-            not self._may_refuse_no_more()
+            not self._rejections_full()
             and rival.cluster_name == self._cluster_name
             and self._self_id in rival.ids
             and rival.cluster_id not in self._refused
@@ -413,13 +462,13 @@ class Birth:
         )
         return self._accept(rival, now) if usable else []
 
-    def _maybe_exists(self) -> list[BirthAction]:
+    def _check_majority(self) -> list[BootstrapAction]:
         accepted = self.accepted
         if accepted is None or not self._accepted_durable:
             return []
         if not is_quorum([accepted.ids], [*self._agreed, self._self_id]):
             return []
-        return [Exists(accepted)]
+        return [ProposalChosen(accepted)]
 
     def _odd(self, members: int) -> int:
         return odd_voters(members, self._limits.voters_max)

@@ -1,14 +1,19 @@
-"""A server that wants to lead: pre-vote, prepare, synchronise.
+"""The candidate role: pre-vote, prepare, synchronize.
 
-The election nominated it; a quorum decides. The steps:
+An election only nominates a candidate; a quorum decides whether it leads. A campaign has three
+phases:
 
-1. *Pre-vote* moves no ballot: a majority must agree that it, too, hears no leader.
-2. *Prepare* a ballot above everything seen. Own promise first, durable before Prepare leaves.
-   The promises of a quorum (of the voter sets in the most up-to-date log among them) say who
-   has what.
-3. *Synchronise*: if a promiser is more up to date, pull to exactly its promised position.
-   The log chosen so holds every committed entry: each of them is in the log of a majority, any
-   majority of promises meets it, and (ballot, index) orders logs (invariant 3).
+1. *Pre-vote.* A majority must confirm that it is not in contact with a leader either. This phase
+   changes no ballot.
+2. *Prepare.* The candidate chooses a ballot above all that it has seen, and makes its own promise
+   durable before it sends `Prepare`. Each promise reports the end of the sender's log. The
+   candidate needs promises from a quorum of the voter sets in the most up-to-date of these logs.
+3. *Synchronize.* If another server's promise reports a more up-to-date log, the candidate pulls
+   entries up to exactly the reported position.
+
+The log chosen in this way contains every committed entry: each committed entry is in the logs of a
+majority, any majority of promises intersects that majority, and logs are ordered by (ballot, index)
+(invariant 3).
 """
 
 from __future__ import annotations
@@ -45,7 +50,7 @@ from distinv.wire.messages import (
 class Stage(Enum):
     PRE_VOTE = 1
     PREPARE = 2
-    SYNCHRONISE = 3
+    SYNCHRONIZE = 3
 
 
 class Candidate:
@@ -58,16 +63,18 @@ class Candidate:
         self._stage = Stage.PRE_VOTE
         self._give_up_at = node.now + node.timing.campaign_us
         self._retry_at = node.now + node.timing.retry_us
-        self._ask_again_us = node.timing.retry_us // 16
-        """After a denied pre-vote; it doubles. Who denied may be just about to miss the leader."""
-        self._alive_at = node.now
-        """While synchronising: when to say again that somebody is about to lead."""
+        self._denied_retry_us = node.timing.retry_us // 16
+        """Retry delay after a denied pre-vote, doubled each time. It starts short because the
+        denying server may be about to suspect the leader.
+        """
+        self._heartbeat_at = node.now
+        """Time of the next heartbeat during synchronization."""
         self._number = node.random.randrange(1 << 32)
         self._granted: list[NodeId] = [node.self_id]
         self._denied: list[NodeId] = []
         self._highest = max(node.promised, above)
         self.ballot = NO_BALLOT
-        self._prepare_ticket = 0
+        self._prepare_write_id = 0
         self._asked: list[NodeId] = []
         self._promises: dict[NodeId, Promise] = {}
         self._target: Position | None = None
@@ -78,23 +85,23 @@ class Candidate:
         if skip_pre_vote or is_quorum(self._node.sets, self._granted):
             self._prepare()
         else:
-            self._ask_pre_votes()
+            self._request_pre_votes()
 
     # --- pre-vote -----------------------------------------------------------------------------
 
-    def _would_prepare(self) -> Ballot:
+    def _next_ballot(self) -> Ballot:
         return Ballot(self._highest.term + 1, self._node.self_id)
 
-    def _ask_pre_votes(self) -> None:
-        question = PreVote(self._number, self._would_prepare(), self._node.voters_index)
+    def _request_pre_votes(self) -> None:
+        request = PreVote(self._number, self._next_ballot(), self._node.voters_index)
         for peer in self._node.other_voters():
             if peer not in self._granted:
-                self._node.send(peer, question)
+                self._node.send(peer, request)
 
     def _on_pre_vote_reply(self, source: NodeId, reply: PreVoteReply) -> None:
         if self._stage is not Stage.PRE_VOTE or reply.number != self._number:
             return
-        self._highest = max(self._highest, self._sane(reply.promised))
+        self._highest = max(self._highest, self._plausible(reply.promised))
         if reply.granted:
             if source not in self._granted:
                 self._granted.append(source)
@@ -103,16 +110,18 @@ class Candidate:
             if is_quorum(self._node.sets, self._granted):
                 self._prepare()
         elif source not in self._granted:
-            if self._node.now + self._ask_again_us < self._retry_at:
-                self._retry_at = self._node.now + self._ask_again_us
-                self._ask_again_us *= 2
+            if self._node.now + self._denied_retry_us < self._retry_at:
+                self._retry_at = self._node.now + self._denied_retry_us
+                self._denied_retry_us *= 2
             if source not in self._denied:
                 self._denied.append(source)
             if not can_win(self._node.sets, self._denied):
-                self._give_up(f"{self._node.name_of(source)} still hears a leader")
+                self._give_up(f"{self._node.name_of(source)} is still in contact with a leader")
 
-    def _sane(self, ballot: Ballot) -> Ballot:
-        """A ballot that a peer reports; one out of the blue is not followed up to."""
+    def _plausible(self, ballot: Ballot) -> Ballot:
+        """Return a ballot reported by a peer, or the highest known ballot if the reported term is
+        implausibly high.
+        """
         return ballot if ballot.term <= self._highest.term + TERM_JUMP_MAX else self._highest
 
     # --- prepare ------------------------------------------------------------------------------
@@ -121,27 +130,28 @@ class Candidate:
         node = self._node
         self._stage = Stage.PREPARE
         self._denied = []
-        self.ballot = self._would_prepare()
-        # Nobody is asked before the own promise is durable; then they have their time.
+        self.ballot = self._next_ballot()
+        # `Prepare` is not sent until our own promise is durable, so the campaign timeout starts
+        # only then.
         self._give_up_at = node.now + node.dead_disk_us
         self._retry_at = node.now + node.timing.retry_us
-        node.raise_promise(self.ballot)  # invariant 1: durable before Prepare leaves
-        self._prepare_ticket = node.promise_ticket
+        node.raise_promise(self.ballot)  # Invariant 1: durable before `Prepare` is sent.
+        self._prepare_write_id = node.promise_ticket
         node.tell(f"preparing term {self.ballot.term}", "debug")
         self._asked = list(node.other_voters())
         for peer in self._asked:
-            node.hold(Send(peer, self._question()))
+            node.hold(Send(peer, self._prepare_message()))
 
-    def _question(self) -> Prepare:
+    def _prepare_message(self) -> Prepare:
         return Prepare(self.ballot, self._ordered_by, self._node.voters_index)
 
-    def _ask_also(self, sets: VoterSets) -> None:
-        """A promise names voters of whom the own log does not know."""
+    def _prepare_new_voters(self, sets: VoterSets) -> None:
+        """Send `Prepare` to voters that a promise names but that the local log does not know."""
         node = self._node
         for peer in members(sets):
             if peer not in self._asked and peer != node.self_id:
                 self._asked.append(peer)
-                node.hold_for_promise(Send(peer, self._question()))
+                node.hold_for_promise(Send(peer, self._prepare_message()))
 
     def _own_promise(self) -> Promise:
         node = self._node
@@ -158,14 +168,14 @@ class Candidate:
         if (
             self._stage is Stage.PREPARE
             and node.self_id not in self._promises
-            and node.durability.durable_ticket >= self._prepare_ticket
+            and node.durability.durable_ticket >= self._prepare_write_id
         ):
             self._promises[node.self_id] = self._own_promise()
             self._give_up_at = node.now + node.campaign_us
-            self._count()
+            self._count_promises()
 
     def _on_promise(self, source: NodeId, promise: Promise) -> None:
-        # Only an echo of the exact ballot counts (invariant 2).
+        # Only a promise for exactly this ballot counts (invariant 2).
         if self._stage is Stage.PRE_VOTE or promise.ballot != self.ballot:
             return
         if self._node.is_voter(source):
@@ -173,29 +183,34 @@ class Candidate:
         if source not in self._promises:
             self._promises[source] = promise
             if self._stage is Stage.PREPARE:
-                self._count()
+                self._count_promises()
 
-    def _count(self) -> None:
-        """A quorum of the sets in the most up-to-date log among the promises?"""
+    def _count_promises(self) -> None:
+        """Lead or synchronize once the promises form a quorum of the voter sets in the most
+        up-to-date log.
+        """
         node = self._node
         if node.self_id not in self._promises:
-            return  # the own promise is not durable yet
+            return  # Our own promise is not durable yet.
         best_node, best = node.self_id, self._promises[node.self_id]
         for peer, promise in self._promises.items():
             if more_up_to_date(promise.last, best.last):
                 best_node, best = peer, promise
         sets = self._sets_of(best)
         if not is_quorum(sets, self._promises):
-            self._ask_also(sets)
+            self._prepare_new_voters(sets)
             return
         if best_node == node.self_id:
             node.become_leader(self.ballot, self._promises)
         else:
-            self._synchronise(best_node, best.last)
+            self._synchronize(best_node, best.last)
 
     def _sets_of(self, promise: Promise) -> VoterSets:
-        """Sets of staler logs do not join; an old one leaves only when some promise reports
-        that very change entry committed."""
+        """Return the voter sets of `promise` in which a majority is required.
+
+        Sets from less up-to-date logs are never added. An old set is dropped only if some promise
+        reports that the exact entry that replaced it is committed.
+        """
         committed = [
             (each.index, each.ballot)
             for other in self._promises.values()
@@ -207,28 +222,30 @@ class Candidate:
         ]
         return sets_in_play(promise.voters[known[-1] if known else 0 :])
 
-    def _on_prepare_refused(self, source: NodeId, refusal: PrepareRefused) -> None:
-        if self._stage is not Stage.PREPARE or refusal.ballot != self.ballot:
+    def _on_prepare_rejected(self, source: NodeId, rejection: PrepareRefused) -> None:
+        if self._stage is not Stage.PREPARE or rejection.ballot != self.ballot:
             return
-        self._highest = max(self._highest, self._sane(refusal.promised))
+        self._highest = max(self._highest, self._plausible(rejection.promised))
         if source not in self._denied and source not in self._promises:
             self._denied.append(source)
         if not can_win(self._node.sets, self._denied):
-            self._give_up("others have promised a higher ballot or hear a leader")
+            self._give_up(
+                "other servers have promised a higher ballot or are in contact with a leader"
+            )
 
-    # --- synchronise --------------------------------------------------------------------------
+    # --- synchronize --------------------------------------------------------------------------
 
-    def _synchronise(self, source: NodeId, target: Position) -> None:
+    def _synchronize(self, source: NodeId, target: Position) -> None:
         node = self._node
         missing = target.index - node.log.last_index
         if missing > node.limits.forfeit_entries and not node.campaigns.forfeited:
             node.campaigns.forfeited = True
-            node.send(source, NominateHint(node.elector.label))
+            node.send(source, NominateHint(node.election_adapter.label))
             self._give_up(f"{node.name_of(source)} is {missing} entries ahead and should lead")
             return
         node.tell(f"pulling entries up to {target.index} from {node.name_of(source)}", "debug")
-        self._stage = Stage.SYNCHRONISE
-        self._alive_at = node.now + node.timing.heartbeat_us
+        self._stage = Stage.SYNCHRONIZE
+        self._heartbeat_at = node.now + node.timing.heartbeat_us
         self._target = target
         others = sorted(
             peer
@@ -237,11 +254,11 @@ class Candidate:
         )
         self._sources = [source, *others]
         self._try_after = min(node.log.last_index, target.index)
-        self._progress()
+        self._extend_timeout()
         self._pull()
 
-    def _progress(self) -> None:
-        self._give_up_at = self._node.now + self._node.campaigns.patience_us(
+    def _extend_timeout(self) -> None:
+        self._give_up_at = self._node.now + self._node.campaigns.with_backoff_us(
             self._node.timing.pull_stall_us
         )
 
@@ -251,12 +268,12 @@ class Candidate:
         after = node.log.position(self._try_after)
         assert after is not None
         self._retry_at = node.now + node.timing.retry_us
-        question = Pull(self.ballot, after, target.index, target.ballot)
-        node.send(self._sources[0], question)
+        request = Pull(self.ballot, after, target.index, target.ballot)
+        node.send(self._sources[0], request)
 
     def _on_pull_reply(self, source: NodeId, reply: PullReply) -> None:
         node, target = self._node, self._target
-        if self._stage is not Stage.SYNCHRONISE or reply.ballot != self.ballot or target is None:
+        if self._stage is not Stage.SYNCHRONIZE or reply.ballot != self.ballot or target is None:
             return
         if not reply.held:
             if source in self._sources:
@@ -264,27 +281,30 @@ class Candidate:
             if self._sources:
                 self._pull()
             else:
-                self._give_up("no server holds the promised log any more")
+                self._give_up("no server holds the promised log any longer")
             return
         if reply.after != node.log.position(self._try_after):
-            return  # answers an earlier question
+            return  # This is the reply to an earlier request.
         if not reply.entries and reply.base > self._try_after:
             node.emit(FetchSnapshot(source))
-            self._give_up(f"{node.name_of(source)} holds only a snapshot of what is missing")
+            self._give_up(
+                f"{node.name_of(source)} has compacted the missing entries, so a snapshot is needed"
+            )
             return
         if not reply.entries:
             if self._try_after <= node.commit:
                 node.contradict(source, self._try_after)
-                self._give_up(f"{node.name_of(source)} has another history")
+                self._give_up(f"{node.name_of(source)} has a conflicting history")
                 return
-            # No common entry there: go back, never below what is committed here.
+            # The logs differ at this index. Try an earlier index, but never go below the local
+            # commit index.
             earlier = min(reply.matches, self._try_after - 1)
             self._try_after = max(earlier, node.commit)
             self._pull()
             return
-        self._take(reply, target)
+        self._adopt_pulled(reply, target)
 
-    def _take(self, reply: PullReply, target: Position) -> None:
+    def _adopt_pulled(self, reply: PullReply, target: Position) -> None:
         node = self._node
         entries = tuple(entry for entry in reply.entries if entry.index <= target.index)
         if (
@@ -297,31 +317,33 @@ class Candidate:
             return
         node.adopt(entries)
         self._try_after = entries[-1].index
-        self._progress()
+        self._extend_timeout()
         if entries[-1].index < target.index:
             self._pull()
         elif node.log.last == target:
             node.become_leader(self.ballot, self._promises)
         else:
-            self._give_up("the pulled log ends elsewhere than promised")
+            self._give_up("the pulled log does not end at the promised position")
 
-    # --- the rest -----------------------------------------------------------------------------
+    # --- other events -------------------------------------------------------------------------
 
     def on_message(self, source: NodeId, message: Any) -> None:
         _MESSAGES[type(message)](self, source, message)
 
-    def on_ballot_refused(self, source: NodeId, message: BallotRefused) -> None:
-        """A late refusal of the leadership before this candidacy: go above that promise, too."""
-        self._highest = max(self._highest, self._sane(message.promised))
+    def on_ballot_rejected(self, source: NodeId, message: BallotRefused) -> None:
+        """Handle a late rejection of this server's previous leadership, so that the new ballot
+        exceeds that promise too.
+        """
+        self._highest = max(self._highest, self._plausible(message.promised))
 
-    def _give_up(self, why: str) -> None:
+    def _give_up(self, reason: str) -> None:
         node = self._node
         node.campaigns.failed += 1
         backoff = node.timing.campaign_backoff_us << min(node.campaigns.failed, 4)
         pause_us = node.random.randrange(backoff)
         if self._stage is not Stage.PRE_VOTE:
             node.campaigns.quiet_until = node.now + pause_us
-        node.tell(f"election given up: {why}")
+        node.tell(f"election abandoned: {reason}")
         node.become_follower(None, node.leader_ballot, pause_us)
 
     def read(self, ticket: int) -> None:
@@ -329,38 +351,41 @@ class Candidate:
 
     def deadline(self) -> int | None:
         times = [self._give_up_at, self._retry_at]
-        if self._stage is Stage.SYNCHRONISE:
-            times.append(self._alive_at)
+        if self._stage is Stage.SYNCHRONIZE:
+            times.append(self._heartbeat_at)
         return min(times)
 
-    def excuse(self, late_us: int) -> None:
+    def discount_pause(self, late_us: int) -> None:
         self._give_up_at = max(self._give_up_at, self._node.campaigns.late_until)
 
     def on_time(self) -> None:
         node = self._node
         if node.now >= self._give_up_at:
-            self._give_up("too few servers answered")
+            self._give_up("too few servers responded")
             return
-        if self._stage is Stage.SYNCHRONISE and node.now >= self._alive_at:
-            self._say_alive()
+        if self._stage is Stage.SYNCHRONIZE and node.now >= self._heartbeat_at:
+            self._send_heartbeats()
         if node.now < self._retry_at:
             return
         self._retry_at = node.now + node.timing.retry_us
         if self._stage is Stage.PRE_VOTE:
-            self._ask_pre_votes()
+            self._request_pre_votes()
         elif self._stage is Stage.PREPARE:
             for peer in self._asked:
                 if peer not in self._promises:
-                    node.hold_for_promise(Send(peer, self._question()))
+                    node.hold_for_promise(Send(peer, self._prepare_message()))
         else:
             self._pull()
-            # The answer may be under way: every further one would go behind it.
+            # Wait twice as long: the reply may already be in flight, and further replies would only
+            # queue up after it.
             self._retry_at += node.timing.retry_us
 
-    def _say_alive(self) -> None:
-        """Nobody should start another election while the pull makes progress."""
+    def _send_heartbeats(self) -> None:
+        """Send heartbeats, so that no other server starts an election while the pull makes
+        progress.
+        """
         node = self._node
-        self._alive_at = node.now + node.timing.heartbeat_us
+        self._heartbeat_at = node.now + node.timing.heartbeat_us
         for peer in node.other_voters():
             node.send(peer, Heartbeat(self.ballot, node.commit, node.log.last_index, 0))
 
@@ -369,13 +394,17 @@ class Candidate:
 
     def check(self) -> None:
         if self._stage is not Stage.PRE_VOTE:
-            assert self.ballot.node == self._node.self_id, "prepares somebody else's ballot"
-            assert self.ballot == self._node.promised, "candidate of a ballot below the promise"
+            assert self.ballot.node == self._node.self_id, (
+                "the candidate is preparing another server's ballot"
+            )
+            assert self.ballot == self._node.promised, (
+                "the candidate's ballot differs from its promise"
+            )
 
 
 _MESSAGES: dict[type, Any] = {
     PreVoteReply: Candidate._on_pre_vote_reply,
     Promise: Candidate._on_promise,
-    PrepareRefused: Candidate._on_prepare_refused,
+    PrepareRefused: Candidate._on_prepare_rejected,
     PullReply: Candidate._on_pull_reply,
 }

@@ -1,13 +1,15 @@
-"""The times of a server: its clock, the log's time, and whether a leader may stamp by its clock.
+"""A server's wall clock, the log time, and the rule for when a leader may trust its clock.
 
-Everything that expires does so on logged time, so one wrong clock must not move it. A leader
-stamps from its clock only once the clocks of a majority of *all* voters, its own among them, are
-known (promises and acknowledgements carry them) to be near it; otherwise the log's time goes on
-without it (`LogTime`). What is known of another clock is how far it is from this process's
-monotonic time, which nobody sets: so a clock that is set anew, this server's or another's, differs
-from all, and does not take what was known with it. One voter that differs is not enough to silence
-it, nor one that is silent to believe it: of a leader and the only follower that it has heard so
-far, each may be the one that is wrong.
+All expiry is based on log time, so a single wrong clock must not be able to move it. A leader takes
+timestamps from its clock only when the clocks of a majority of *all* voters, including its own, are
+known to be close to it. Promises and acknowledgements carry the clock readings. Otherwise log time
+advances independently of the wall clock (see `LogTime`).
+
+Each clock is stored as an offset from this process's monotonic clock, which cannot be set. When any
+clock is set, locally or on a peer, only that clock starts to disagree, and the information about
+the other clocks stays valid. One disagreeing voter is not enough to distrust the leader's clock,
+and a silent voter is no reason to trust it: if a leader disagrees with the only follower that has
+responded so far, either of them may be wrong.
 """
 
 from __future__ import annotations
@@ -16,42 +18,49 @@ from distinv.core.quorum import VoterSets, majority
 from distinv.entry import NodeId
 
 # --- wall clock -------------------------------------------------------------------------------
-#
-# A wall clock that may be set: is it to be believed at once?
-#
-# Clocks jump. Most often they are right afterwards: a machine without a battery has asked a time
-# server. Now and then one is wrong for some seconds, until somebody or something corrects it. What
-# expired in those seconds would be gone for good, so a jump counts only when it has lasted.
+# Wall clocks jump. Usually the clock is right afterwards, as when a machine without a battery has
+# contacted a time server. Sometimes, however, a clock is wrong for a few seconds until it is
+# corrected. Anything that expired during those seconds would be lost permanently, so a jump is
+# accepted only after it has persisted.
 
 
 SETTLED_US = 60_000_000
-"""A jump that has lasted so long counts. Whoever sets a clock wrong notices, or the time service
-does; and after a right one reservations are late by no more than a minute."""
+"""Time for which a jump must persist before it is accepted. A minute is long enough for a person or
+the time service to notice a wrong clock, and after a correct jump reservations expire at most a
+minute late.
+"""
 
 
 class WallClock:
-    """How far a wall clock is from the process's monotonic clock, without short jumps."""
+    """Offset of the wall clock from the process's monotonic clock, with short-lived jumps filtered
+    out.
+    """
 
     __slots__ = ("_jumped_at", "_known", "_skew_us", "_slept_us", "offset_us", "shown_us")
 
     def __init__(self, skew_us: int) -> None:
-        """A change by more than `skew_us` is a jump."""
+        """A change of more than `skew_us` is treated as a jump."""
         self._skew_us = skew_us
         self.offset_us = 0
-        """What counts."""
+        """The accepted offset."""
         self.shown_us = 0
-        """What people see on this machine: something else while a jump does not count yet."""
+        """The machine's actual offset, which differs from `offset_us` while a jump is not accepted
+        yet.
+        """
         self._known = False
-        """The first reading is believed: there is nothing to compare it with."""
+        """Whether the clock has been read. The first reading is always accepted, for lack of
+        anything to compare it with.
+        """
         self._jumped_at: int | None = None
-        """None: it shows what counts."""
+        """Time of the jump that is not accepted yet, or None."""
         self._slept_us = 0
 
     def read(self, offset_us: int, now: int, slept_us: int = 0) -> bool:
-        """The clock shows `now + offset_us`. Returns whether it has just jumped.
+        """Record that the wall clock reads `now + offset_us`, and return whether it has just
+        jumped.
 
-        `slept_us`: for how long the machine has slept until now. The monotonic clock stood still
-        then, so it is no jump that the wall clock went on.
+        `slept_us` is the total time for which the machine has been suspended. The monotonic clock
+        stops during a suspension, so the resulting change of the offset is not a jump.
         """
         slept, self._slept_us = slept_us - self._slept_us, slept_us
         before, self.shown_us = self.shown_us + slept, offset_us
@@ -70,28 +79,27 @@ class WallClock:
 
 
 # --- log time ---------------------------------------------------------------------------------
+# Log time always advances, whatever the wall clocks read.
 #
-# The log's time goes on, whatever the wall clocks say.
-#
-# It never decreases. So when a wall clock was ahead and is set right, the log's time is ahead of
-# it, for a day perhaps. It does not wait until the clock has come so far, since nothing would
-# expire meanwhile: it goes on by a clock that is never set, a little slower than real time, until
-# the two meet:
+# Log time never decreases. If a wall clock was fast and is then corrected, log time is ahead of it,
+# possibly by a day. Waiting for the wall clock to catch up would stop all expiry in the meantime.
+# Instead, log time follows the monotonic clock, slightly slower than real time, until the two meet:
 #
 #     wall clock  12:00:00    12:10:00    12:20:00
-#     log's time  12:05:00    12:14:00    12:23:00      they meet at 12:50
+#     log time    12:05:00    12:14:00    12:23:00      they meet at 12:50
 #
-# Slower is also what is safe: a reservation lasts a tenth longer then, and never less than
-# promised.
+# Running slowly is also the safe choice: a reservation then lasts about a tenth longer than
+# promised, and never shorter.
 
 
-_PARTS, _OF = 9, 10
-"""Nine seconds for ten. A clock runs less than a tenth too fast, so it expires nothing early; and
-no customer minds that ten minutes are eleven."""
+_RATE_NUMERATOR, _RATE_DENOMINATOR = 9, 10
+"""Log time advances by nine seconds in ten. No clock runs 10 % fast, so nothing expires early, and
+it does no harm if a ten-minute reservation lasts eleven minutes.
+"""
 
 
 class LogTime:
-    """The latest time that is known to have come, and when it was, by a clock never set back."""
+    """The latest known log time, and the monotonic time at which it was seen."""
 
     __slots__ = ("_seen_at", "_time_us", "latest_us")
 
@@ -99,21 +107,26 @@ class LogTime:
         self._time_us = 0
         self._seen_at = 0
         self.latest_us = 0
-        """The latest that was seen: no earlier one moves anything."""
+        """The highest log time seen so far. Observing an earlier time has no effect."""
 
     def saw(self, time_us: int, now: int) -> None:
-        """An entry of the log bears this time, or a leader would stamp it."""
+        """Record the timestamp of a log entry, or the timestamp that a leader would assign now."""
         self.latest_us = max(self.latest_us, time_us)
         if time_us > self.at(now):
             self._time_us, self._seen_at = time_us, now
 
     def at(self, now: int) -> int:
-        """What it has come to; 0 while the log has no time yet."""
-        return self._time_us and self._time_us + (now - self._seen_at) * _PARTS // _OF
+        """Return the log time at monotonic time `now`, or 0 if the log has no timestamp yet."""
+        return (
+            self._time_us
+            and self._time_us + (now - self._seen_at) * _RATE_NUMERATOR // _RATE_DENOMINATOR
+        )
 
     def when(self, time_us: int) -> int:
-        """When it comes to `time_us`, if it has begun."""
-        return self._seen_at - (self._time_us - time_us) * _OF // _PARTS
+        """Return the monotonic time at which log time reaches `time_us`. The log must already have
+        a timestamp.
+        """
+        return self._seen_at - (self._time_us - time_us) * _RATE_DENOMINATOR // _RATE_NUMERATOR
 
 
 class Clocks:
@@ -122,56 +135,64 @@ class Clocks:
         self._max_skew_us = max_skew_us
         self.own = WallClock(max_skew_us)
         self.own_offset_us = 0
-        """Of the clock that counts: a jump does when it has lasted."""
+        """Accepted offset of the local wall clock; a jump is included only once it has
+        persisted.
+        """
         self._offsets: dict[NodeId, int] = {self_id: 0}
-        """Of each clock from this process's monotonic time."""
+        """Offset of each server's wall clock from this process's monotonic clock."""
 
     def read_own(self, offset_us: int, now: int, slept_us: int = 0) -> bool:
-        """This server's clock shows `now + offset_us`: see `WallClock.read`."""
+        """Record that the local wall clock reads `now + offset_us` (see `WallClock.read`)."""
         jumped = self.own.read(offset_us, now, slept_us)
         self._offsets[self._self_id] = self.own_offset_us = self.own.offset_us
         return jumped
 
     def begin(self) -> None:
-        """A campaign begins: what was known before may be long past."""
+        """Forget the peers' clocks at the start of a campaign, because the readings may be
+        stale.
+        """
         self._offsets = {self._self_id: self.own_offset_us}
 
     def observe(self, node: NodeId, clock_us: int, now: int) -> None:
-        """The clock of `node`, as it was at most a round trip ago."""
+        """Record a reading of the clock of `node` that is at most one round trip old."""
         self._offsets[node] = clock_us - now
 
     def forget(self, node: NodeId) -> None:
-        """`node` is not served any more: learners come and go under ever new ids."""
+        """Forget the clock of a dropped learner. Learners come and go with new ids, so readings
+        would accumulate.
+        """
         self._offsets.pop(node, None)
 
     def differing(self, sets: VoterSets) -> tuple[NodeId, ...]:
-        """Voters whose clock is known to be too far from this one's."""
-        own, most = self.own_offset_us, self._max_skew_us
-        far = [node for node, offset in self._offsets.items() if abs(offset - own) > most]
+        """Return the voters whose clocks are known to differ too much from the local clock."""
+        own, max_skew_us = self.own_offset_us, self._max_skew_us
+        far = [node for node, offset in self._offsets.items() if abs(offset - own) > max_skew_us]
         return tuple(sorted([node for node in far if any(node in voters for voters in sets)]))
 
     def outvoted(self, sets: VoterSets) -> bool:
-        """A majority of all voters has another time: this clock is the wrong one."""
+        """Return whether a majority of all voters disagrees with the local clock, which must then
+        be wrong.
+        """
         differing = self.differing(sets)
         return any(
             sum(node in differing for node in voters) >= majority(len(voters)) for voters in sets
         )
 
     def agree_with_majority(self, node: NodeId, sets: VoterSets) -> bool:
-        """The clock of `node` is known and near those of a majority of all voters."""
-        offsets, most = self._offsets, self._max_skew_us
+        """Return whether the clock of `node` is known to agree with a majority of all voters."""
+        offsets, max_skew_us = self._offsets, self._max_skew_us
         own = offsets.get(node)
         if own is None:
             return False
         for voters in sets:
             near = 0
             for other in voters:
-                if other in offsets and abs(offsets[other] - own) <= most:
+                if other in offsets and abs(offsets[other] - own) <= max_skew_us:
                     near += 1
             if near < majority(len(voters)):
                 return False
         return True
 
     def trusted(self, sets: VoterSets) -> bool:
-        """This clock is known to be near those of a majority of all voters."""
+        """Return whether the local clock is known to agree with a majority of all voters."""
         return bool(sets) and self.agree_with_majority(self._self_id, sets)

@@ -4,22 +4,26 @@ from __future__ import annotations
 
 from distinv.core.candidate import Candidate
 from distinv.core.events import Installed, InvariantBroken, StoreDurable
-from distinv.core.joining import settle_birth
+from distinv.core.joining import finish_bootstrap
 from distinv.core.replica import Replica
 
 
 def on_store_durable(node: Replica, event: StoreDurable) -> None:
-    """Forget what the store holds durably, but for what others may still ask for."""
+    """Drop the entries that are durable in the store, except for recent entries that peers may
+    still need.
+    """
     if node.compact(event.index):
-        node.read_voters()
+        node.refresh_voters()
 
 
 def on_installed(node: Replica, event: Installed) -> None:
-    """A snapshot took the place of the store: the log goes on behind it."""
+    """Continue the log after a snapshot that has replaced the store."""
     base = event.base
     position = base.position
     if position.index <= node.commit:
-        raise InvariantBroken(f"a snapshot at {position.index}, {node.commit} is committed")
+        raise InvariantBroken(
+            f"snapshot index {position.index} is not above the commit index {node.commit}"
+        )
     node.record(base)
     node.snapshot_ticket = node.durability.open_ticket
     if event.has_client_data:
@@ -29,18 +33,19 @@ def on_installed(node: Replica, event: Installed) -> None:
     else:
         node.durability.truncated(position.index)
         node.log.install(base)
-    node.read_voters()
+    node.refresh_voters()
     if position.ballot > node.promised:
-        # It is of a later ballot than the leader that sent for it; so is this log now.
+        # The snapshot, and therefore this log, ends in a later ballot than that of the leader that
+        # prompted the fetch.
         node.raise_promise(position.ballot)
         node.become_follower(None, node.leader_ballot)
     node.durability.installed(position.index)
     node.commit = node.applied = position.index
     node.commit_told = position.index
-    node.tell(f"goes on from a snapshot at entry {position.index}")
+    node.tell(f"continuing from a snapshot at entry {position.index}")
     if isinstance(node.role, Candidate):
-        # What it asked for, and what it said of its log, are of the past.
+        # The candidate's pull requests and the log position in its promise are now obsolete.
         node.become_follower(None, node.leader_ballot)
-    node.tell_elector()
+    node.on_voters_changed()
     if node.birth is not None:
-        settle_birth(node, base.voters.cluster_id)
+        finish_bootstrap(node, base.voters.cluster_id)

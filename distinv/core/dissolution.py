@@ -1,12 +1,13 @@
-"""Two clusters of one name have met: one without client commands gives way to the other.
+"""Dissolution: when two clusters with the same name meet, a cluster without client commands yields.
 
-Nothing is ever merged. A cluster that holds a client command stays, whatever it meets; of two that
-hold none, the one with the higher id gives way. It does so by a last entry: once that is
-committed, no leader of it can be without it, and none takes a command behind it, so nothing that
-anybody was told is lost. Until then a new leader without it undoes it, as any other entry.
+Clusters are never merged. A cluster that holds a client command always survives. If neither holds
+any, the cluster with the higher id dissolves by appending a final entry. Once that entry is
+committed, every later leader has it and no leader appends a command after it, so no acknowledged
+command is lost. Until then it can be truncated like any other entry, by a new leader that lacks it.
 
-Whoever has applied the entry is done with this cluster; the runtime sets what it has aside and
-begins anew. A leader goes last of those it reaches: they learn from it that the entry is committed.
+A server that has applied the entry leaves the cluster: the runtime archives its data and starts it
+afresh. The leader waits until all reachable followers have learned from it that the entry is
+committed.
 """
 
 from __future__ import annotations
@@ -19,14 +20,14 @@ from distinv.core.sequencer import Sequencer
 from distinv.entry import EntryKind, Successor, decode_successor
 
 
-def on_met(node: Replica, event: OtherClusterMet) -> None:
-    """Another cluster of this name has just shown that it lives."""
+def on_other_cluster(node: Replica, event: OtherClusterMet) -> None:
+    """Dissolve this cluster if it should yield to another live cluster with the same name."""
     role = node.role
-    if not isinstance(role, Leader) or not _gives_way(node, event):
+    if not isinstance(role, Leader) or not _should_yield(node, event):
         return
     if role.gate.may_append(EntryKind.DISSOLVED):
         node.tell(
-            f"dissolving this cluster, which holds nothing of any client, for "
+            "dissolving this cluster, which holds no client data, in favor of cluster "
             f"{event.cluster_id:016x} (server {event.server_name})",
             "warning",
         )
@@ -34,7 +35,7 @@ def on_met(node: Replica, event: OtherClusterMet) -> None:
 
 
 def may_give_way(node: Sequencer) -> bool:
-    """This server leads a cluster without client commands, and nothing else is under way in it."""
+    """Return whether this server leads an idle cluster that holds no client commands."""
     role = node.role
     return (
         isinstance(role, Leader)
@@ -47,23 +48,25 @@ def may_give_way(node: Sequencer) -> bool:
     )
 
 
-def _gives_way(node: Replica, event: OtherClusterMet) -> bool:
+def _should_yield(node: Replica, event: OtherClusterMet) -> bool:
     current = node.membership.current()
-    assert current is not None, "leads without voters"
+    assert current is not None, "the leader has no voter set"
     own, other = current.cluster_id, event.cluster_id
     return may_give_way(node) and other not in (0, own) and (event.has_client_data or other < own)
 
 
 def gives_way_to(node: Sequencer) -> Successor | None:
-    """Who goes on instead of this cluster, once nobody here needs this server any more."""
+    """Return the cluster that replaces this dissolved cluster, or None while this server is still
+    needed.
+    """
     entry = node.log.dissolved
     if entry is None or node.applied < entry.index:
         return None
-    if isinstance(node.role, Leader) and node.role.has_to_tell(entry.index):
+    if isinstance(node.role, Leader) and node.role.has_followers_unaware_of(entry.index):
         return None
     return decode_successor(entry.payload)
 
 
-def on_gone(node: Replica, event: ClusterGone) -> None:
+def on_dissolved(node: Replica, event: ClusterGone) -> None:
     if node.birth is not None:
-        joining.do_birth(node, node.birth.on_gone(event.cluster_id, node.now))
+        joining.run_bootstrap_actions(node, node.birth.on_dissolved(event.cluster_id, node.now))

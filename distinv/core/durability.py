@@ -1,7 +1,8 @@
-"""What is on disk, and what must wait for it (invariants 1, 2, 6, 7).
+"""Tracks which writes are durable, and holds back the effects that depend on them.
 
-A node hands out one `Write` per turn under the next *ticket*; writes become durable in order.
-Messages that make a promise are held under the ticket of the write behind them.
+A node issues at most one `Write` per turn. Writes have consecutive ids and become durable in order.
+A message that makes a promise is held until the write that backs it is durable (invariants 1, 2, 6
+and 7).
 """
 
 from __future__ import annotations
@@ -13,8 +14,10 @@ from attrs import define
 from distinv.core.events import Effect, Write
 from distinv.storage.api import Record
 
-_REMEMBERED = 8
-"""Writes whose time is remembered: what a disk did a while ago says little of what it does now."""
+_DURATIONS_KEPT = 8
+"""Number of write durations to keep. Older measurements say little about the disk's current
+speed.
+"""
 
 
 @define
@@ -24,33 +27,37 @@ class _Pending:
 
 
 class Durability:
-    """Tickets, held effects, and the last durable index of the log as it is now."""
+    """Pending writes, held effects, and the last durable index of the current log."""
 
     def __init__(self, durable_index: int, hung_us: int) -> None:
-        """A write that takes `hung_us` says nothing of how quick the disk is when it works."""
+        """Writes that take `hung_us` or longer are left out of the estimate of the disk's normal
+        speed.
+        """
         self.durable_index = durable_index
         self.open_ticket = 1
         self.durable_ticket = 0
         self.records: list[Record] = []
-        """For the turn's write."""
+        """Records for this turn's write."""
         self._pending: deque[_Pending] = deque()
         self._held: deque[tuple[int, Effect]] = deque()
         self._busy_since = 0
-        """While there are writes: since when the disk has been at the first of them."""
+        """Time at which the disk started on the oldest pending write."""
         self._hung_us = hung_us
-        self._lasted: deque[int] = deque(maxlen=_REMEMBERED)
-        """How long the last writes took, each from when it was its turn."""
+        self._durations: deque[int] = deque(maxlen=_DURATIONS_KEPT)
+        """Durations of the latest writes, excluding time spent in the queue."""
 
     @property
     def writing(self) -> int:
-        """How many writes are under way."""
+        """Number of writes in progress."""
         return len(self._pending)
 
     def record(self, record: Record) -> None:
         self.records.append(record)
 
     def hold(self, effect: Effect) -> Effect | None:
-        """Keep `effect` until everything recorded so far is durable; if it is, give it back."""
+        """Hold `effect` until all records so far are durable. If they already are, return it
+        instead.
+        """
         ticket = self.open_ticket if self.records else self.open_ticket - 1
         if ticket <= self.durable_ticket:
             return effect
@@ -58,26 +65,28 @@ class Durability:
         return None
 
     def drop_held(self) -> None:
-        """Nothing of what waits is to be said any more."""
+        """Discard all held effects, so that they are never emitted."""
         self._held.clear()
 
     def truncated(self, index: int) -> None:
-        """What lies after `index` is gone: no pending write vouches for it."""
+        """Note that the log was truncated after `index`, so no pending write makes later indexes
+        durable.
+        """
         self.durable_index = min(self.durable_index, index)
         for pending in self._pending:
             pending.last_index = min(pending.last_index, index)
 
     def installed(self, index: int) -> None:
-        """The store holds everything up to `index` durably, whatever is still being written.
+        """Note that a snapshot made everything up to `index` durable, regardless of pending writes.
 
-        Where the log behind that went another way, it is `truncated` to there first.
+        If the log diverges from the snapshot, `truncated` must be called first.
         """
         self.durable_index = max(self.durable_index, index)
         for pending in self._pending:
             pending.last_index = max(pending.last_index, index)
 
     def take_write(self, last_index: int, now: int) -> Write | None:
-        """The turn's write, or None when there is nothing to write."""
+        """Return this turn's write, or None if there is nothing to write."""
         if not self.records:
             return None
         write = Write(self.open_ticket, tuple(self.records))
@@ -89,29 +98,33 @@ class Durability:
         return write
 
     def persisted(self, ticket: int, now: int) -> list[Effect]:
-        """Writes up to `ticket` are durable; returns what was held for them."""
-        lasted_us = now - self._busy_since
-        if self._pending and self._pending[0].ticket <= ticket and lasted_us < self._hung_us:
-            self._lasted.append(lasted_us)
+        """Mark the writes up to `ticket` as durable, and return the effects that were held for
+        them.
+        """
+        duration_us = now - self._busy_since
+        if self._pending and self._pending[0].ticket <= ticket and duration_us < self._hung_us:
+            self._durations.append(duration_us)
         while self._pending and self._pending[0].ticket <= ticket:
             self.durable_index = self._pending.popleft().last_index
-        self._busy_since = now  # only now is it the next one's turn
+        self._busy_since = now  # The disk starts on the next write only now.
         self.durable_ticket = max(self.durable_ticket, ticket)
         released: list[Effect] = []
         while self._held and self._held[0][0] <= ticket:
             released.append(self._held.popleft()[1])
         return released
 
-    def excuse(self, late_us: int, now: int) -> None:
-        """This process slept for so long: that was no silence of the disk."""
+    def discount_pause(self, late_us: int, now: int) -> None:
+        """Discount a pause of this process from the duration of the current write."""
         self._busy_since = min(self._busy_since + late_us, now)
 
     def oldest_write_us(self, now: int) -> int:
-        """For how long the disk has been at the oldest write, and has finished none."""
+        """Return how long the disk has been working on the oldest pending write."""
         return now - self._busy_since if self._pending else 0
 
     @property
     def slowest_us(self) -> int:
-        """What a write may take on this disk: the longest of the last few but one, since any disk
-        stands still once in a while."""
-        return sorted(self._lasted)[-2] if len(self._lasted) > 1 else sum(self._lasted)
+        """Expected worst-case duration of a write on this disk.
+
+        This is the second longest of the recent writes, because any disk stalls occasionally.
+        """
+        return sorted(self._durations)[-2] if len(self._durations) > 1 else sum(self._durations)

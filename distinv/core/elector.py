@@ -1,8 +1,8 @@
-"""Between an election plugin and the core: a plugin may waste its budget, nothing else.
+"""Adapter between an election plugin and the core, which limits the harm that a plugin can do.
 
-Its mistakes are logged, whom it names is checked, how often it nominates is limited. The core's
-watchdog nominates by itself after a random time without a leader and does not share that budget,
-so no plugin can keep a cluster without a leader.
+The adapter logs the plugin's errors, validates its nominees, and rate-limits its messages and
+nominations. After a random time without a leader, the core's watchdog starts a campaign
+independently of these limits, so no plugin can keep a cluster leaderless.
 """
 
 from __future__ import annotations
@@ -16,18 +16,21 @@ from distinv.entry import Ballot, NodeId
 from distinv.wire.messages import ElectionMessage, NominateHint
 
 _ACTIONS_MAX = 64
-"""What one call may ask for; a well-behaved election needs one per member."""
+"""Maximum number of actions per call. A well-behaved election needs one per member."""
 
 _SENDS_MAX = 64
-"""Messages per heartbeat interval: elections that answer each message with more would otherwise
-flood the network, and the leader's heartbeats with it."""
+"""Maximum number of messages per heartbeat interval. An election that responds to each message with
+several others would otherwise flood the network and drown out the leader's heartbeats.
+"""
 
 _CALLS_PER_GAP = 10
-"""Deadlines per heartbeat interval: a plugin that is always due must not keep this server busy."""
+"""Maximum number of deadline calls per heartbeat interval, so that a plugin that is always due
+cannot keep the server busy.
+"""
 
 
-class Elector:
-    """Calls the plugin, and turns what it returns into effects and nominations of this node."""
+class ElectionAdapter:
+    """Calls the plugin and converts its actions into effects and nominations of this node."""
 
     def __init__(self, label: str, election: Election, self_id: NodeId, timing: Timing) -> None:
         self.label = label
@@ -35,21 +38,21 @@ class Elector:
         self._self_id = self_id
         self._gap_us = timing.heartbeat_us
         self.members: tuple[NodeId, ...] = ()
-        """The voters in play, as it was told them last."""
+        """The voters in play, as last reported to the plugin."""
         self._next_nomination = 0
         self._not_before = 0
-        """Whatever time the plugin names, it is not called again before this one."""
+        """Earliest time of the next deadline call, whatever deadline the plugin requests."""
         self._timing = timing
-        self._complaint = ""
-        """What was said last of its mistakes, and when."""
-        self._complained_at = -timing.alarm_us
+        self._last_error = ""
+        """The last plugin error that was logged."""
+        self._last_error_at = -timing.alarm_us
         self._sends_left = _SENDS_MAX
         self._sends_until = 0
         self._out: list[Effect] = []
         self.nominated: str | None = None
-        """Why this node was nominated since the last look, or None."""
+        """Reason for a nomination of this node that has not been handled yet, or None."""
         self.was_called = False
-        """There may be effects, or a nomination, that nobody has taken yet."""
+        """Whether there may be effects or a nomination that the node has not collected yet."""
 
     def take_effects(self) -> list[Effect]:
         out, self._out = self._out, []
@@ -58,7 +61,7 @@ class Elector:
     def deadline(self) -> int | None:
         try:
             return self._due()
-        except Exception:  # `on_deadline` says so
+        except Exception:  # `on_deadline` logs the error.
             return None
 
     def _due(self) -> int | None:
@@ -71,7 +74,8 @@ class Elector:
 
     def on_suspect(self, leader: NodeId | None, now: int) -> None:
         if leader is not None:
-            self._next_nomination = now  # one that was made while it was heard had no effect
+            # Lift the rate limit: nominations made while the leader was reachable had no effect.
+            self._next_nomination = now
         self._call(lambda: self._election.on_suspect(leader, now), now)
 
     def on_message(self, source: NodeId, message: ElectionMessage, now: int) -> None:
@@ -88,37 +92,39 @@ class Elector:
     def on_deadline(self, now: int) -> None:
         try:
             due = self._due()
-        except Exception as error:  # a plugin may do anything
-            self._complain(error, now)
+        except Exception as error:  # A plugin can raise anything.
+            self._log_error(error, now)
             return
         if due is not None and due <= now:
             self._not_before = now + self._gap_us // _CALLS_PER_GAP
             self._call(lambda: self._election.on_deadline(now), now)
 
-    def _call(self, ask: Callable[[], Iterable[ElectionAction]], now: int) -> None:
+    def _call(self, call: Callable[[], Iterable[ElectionAction]], now: int) -> None:
         self.was_called = True
         try:
-            for count, action in enumerate(ask()):
+            for count, action in enumerate(call()):
                 if count >= _ACTIONS_MAX:
-                    raise ValueError(f"more than {_ACTIONS_MAX} actions: the rest is dropped")
+                    raise ValueError(
+                        f"more than {_ACTIONS_MAX} actions in one call; dropping the rest"
+                    )
                 self._act(action, now)
-        except Exception as error:  # a plugin may do anything
-            self._complain(error, now)
+        except Exception as error:  # A plugin can raise anything.
+            self._log_error(error, now)
 
-    def _complain(self, error: Exception, now: int) -> None:
-        """The same again only after a while: a mistake is made at every call."""
+    def _log_error(self, error: Exception, now: int) -> None:
+        """Log a plugin error at a limited rate, since a bug usually recurs on every call."""
         self.was_called = True
         text = f"election {self.label!r} failed: {error!r}"
         timing = self._timing
-        gap_us = timing.alarm_us if text == self._complaint else timing.notice_us
-        if now - self._complained_at >= gap_us:
-            self._complaint, self._complained_at = text, now
+        gap_us = timing.alarm_us if text == self._last_error else timing.notice_us
+        if now - self._last_error_at >= gap_us:
+            self._last_error, self._last_error_at = text, now
             self._out.append(Tell("error", text, error))
 
     def _act(self, action: ElectionAction, now: int) -> None:
-        if not _is_sound(action):
+        if not _is_valid(action):
             wanted = "SendElection(to: int, body: bytes) or Nominate(node: int)"
-            self._complain(TypeError(f"{action!r:.200} is not an action: return {wanted}"), now)
+            self._log_error(TypeError(f"{action!r:.200} is not an action: return {wanted}"), now)
         elif isinstance(action, SendElection):
             if now >= self._sends_until:
                 self._sends_until = now + self._gap_us
@@ -134,7 +140,7 @@ class Elector:
                 self._out.append(Send(action.node, NominateHint(self.label)))
 
 
-def _is_sound(action: ElectionAction) -> bool:
+def _is_valid(action: ElectionAction) -> bool:
     if isinstance(action, SendElection):
         return isinstance(action.to, int) and isinstance(action.body, bytes)
     return isinstance(action, Nominate) and isinstance(action.node, int)

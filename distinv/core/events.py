@@ -1,4 +1,4 @@
-"""The events that a `Sequencer` takes, and the effects that it returns."""
+"""The events that a `Sequencer` handles, and the effects that it returns."""
 
 from __future__ import annotations
 
@@ -16,50 +16,56 @@ from distinv.wire.messages import Beacon, Message
 
 
 class _Value(msgspec.Struct, frozen=True):
-    """Made and dropped by the thousand each second, which attrs takes three times as long for."""
+    """Base class of events and effects. Thousands are created per second, and attrs would be three
+    times slower.
+    """
 
 
 # --- events -----------------------------------------------------------------------------------
 
 
 class Received(_Value, frozen=True):
-    """A message from a process whose identity the endpoint vouches for."""
+    """A message from a process whose identity the endpoint has verified."""
 
     source: NodeId
     message: Message
 
 
 class BeaconSeen(_Value, frozen=True):
-    """Somebody announced itself; nothing in it is trusted beyond "this may be worth asking"."""
+    """A server's beacon. Its contents are untrusted, and only a hint that the server is worth
+    contacting.
+    """
 
     source: NodeId
     beacon: Beacon
     address: Address | None = None
-    """Where it was heard."""
+    """Address that the beacon came from."""
 
 
 class ProtocolHeard(_Value, frozen=True):
-    """A process has stated the newest protocol that it speaks, in a beacon or a handshake."""
+    """A process reported its newest supported protocol version, in a beacon or a handshake."""
 
     source: NodeId
     protocol: int
     server_name: str = ""
-    """Empty for a handshake, which may also be a client's."""
+    """Empty for a handshake, which may also come from a client."""
     proved: bool = True
-    """False for a beacon without a handshake. It may be a replay, so it never raises a protocol."""
+    """False for a beacon without a handshake. Such a beacon may be a replay, so it never raises the
+    recorded version.
+    """
 
 
 class OtherClusterMet(_Value, frozen=True):
-    """Another cluster of this name lives and has a leader: it has just answered a question."""
+    """Another cluster with this name has a leader and has just responded to a probe."""
 
     cluster_id: int
     server_name: str
     has_client_data: bool
-    """It may hold client commands."""
+    """Whether the other cluster may hold client commands."""
 
 
 class ClusterGone(_Value, frozen=True):
-    """A cluster of this name is dissolved: no blank server has to wait for it."""
+    """A cluster with this name was dissolved, so uninitialized servers need not wait for it."""
 
     cluster_id: int
 
@@ -77,57 +83,61 @@ class EntryApplied(_Value, frozen=True):
 
 
 class StoreDurable(_Value, frozen=True):
-    """What the store has applied up to `index` is on disk by itself: its entries may go."""
+    """The store is durable up to `index`, so the log entries up to there may be dropped."""
 
     index: int
 
 
 class Installed(_Value, frozen=True):
-    """A snapshot is in the store's place, durable: the log begins behind it."""
+    """A snapshot has durably replaced the store, and the log now starts after it."""
 
     base: BaseRecord
     has_client_data: bool = True
-    """It may hold something of clients."""
+    """Whether the snapshot may contain client data."""
 
 
 class Submit(_Value, frozen=True):
-    """Append these commands, if this node leads; batches form by themselves."""
+    """Append these commands if this node is the leader. Commands are batched automatically."""
 
     commands: Sequence[LogCommand]
 
 
 class Tick(_Value, frozen=True):
-    """Something in the store is due at this time of the log: let it pass, if nobody writes."""
+    """Something in the store expires at log time `due_us`. Advance log time if there are no other
+    writes.
+    """
 
     due_us: int
 
 
 class AppendNoop(_Value, frozen=True):
-    """Append a no-op, unless another entry is about to commit: it shows that the log works."""
+    """Append a no-op to prove that the log works, unless another entry is about to commit."""
 
 
 class Read(_Value, frozen=True):
-    """Tell me (by `ReadReady`) from which index on a linearizable read may be served."""
+    """Request the index at which a linearizable read may be served. The response is `ReadReady` or
+    `ReadFailed`.
+    """
 
     ticket: int
 
 
 class LinkLost(_Value, frozen=True):
-    """What was under way to `peer` over the ordered link is gone."""
+    """The ordered link to `peer` was reset, and the messages in flight are lost."""
 
     peer: NodeId
 
 
 class PeerRefused(_Value, frozen=True):
-    """The kernel says that nobody listens at the peer's port: its process is gone."""
+    """The kernel reports that nothing listens on the peer's port, so its process is gone."""
 
     peer: NodeId
 
 
 class TransferLeadership(_Value, frozen=True):
-    """Hand leadership over to `target`, or to the best follower when it is None.
+    """Transfer leadership to `target`, or to the best follower if `target` is None.
 
-    With a `ticket`, answered by `RequestAnswered(ticket, …)` when somebody else leads.
+    If `ticket` is not 0, `RequestAnswered` reports the outcome once the transfer has ended.
     """
 
     target: NodeId | None
@@ -135,27 +145,27 @@ class TransferLeadership(_Value, frozen=True):
 
 
 class VoteChange(_Value, frozen=True):
-    """Give `server` a vote, or take it: answered by `RequestAnswered(ticket, …)`."""
+    """Add `server` to the voter set, or remove it. The response is `RequestAnswered`."""
 
     ticket: int
     server: NodeId
     votes: bool
     stop: bool = False
-    """It may stop when it has no vote any more: it wishes to leave."""
+    """Whether the server is leaving, and may stop once it has been removed."""
     confirmed: bool = True
-    """Fewer than `Limits.voters_min` may be left."""
+    """Whether the change may leave fewer than `Limits.voters_min` voters."""
 
 
 class TimeReached(_Value, frozen=True):
-    """The time that `deadline()` named has come."""
+    """The time returned by `deadline()` has been reached."""
 
 
 class EndTurn(_Value, frozen=True):
-    """The events waiting are stepped: form a batch, hand over the turn's write."""
+    """All waiting events have been handled. Form a batch and issue this turn's write."""
 
 
 class LogEvent(_Value, frozen=True):
-    """For a server on a shared log: see `distinv.sharedlog.events`."""
+    """Base class of the events of a server on a shared log (see `distinv.sharedlog.events`)."""
 
 
 Event: TypeAlias = (
@@ -190,14 +200,16 @@ class Send(_Value, frozen=True):
 
 
 class MulticastMessage(_Value, frozen=True):
-    """The same message to several peers, by the multicast strategy."""
+    """Send the same message to several peers, using the multicast strategy."""
 
     peers: tuple[NodeId, ...]
     message: Message
 
 
 class SendEntries(_Value, frozen=True):
-    """An `Append` (or, for a pull, a `PullReply`) whose bodies may have to be read from storage."""
+    """Send an `Append`, or a `PullReply` if `pulled`. The entries may have to be read from
+    storage.
+    """
 
     to: NodeId
     ballot: Ballot
@@ -207,21 +219,22 @@ class SendEntries(_Value, frozen=True):
 
 
 class FetchSnapshot(_Value, frozen=True):
-    """The log that follows begins behind the own one's end: get `source`'s store, then step
-    `Installed`."""
+    """Fetch a snapshot from `source`, which has compacted the entries that this node needs, then
+    step `Installed`.
+    """
 
     source: NodeId
 
 
 class Write(_Value, frozen=True):
-    """Commit these records together, then step `Persisted(ticket)`."""
+    """Write these records atomically and durably, then step `Persisted(ticket)`."""
 
     ticket: int
     records: tuple[Record, ...]
 
 
 class Committed(_Value, frozen=True):
-    """Entries up to `index` are committed and durable here: apply them in order."""
+    """Entries up to `index` are committed and locally durable. Apply them in order."""
 
     index: int
 
@@ -234,30 +247,33 @@ class ReadReady(_Value, frozen=True):
 
 
 class ReadFailed(_Value, frozen=True):
-    """These reads cannot be served here: `no_leader`, or `no_quorum`."""
+    """These reads cannot be served here. The reason is "no_leader", "not_leader" or "no_quorum"."""
 
     tickets: tuple[int, ...]
     reason: str
 
 
 class NotAppended(_Value, frozen=True):
-    """Submitted, but not appended and never will be by this submission."""
+    """These commands were not appended, and this submission will never append them."""
 
     commands: tuple[LogCommand, ...]
     reason: str
-    """One of `NotTaken.reason`, optionally followed by ": " and a detail for the caller."""
+    """A value of `NotTaken.reason`, optionally followed by ": " and a detail for the caller."""
 
 
 class DropSubmissions(_Value, frozen=True):
-    """Reject the commands that have not been submitted yet: they were admitted before a pause in
-    serving, which may end within this turn."""
+    """Reject the commands that have been admitted but not submitted yet.
+
+    Serving was interrupted after they were admitted, even if it resumes within this turn.
+    """
 
 
 class RequestAnswered(_Value, frozen=True):
-    """What became of a request. Done: a majority of the voters knows that it is committed.
+    """Outcome of an admin request.
 
-    Else `detail` says why: no_leader (ask the next one), not_yet (it goes on), overloaded,
-    unknown_server, or words for people.
+    If `done`, a majority of the voters knows that the change is committed. Otherwise `detail` gives
+    the reason: "no_leader" or "not_leader" (retry at the next leader), "not_yet" (still in
+    progress), "overloaded", "unknown_server", or a human-readable explanation.
     """
 
     ticket: int
@@ -266,26 +282,28 @@ class RequestAnswered(_Value, frozen=True):
 
 
 class Probe(_Value, frozen=True):
-    """Ask the kernel whether the peer's process still has its port; answer by `PeerRefused`."""
+    """Check whether the peer's port is still open, and step `PeerRefused` if it is not."""
 
     peer: NodeId
 
 
 class ServerState(Enum):
-    """What a server is, in the words of `distinv status`."""
+    """State of a server, as shown by `distinv status`."""
 
     BLANK = "blank"
     FOLLOWER = "follower"
     CANDIDATE = "candidate"
     LEADER = "leader"
     RELAY = "relay"
-    """It serves, on a shared log."""
+    """The server is serving on a shared log."""
     WAITING = "waiting"
-    """It cannot use its shared log, or has not caught up with it."""
+    """The server cannot use its shared log, or has not caught up with it."""
 
 
 class LeaderChanged(_Value, frozen=True):
-    """Who leads, as far as this node knows. `serving`: this node leads and may serve."""
+    """This node's view of the leader has changed. `serving` is true if this node leads and may
+    serve clients.
+    """
 
     leader: NodeId | None
     ballot: Ballot
@@ -293,27 +311,27 @@ class LeaderChanged(_Value, frozen=True):
 
 
 class MembersChanged(_Value, frozen=True):
-    """Who votes, who receives the log, or who is reached may be others than before."""
+    """The voters, the learners or their reachability may have changed."""
 
 
 class Born(_Value, frozen=True):
-    """The cluster exists, with this id; from now on every datagram carries it."""
+    """The cluster has been bootstrapped with this id, which every datagram carries from now on."""
 
     cluster_id: int
 
 
 class Tell(_Value, frozen=True):
-    """A line for the log: who leads, who joined, why an election started."""
+    """A message for the server's log, such as a change of leader or the reason for an election."""
 
     level: str
-    """debug, info, warning, error"""
+    """One of "debug", "info", "warning" or "error"."""
     text: str
     error: Exception | None = None
-    """What it is about, if that is a mistake in a program: the log shows its traceback."""
+    """The exception, if the message reports a bug. Its traceback is logged."""
 
 
 class LogRequest(_Value, frozen=True):
-    """Of a server on a shared log: see `distinv.sharedlog.events`."""
+    """Base class of the effects of a server on a shared log (see `distinv.sharedlog.events`)."""
 
 
 Effect: TypeAlias = (
@@ -338,4 +356,6 @@ Effect: TypeAlias = (
 
 
 class InvariantBroken(AssertionError):
-    """The protocol's own promise does not hold: a bug. The server stops and serves nothing."""
+    """An invariant of the protocol was violated, which indicates a bug. The server stops serving
+    and shuts down.
+    """

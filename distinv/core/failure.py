@@ -1,9 +1,12 @@
-"""Is the leader gone, or am I slow?
+"""Failure detection that distinguishes a failed leader from a slow local process.
 
-`FailureDetector` is adaptive: the time-out follows the mean time between arrivals (three times,
-between a floor and a ceiling), after Chen, Toueg and Aguilera (2002) in its simplest form.
-`LocalHealth` widens it while this process itself runs late, after Lifeguard (Dadgar, Phillips,
-Currey 2017): a pause of one's own event loop must not look like somebody else's death.
+`FailureDetector` is adaptive: its timeout is three times the mean interval between the leader's
+messages, limited by a floor and a ceiling. This is the simplest form of Chen, Toueg and Aguilera
+(2002).
+
+`LocalHealth` lengthens the timeout while this process is running late, as in Lifeguard (Dadgar,
+Phillips and Currey, 2017), so that a pause of the local event loop is not mistaken for a failure of
+the leader.
 """
 
 from __future__ import annotations
@@ -18,7 +21,7 @@ _SCORE_MAX = 4
 
 
 class LocalHealth:
-    """A score from 0 (on time) to 4 (late again and again)."""
+    """A score of this process's punctuality, from 0 (on time) to 4 (repeatedly late)."""
 
     def __init__(self, timing: Timing) -> None:
         self._late_us = timing.heartbeat_us
@@ -27,7 +30,9 @@ class LocalHealth:
         self._worsened_at = 0
 
     def observe(self, due: int, now: int) -> int:
-        """The node was due at `due` and runs at `now`. How late, if that is bad, or 0."""
+        """Record that a timer due at `due` ran at `now`. Return the delay if it is excessive,
+        otherwise 0.
+        """
         late_us = now - due
         if late_us > self._late_us:
             self.score = min(_SCORE_MAX, self.score + 1)
@@ -40,7 +45,7 @@ class LocalHealth:
 
 
 class FailureDetector:
-    """Follows the heartbeats of one leader."""
+    """Monitors the heartbeats of one leader."""
 
     def __init__(self, timing: Timing, health: LocalHealth) -> None:
         self._timing = timing
@@ -48,10 +53,12 @@ class FailureDetector:
         self._mean_us = timing.heartbeat_us
         self.last_heard: int | None = None
         self.refused_at: int | None = None
-        """When the kernel said that the leader's process is gone; a heartbeat refutes that."""
+        """Time at which the kernel reported that the leader's process is gone. A later heartbeat
+        clears it.
+        """
 
     def reset(self) -> None:
-        """A new leader: nothing is known of it."""
+        """Forget all measurements, because the leader has changed."""
         self._mean_us = self._timing.heartbeat_us
         self.last_heard = None
         self.refused_at = None
@@ -63,8 +70,8 @@ class FailureDetector:
         self.last_heard = now
         self.refused_at = None
 
-    def excuse(self, late_us: int, now: int) -> None:
-        """This process slept for so long: that was no silence of the leader."""
+    def discount_pause(self, late_us: int, now: int) -> None:
+        """Discount a pause of this process from the leader's silence."""
         if self.last_heard is not None:
             self.last_heard = min(self.last_heard + late_us, now)
 
@@ -75,7 +82,7 @@ class FailureDetector:
         return min(timing.suspect_ceiling_us, adaptive * (2 + self._health.score) // 2)
 
     def deadline(self) -> int | None:
-        """When the leader becomes suspect."""
+        """Return the time at which the leader will be suspected, or None if there is no leader."""
         if self.last_heard is None:
             return None
         late_at = self.last_heard + self.timeout_us

@@ -1,7 +1,7 @@
-"""A server that follows a leader, or waits for one.
+"""The follower role: a server that follows a leader or waits for a leader.
 
-It verifies and keeps what the leader sends, acknowledges what is durable, asks the leader for
-read indexes, and calls for an election when it hears nobody.
+A follower verifies and stores the leader's entries, acknowledges them once they are durable,
+requests read indexes from the leader, and calls an election when it loses contact with the leader.
 """
 
 from __future__ import annotations
@@ -26,8 +26,10 @@ from distinv.wire.messages import (
     TransferOrder,
 )
 
-_TURNS_TOLD_APART = 4
-"""More servers than that do not wait for one another in the largest cluster."""
+_PRIORITY_LEVELS = 4
+"""Number of priority levels for postponed campaigns. Even in the largest cluster, no more servers
+than this wait for each other.
+"""
 
 
 class Follower:
@@ -36,55 +38,57 @@ class Follower:
         timing = node.timing
         self.reads = node.questions
         self.verified = 0
-        """Invariant 6: the own log up to here was compared with this leader's in this ballot.
-        It starts at nothing with every new leader: this object is made anew."""
+        """Index up to which the local log is known to match this leader's log in this ballot
+        (invariant 6). It restarts at 0 for each new leader, because a new `Follower` is created.
+        """
         self.leader_commit = 0
         self._round = 0
         self._ack_due = False
         wait_us = grace_us + timing.suspect_floor_us
         self._suspect_at = node.now + wait_us + node.random.randrange(timing.suspect_floor_us)
-        """While there is no leader: when to call for an election (again)."""
+        """Time of the next call for an election, while there is no leader."""
         if node.leader is None:
-            self._take_turn(grace_us)
+            self._schedule_campaign(grace_us)
         self._probe_at = 0
-        self._promises = node.promise_ticket > node.durability.durable_ticket
-        """What it promised a candidate is not durable yet, so that one was not told."""
+        self._promise_pending = node.promise_ticket > node.durability.durable_ticket
+        """Whether a promise to a candidate is still waiting to become durable, and so has not been
+        sent.
+        """
 
     def _watchdog_from(self, start: int) -> int:
-        """A random time without a leader, longer after each campaign that failed.
+        """Return a random watchdog deadline, whose range grows with each failed campaign.
 
-        Whom the election nominated writes its own promise before anybody hears of it.
+        The deadline allows for one write, because the election's nominee must persist its own
+        promise before it contacts other servers.
         """
         node = self._node
         span = node.timing.watchdog_us << min(node.campaigns.failed, 2)
         first_us = node.with_writes_us(node.timing.watchdog_us, 1)
         return start + first_us + node.random.randrange(span)
 
-    def _take_turn(self, grace_us: int) -> None:
-        """When to campaign, whatever the election says.
+    def _schedule_campaign(self, grace_us: int) -> None:
+        """Schedule this server's watchdog campaign, which is independent of the election plugin.
 
-        A turn that is due while others campaign comes when they have had their time, and first
-        that of whoever has waited for most of them: they may be such as can never win, and come
-        again before one who could.
+        A campaign that falls due while another server is campaigning is postponed until that
+        campaign has timed out. The server that has waited for the most campaigns then goes first.
+        Otherwise servers that can never win could keep campaigning ahead of a server that can.
         """
         node = self._node
-        turn_at = self._watchdog_from(node.now + grace_us)
-        if node.campaigns.turn_at is None:
-            node.campaigns.passed_over = 0
+        campaign_at = self._watchdog_from(node.now + grace_us)
+        if node.campaigns.campaign_at is None:
+            node.campaigns.waited_for = 0
         else:
-            node.campaigns.passed_over += 1
-            span = node.timing.suspect_floor_us >> min(
-                node.campaigns.passed_over, _TURNS_TOLD_APART
-            )
+            node.campaigns.waited_for += 1
+            span = node.timing.suspect_floor_us >> min(node.campaigns.waited_for, _PRIORITY_LEVELS)
             soon = node.now + grace_us + span + node.random.randrange(span)
-            turn_at = min(turn_at, max(node.campaigns.turn_at, soon))
-        node.campaigns.turn_at = turn_at
+            campaign_at = min(campaign_at, max(node.campaigns.campaign_at, soon))
+        node.campaigns.campaign_at = campaign_at
 
     def call_election(self) -> None:
-        """There is no leader to wait for."""
+        """Call an election immediately, because there is no leader to wait for."""
         self._suspect_at = self._node.now
 
-    # --- what the leader says -----------------------------------------------------------------
+    # --- messages from the leader -------------------------------------------------------------
 
     def on_message(self, message: ReadIndexReply | TransferOrder | Behind) -> None:
         if isinstance(message, ReadIndexReply):
@@ -95,17 +99,20 @@ class Follower:
             self._on_behind(message)
 
     def _on_behind(self, message: Behind) -> None:
-        if message.base > self._node.commit:  # the log may reach further, and differ from there on
+        # Compare with the commit index, because the log may be longer but diverge after it.
+        if message.base > self._node.commit:
             self._node.emit(FetchSnapshot(self._leader()))
 
     def on_heartbeat(self, message: Heartbeat) -> None:
         self._round = max(self._round, message.round)
         self._learn_commit(message.commit)
-        if not self._node.stalled:  # else: a leader that lives on such answers must step down
+        # Stay silent while the disk is stalled: a leader whose quorum depends on this server must
+        # step down.
+        if not self._node.stalled:
             self.acknowledge()
 
     def acknowledge(self) -> None:
-        """Say to the leader what a heartbeat asks for."""
+        """Send a `HeartbeatAck` to the leader."""
         node = self._node
         ack = HeartbeatAck(
             node.leader_ballot,
@@ -127,7 +134,7 @@ class Follower:
                 return
             conflict = log.position(previous.index) is not None
             guess = log.guess_match(previous.index - conflict, previous.ballot)
-            # What is committed is in every later leader's log.
+            # Committed entries are in the log of every later leader.
             matches = max(guess, min(node.commit, previous.index))
             node.send(self._leader(), AppendMismatch(message.ballot, previous.index, matches))
             return
@@ -146,7 +153,7 @@ class Follower:
             return
         node.adopt(entries)
         if log.last.ballot == message.ballot:
-            node.campaigns.turn_at = None  # somebody could win
+            node.campaigns.campaign_at = None  # A candidate was able to win.
         # A faulty leader may have truncated the log below what was verified.
         verified = min(self.verified, log.last_index)
         self.verified = max(verified, previous.index + len(entries))
@@ -157,7 +164,9 @@ class Follower:
             self._acknowledge()
 
     def _contradicts(self, positions: Iterable[Position]) -> bool:
-        """Whether the leader has other entries where this log is committed: then it is left."""
+        """Return whether the leader's entries conflict with locally committed entries, and if so,
+        stop following it.
+        """
         node = self._node
         for position in positions:
             if position.index > node.commit:
@@ -170,7 +179,9 @@ class Follower:
         return False
 
     def _acknowledged(self) -> int:
-        """Invariant 6: durable here *and* verified against this leader."""
+        """Return the highest index that is both durable *and* verified against this leader
+        (invariant 6).
+        """
         verified, durable = self.verified, self._node.durability.durable_index
         return verified if verified < durable else durable
 
@@ -195,28 +206,30 @@ class Follower:
 
     def on_persisted(self, log_grew: bool) -> None:
         if self._node.leader is None:
-            self._give_time()
+            self._extend_candidate_time()
             return
         self._learn_commit(0)
         if log_grew and self._ack_due:
             self._acknowledge()
             self._ack_due = self._node.durability.durable_index < self.verified
 
-    def _give_time(self) -> None:
-        """The candidate that it promised hears of it only now."""
+    def _extend_candidate_time(self) -> None:
+        """Extend the candidate's time once the promise is durable, because the promise is sent only
+        then.
+        """
         node = self._node
-        if self._promises and node.promise_ticket <= node.durability.durable_ticket:
-            self._promises = False
+        if self._promise_pending and node.promise_ticket <= node.durability.durable_ticket:
+            self._promise_pending = False
             until = node.now + node.timing.campaign_us
             node.campaigns.quiet_until = max(node.campaigns.quiet_until, until)
 
-    def on_ballot_refused(self, source: Any, message: BallotRefused) -> None:
-        """Late: this node leads no more."""
+    def on_ballot_rejected(self, source: Any, message: BallotRefused) -> None:
+        """Ignore the rejection, since this node is no longer the leader."""
 
     def _on_transfer_order(self, message: TransferOrder) -> None:
         node = self._node
         if message.ballot == node.leader_ballot and node.is_voter(node.self_id):
-            node.become_candidate("the leader hands over", message.ballot)
+            node.become_candidate("the leader is transferring leadership", message.ballot)
 
     # --- reads --------------------------------------------------------------------------------
 
@@ -225,18 +238,19 @@ class Follower:
         if not node.hears_leader():
             node.emit(ReadFailed((ticket,), "no_leader"))
         elif node.stalled:
-            # What it could read of may never be durable here.
+            # The entries that the read must wait for may never become durable here.
             node.emit(ReadFailed((ticket,), "not_leader"))
         else:
             self.reads.add(ticket, node.now)
 
-    def _ask(self) -> None:
+    def _request_read_index(self) -> None:
         node = self._node
         if self.reads.unanswered_us(node.now) > node.timing.suspect_floor_us:
-            # The leader is heard and does not hear: whoever waits may ask it directly.
+            # The leader's messages arrive, but ours do not reach it. Redirect the clients to the
+            # leader.
             node.emit(ReadFailed(self.reads.abandon(), "not_leader"))
             return
-        number = self.reads.next_question(node.now, node.timing.read_round_us)
+        number = self.reads.next_request(node.now, node.timing.read_round_us)
         if number is not None and node.leader is not None:
             node.send(node.leader, ReadIndex(number))
 
@@ -244,7 +258,7 @@ class Follower:
         node = self._node
         if message.ballot != node.leader_ballot:
             return
-        served = self.reads.answered(message.number, node.now)
+        served = self.reads.on_response(message.number, node.now)
         if message.index < 0:
             if served:
                 node.emit(ReadFailed(served, "no_leader"))
@@ -256,13 +270,15 @@ class Follower:
     # --- time ---------------------------------------------------------------------------------
 
     def deadline(self) -> int | None:
-        """Of a server that was born; before, birth has the deadline."""
+        """Return the next deadline. Until the cluster is bootstrapped, the bootstrap deadline is
+        used instead.
+        """
         node = self._node
         if node.leader is None:
-            return min(self._suspect_at, self._turn_at) if self._votes() else None
+            return min(self._suspect_at, self._campaign_at) if self._votes() else None
         heard = node.detector.last_heard
         read = self.reads.deadline(node.timing.read_round_us)
-        assert heard is not None, "follows a leader it never heard"
+        assert heard is not None, "following a leader that has sent no message"
         at = max(self._probe_at, heard + node.timing.probe_after_us)
         suspect_at = node.detector.deadline()
         if suspect_at is not None and suspect_at < at:
@@ -270,19 +286,21 @@ class Follower:
         return at if read is None or at < read else read
 
     @property
-    def _turn_at(self) -> int:
-        turn_at = self._node.campaigns.turn_at
-        assert turn_at is not None, "waits for a leader without an end"
-        return turn_at
+    def _campaign_at(self) -> int:
+        campaign_at = self._node.campaigns.campaign_at
+        assert campaign_at is not None, "waiting for a leader without a watchdog deadline"
+        return campaign_at
 
     def _votes(self) -> bool:
         return self._node.is_voter(self._node.self_id)
 
-    def excuse(self, late_us: int) -> None:
-        """This process slept; so did its timers."""
+    def discount_pause(self, late_us: int) -> None:
+        """Postpone the election timers after a pause of this process."""
         if self._node.leader is None:
             self._suspect_at = max(self._suspect_at, self._node.campaigns.late_until)
-            self._node.campaigns.turn_at = max(self._turn_at, self._node.campaigns.late_until)
+            self._node.campaigns.campaign_at = max(
+                self._campaign_at, self._node.campaigns.late_until
+            )
 
     def on_time(self) -> None:
         node = self._node
@@ -296,9 +314,9 @@ class Follower:
         if node.now >= self._suspect_at:
             span = node.timing.suspect_floor_us
             self._suspect_at = node.now + span + node.random.randrange(span)
-            node.elector.on_suspect(None, node.now)
-        if node.now >= self._turn_at:
-            node.campaigns.turn_at = self._watchdog_from(node.now)
+            node.election_adapter.on_suspect(None, node.now)
+        if node.now >= self._campaign_at:
+            node.campaigns.campaign_at = self._watchdog_from(node.now)
             if node.may_campaign():
                 node.become_candidate("no leader for too long")
 
@@ -314,22 +332,24 @@ class Follower:
         ):
             self._probe_at = node.now + node.timing.retry_us
             node.emit(Probe(node.leader))
-        self._ask()
+        self._request_read_index()
 
     def _suspect(self, leader: Any, heard: int) -> None:
-        """The leader is late or gone: who should lead next?"""
+        """Stop following a leader that is late or gone, and call an election."""
         node = self._node
-        why = "its process is gone" if node.detector.refused_at is not None else "it is silent"
+        reason = "its process is gone" if node.detector.refused_at is not None else "it is silent"
         silent_ms = (node.now - heard) // 1_000
-        node.tell(f"suspecting leader {node.name_of(leader)}: {why} ({silent_ms} ms)", "warning")
+        node.tell(f"suspecting leader {node.name_of(leader)}: {reason} ({silent_ms} ms)", "warning")
         node.become_follower(None, node.leader_ballot)
         if self._votes():
-            node.elector.on_suspect(leader, node.now)
+            node.election_adapter.on_suspect(leader, node.now)
 
     def end_turn(self) -> None:
         if self.reads.waiting:
-            self._ask()
+            self._request_read_index()
 
     def check(self) -> None:
         node = self._node
-        assert self.verified <= node.log.last_index, "verified beyond the log"
+        assert self.verified <= node.log.last_index, (
+            "the verified index is beyond the end of the log"
+        )

@@ -1,10 +1,12 @@
-"""What a leader may write, so that a cluster can be upgraded one server after the other.
+"""The version gate, which restricts what a leader may append so that rolling upgrades are safe.
 
-A kind of entry that came with a later protocol is not appended before everybody who is to hold it
-is known to speak that: every voter in every set in play, and every learner. A member counts with
-the protocol that it last spoke to this process (`protocols.py`), or else with the oldest. A server
-that still meets such an entry, because it was put back to an earlier release, stops (`Log.append`):
-it would else apply another history than the others.
+An entry kind introduced by a newer protocol version is not appended until every server that will
+store it is known to support that version. This includes every voter in every set in play, and every
+learner. A member is assumed to support the version that it last reported to this process (see
+`protocols.py`), or the oldest version if it has reported none.
+
+A server that still encounters an unknown entry kind, because it was downgraded, stops (see
+`Log.append`). Otherwise its state would diverge from that of the other servers.
 """
 
 from __future__ import annotations
@@ -16,55 +18,59 @@ from distinv.core.replica import Replica
 from distinv.entry import KIND_SINCE, EntryKind, NodeId
 from distinv.wire.frame import SPEAKS
 
-if TYPE_CHECKING:  # a part of the leader, which imports it
+if TYPE_CHECKING:  # The leader imports this module.
     from distinv.core.leader import Leader
 
 
-class Gate:
-    """Of one leadership."""
+class VersionGate:
+    """The version gate of one leadership."""
 
     def __init__(self, node: Replica, leader: Leader) -> None:
         self._node = node
         self._leader = leader
         self._since = node.now
-        self._told: list[int] = []
-        """Kinds that people know to be withheld."""
+        self._warned: list[int] = []
+        """Entry kinds for which a warning has been logged."""
         self._expected = {
-            server: spoken.at + node.timing.link_idle_us
-            for server, spoken in node.protocols.heard.items()
+            server: reported.at + node.timing.link_idle_us
+            for server, reported in node.protocols.heard.items()
         }
-        """Learners that have not joined this leader yet, and until when each still counts."""
+        """Learners that have not joined this leader yet, each with the time until which it counts
+        as a member.
+        """
         self.protocol = SPEAKS[0]
-        """The newest that everybody speaks."""
-        self.look()
+        """The newest protocol version that all members support."""
+        self.refresh()
 
-    def look(self) -> None:
-        """Somebody has come, has gone, or has said what it speaks; or time has passed."""
+    def refresh(self) -> None:
+        """Recompute `protocol`. Call this periodically, and whenever a member joins, leaves or
+        reports its version.
+        """
         node, leader = self._node, self._leader
         self._expected = {
             server: until
             for server, until in self._expected.items()
             if until > node.now and leader.progress_of(server) is None
         }
-        self.protocol = max(SPEAKS[0], min([protocol for _, protocol in self._spoken()]))
+        self.protocol = max(SPEAKS[0], min([protocol for _, protocol in self._versions()]))
 
-    def _spoken(self) -> list[tuple[NodeId, int]]:
-        """Return every member with its protocol, 0 if that is unknown."""
+    def _versions(self) -> list[tuple[NodeId, int]]:
+        """Return each member with its protocol version, or with 0 if the version is unknown."""
         node = self._node
         others = [peer for peer, _ in self._leader.followers] + [*self._expected]
-        spoken = [(server, node.protocols.of(server).protocol) for server in others]
-        return [(node.self_id, node.protocol), *spoken]
+        reported = [(server, node.protocols.of(server).protocol) for server in others]
+        return [(node.self_id, node.protocol), *reported]
 
     @property
     def confirmed(self) -> bool:
-        """Whether every follower has answered this leader."""
-        return all(each.came_blank is not None for _, each in self._leader.followers)
+        """Whether every follower has responded to this leader."""
+        return all(each.joined_empty is not None for _, each in self._leader.followers)
 
     def holdouts(self) -> tuple[Holdout, ...]:
         """Return the members that keep `protocol` below this server's."""
         return tuple(
             Holdout(self._name_of(server), protocol, self._leader.reaches(server))
-            for server, protocol in self._spoken()
+            for server, protocol in self._versions()
             if protocol < self._node.protocol
         )
 
@@ -72,20 +78,23 @@ class Gate:
         return self._node.protocols.of(server).name or self._leader.name_of(server)
 
     def may_append(self, kind: EntryKind) -> bool:
-        """Whether everybody could read an entry of this kind; people are told once who cannot."""
+        """Return whether all members can read entries of this kind. If not, log once which members
+        cannot.
+        """
         needed = KIND_SINCE[kind]
         if needed <= self.protocol:
             return True
         node = self._node
-        answered = node.now - self._since > node.timing.quorum_us  # or had the time to
-        if answered and kind not in self._told:
-            self._told.append(kind)
+        # The members have had time to respond.
+        answered = node.now - self._since > node.timing.quorum_us
+        if answered and kind not in self._warned:
+            self._warned.append(kind)
             names = [
-                self._name_of(server) for server, protocol in self._spoken() if protocol < needed
+                self._name_of(server) for server, protocol in self._versions() if protocol < needed
             ]
             node.tell(
-                f"{kind.name} entries have to wait for servers that are not known to speak "
-                f"protocol {needed}: {', '.join(names)}. Upgrade or remove them",
+                f"cannot append {kind.name} entries yet, because these servers are not known to "
+                f"support protocol {needed}: {', '.join(names)}. Upgrade or remove them",
                 "warning",
             )
         return False

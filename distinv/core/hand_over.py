@@ -1,7 +1,8 @@
-"""How a leader gives leadership to somebody else, in order.
+"""Leadership transfer.
 
-It takes no more commands, lets its successor catch up with everything, and orders it to campaign.
-One that has not taken over in time is given up, and the leader leads on.
+The leader stops accepting commands, lets the successor catch up completely, and then tells it to
+campaign. If the successor does not take over in time, the transfer is aborted and the leader
+resumes.
 """
 
 from __future__ import annotations
@@ -14,121 +15,144 @@ from distinv.core.replica import Replica
 from distinv.entry import NodeId
 from distinv.wire.messages import TransferOrder
 
-if TYPE_CHECKING:  # a part of the leader, which imports it
+if TYPE_CHECKING:  # The leader imports this module.
     from distinv.core.leader import Leader
 
 
 _DOUBLINGS_MAX = 3
 
 
-class HandOver:
+class LeadershipTransfer:
     def __init__(self, node: Replica, leader: Leader) -> None:
         self._node = node
         self._leader = leader
         self.target: NodeId | None = None
         self.until: int | None = None
-        """When the target has had its time."""
+        """Deadline of the current phase of the transfer, or None."""
         self.ordered = False
         self._ordered_at = 0
         self._since = node.now
 
     @property
     def successor(self) -> NodeId | None:
-        """Who has been ordered to take over."""
+        """The server that has been told to take over, or None."""
         return self.target if self.ordered else None
 
     @property
-    def patience_us(self) -> int:
-        """For each half: what is queued is two writes behind, and so are two promises.
+    def timeout_us(self) -> int:
+        """Timeout for each phase of the transfer: catching up, and campaigning.
 
-        That is measured by the own disk. Who has failed to take over may have a slower one: it gets
-        twice the time, up to eight times.
+        Queued commands can be two writes behind, and the promises take two more writes. Write times
+        are estimated from the local disk. A successor that has failed to take over may have a
+        slower disk, so each failure doubles the timeout, up to a factor of eight.
         """
         node = self._node
-        failed = 0 if self.target is None else node.offers.times(self.target) - 1
+        failed = 0 if self.target is None else node.transfer_backoff.times(self.target) - 1
         return node.with_writes_us(node.timing.transfer_us, 4) << min(failed, _DOUBLINGS_MAX)
 
     def begin(self, target: NodeId | None) -> None:
-        """Hand over to `target`, without one to the best successor there is."""
+        """Start a transfer to `target`, or to the best successor if `target` is None."""
         node = self._node
         if self.target is not None:
             return
         if target is None:
             target = self.best_successor()
         if target is None or target not in self.successors():
-            node.tell("nobody to hand leadership over to", "warning")
+            node.tell("no server is available to transfer leadership to", "warning")
             return
-        node.tell(f"handing leadership over to {node.name_of(target)}")
-        node.offers.made(target, node.now)
+        node.tell(f"transferring leadership to {node.name_of(target)}")
+        node.transfer_backoff.on_attempt(target, node.now)
         self.target = target
-        self.until = node.now + self.patience_us
+        self.until = node.now + self.timeout_us
         self.ordered, self._ordered_at = False, node.now - node.timing.heartbeat_us
-        self.pursue()
+        self.advance()
 
     def successors(self) -> list[NodeId]:
-        """The others in the last voter set. One that is only in the set before it loses its vote as
-        soon as the change is committed: it would lead without one."""
+        """Return the other members of the latest voter set.
+
+        A server that is only in the previous set is excluded, because it would lose its vote while
+        leading as soon as the change commits.
+        """
         node = self._node
         current = node.membership.current()
-        assert current is not None, "a leader without voters"
+        assert current is not None, "the leader has no voter set"
         return [peer for peer in node.other_voters() if peer in current.ids]
 
     def best_successor(self, among: Collection[NodeId] | None = None) -> NodeId | None:
-        """Who has not just failed to take over, then who answered the last heartbeats, then who
-        stays in the cluster, then whose clock is right, then who has most of the log."""
+        """Return the best successor among the reachable voters, or None.
+
+        In order of importance, a good successor has not just failed to take over, responded to the
+        last heartbeats, is not leaving, has a correct clock, and has the most log entries.
+        """
         node, leader = self._node, self._leader
-        lately, recent = node.now - 2 * node.timing.heartbeat_us, node.now - node.timing.quorum_us
+        responsive_since, recent = (
+            node.now - 2 * node.timing.heartbeat_us,
+            node.now - node.timing.quorum_us,
+        )
         ranked = []
         for peer in self.successors() if among is None else among:
             progress = leader.progress_of(peer)
-            assert progress is not None, "a voter whom the leader does not serve"
+            assert progress is not None, "the leader has no progress record for a voter"
             if progress.last_heard > recent:
-                rested = node.offers.may_repeat(peer, node.now)
-                alive, stays = progress.last_heard > lately, not leader.changes.wants_to_go(peer)
-                right = node.clocks.agree_with_majority(peer, node.sets)
-                ranked.append((rested, alive, stays, right, progress.verified, peer))
+                may_retry = node.transfer_backoff.may_repeat(peer, node.now)
+                alive, stays = (
+                    progress.last_heard > responsive_since,
+                    not leader.changes.wants_to_leave(peer),
+                )
+                clock_agrees = node.clocks.agree_with_majority(peer, node.sets)
+                ranked.append((may_retry, alive, stays, clock_agrees, progress.verified, peer))
         return max(ranked)[-1] if ranked else None
 
-    def leave_to_a_better_clock(self) -> None:
-        """To somebody whose clock a majority shares; with nobody there, it leads on.
+    def begin_for_better_clock(self) -> None:
+        """Transfer leadership to a server whose clock agrees with a majority, if there is such a
+        server.
 
-        Not before it has heard who wants to leave: that one would hand back.
+        The leader first waits to learn which servers are leaving, because such a server would
+        transfer leadership back.
         """
         node = self._node
         sets = node.sets
-        if node.now < self._leader.heard_all_at:
+        if node.now < self._leader.leavers_known_at:
             return
         better = [
             peer
             for peer in self.successors()
-            if node.clocks.agree_with_majority(peer, sets) and self._may_be_offered(peer)
+            if node.clocks.agree_with_majority(peer, sets) and self._is_eligible(peer)
         ]
         if better:
             self.begin(self.best_successor(better))
 
-    def maybe_give_way(self) -> None:
-        """With `preempt`: a higher id takes over, in order, once it has everything and is alive."""
+    def maybe_preempt(self) -> None:
+        """With `preempt`, transfer leadership to a responsive, caught-up server with a higher
+        id.
+        """
         node = self._node
         settled = node.now - self._since > node.timing.suspect_ceiling_us
         if not node.preempt or self.target is not None or not self._leader.serving or not settled:
             return
         for peer in reversed(self.successors()):
-            right = node.clocks.agree_with_majority(peer, node.sets)  # else it would hand back
-            if peer > node.self_id and right and self._may_be_offered(peer):
+            # A server with a wrong clock would transfer leadership back.
+            clock_agrees = node.clocks.agree_with_majority(peer, node.sets)
+            if peer > node.self_id and clock_agrees and self._is_eligible(peer):
                 self.begin(peer)
                 return
 
-    def _may_be_offered(self, peer: NodeId) -> bool:
-        """Without a request only to who is alive, keeps up, stays in the cluster, and has not just
-        failed to take over: nobody is served meanwhile."""
-        node, progress = self._node, self._leader.progress_of(peer)
-        assert progress is not None, "a voter whom the leader does not serve"
-        alive = node.now - progress.last_heard < node.timing.suspect_floor_us
-        fit = alive and progress.mode is Mode.STREAM and not self._leader.changes.wants_to_go(peer)
-        return fit and node.offers.may_repeat(peer, node.now)
+    def _is_eligible(self, peer: NodeId) -> bool:
+        """Return whether the peer qualifies for an automatic transfer.
 
-    def pursue(self) -> None:
-        """Order the successor to take over, once it has everything."""
+        Clients are not served during a transfer, so the peer must be responsive, keep up, not be
+        leaving, and not have just failed to take over.
+        """
+        node, progress = self._node, self._leader.progress_of(peer)
+        assert progress is not None, "the leader has no progress record for a voter"
+        alive = node.now - progress.last_heard < node.timing.suspect_floor_us
+        fit = (
+            alive and progress.mode is Mode.STREAM and not self._leader.changes.wants_to_leave(peer)
+        )
+        return fit and node.transfer_backoff.may_repeat(peer, node.now)
+
+    def advance(self) -> None:
+        """Tell the successor to take over once it has caught up completely."""
         node, target = self._node, self.target
         if target is None or self._leader.queued:
             return
@@ -137,15 +161,15 @@ class HandOver:
             return
         if node.now - self._ordered_at >= node.timing.heartbeat_us:
             if not self.ordered:
-                self.ordered, self.until = True, node.now + self.patience_us
+                self.ordered, self.until = True, node.now + self.timeout_us
             self._ordered_at = node.now
             node.send(target, TransferOrder(self._leader.ballot))
 
     def on_time(self) -> None:
         node = self._node
         if self.until is not None and node.now >= self.until:
-            node.tell("the hand-over did not happen: leading on", "warning")
+            node.tell("the leadership transfer timed out; remaining leader", "warning")
             self.target = self.until = None
             self.ordered = False
-            self._leader.changes.on_hand_over_called_off()
-        self.pursue()
+            self._leader.changes.on_transfer_aborted()
+        self.advance()

@@ -1,9 +1,9 @@
-"""The leader: it orders, replicates, commits, and knows when it must stop.
+"""The leader role: ordering, replicating and committing entries, and stepping down.
 
-Batches go to every follower that keeps up by one multicast; one that does not is brought back
-by itself (probe, then chunks) and never holds the others: the leader waits for a quorum, not
-for the slowest. Entries commit by counting only once the no-op of its own ballot does
-(invariant 4).
+One multicast sends each batch to all followers that keep up. A lagging follower is caught up
+separately, with a probe and then chunks of entries. It never delays the others, because the leader
+waits for a quorum and not for the slowest follower. No entry is committed by counting replicas
+until the no-op of the leader's own ballot is committed (invariant 4).
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from distinv.core.events import (
     ReadReady,
     SendEntries,
 )
-from distinv.core.gate import Gate
-from distinv.core.hand_over import HandOver
-from distinv.core.progress import FollowerProgress, Mode, OwnDisk
+from distinv.core.gate import VersionGate
+from distinv.core.hand_over import LeadershipTransfer
+from distinv.core.progress import FollowerProgress, LeaderDiskMonitor, Mode
 from distinv.core.quorum import is_quorum, quorum_value
 from distinv.core.reads import ReadRounds
 from distinv.core.replica import Replica
@@ -53,10 +53,14 @@ from distinv.wire.messages import (
     ReadIndexReply,
 )
 
-WRITES_UNDER_WAY = 1
-"""The next batch forms while the last one syncs: more writes at once would only be smaller."""
-_WRITES_LED = 8
-"""For so many writes a majority is led before it is left alone to take in one server more."""
+WRITES_IN_FLIGHT_MAX = 1
+"""Maximum number of concurrent batch writes. The next batch forms while the previous batch syncs,
+so more concurrent writes would only be smaller.
+"""
+_MIN_TENURE_WRITES = 8
+"""Minimum time, measured in writes, for which a leader serves a majority before it prepares a new
+ballot to include one more server.
+"""
 
 
 class Leader:
@@ -65,9 +69,9 @@ class Leader:
         self.ballot = ballot
         self.reads = ReadRounds()
         self.serving = False
-        """The no-op is committed and applied: clients may be answered."""
-        self.heard_all_at = 0
-        """By then whoever wants to leave has told this leader, too."""
+        """Whether the no-op is committed and applied, so that clients may be served."""
+        self.leavers_known_at = 0
+        """Time by which every server that wants to leave will have informed this leader."""
         self._noop_index = node.log.last_index + 1
         self._peers: dict[NodeId, FollowerProgress] = {
             peer: FollowerProgress(
@@ -78,25 +82,28 @@ class Leader:
             for peer in node.other_voters()
         }
         self._heartbeat_at = node.now
-        self._look_at = node.now + node.timing.heartbeat_us
-        """When to look after everybody again. Reads send heartbeats of their own: what puts those
-        off must not put this off as well."""
+        self._next_check_at = node.now + node.timing.heartbeat_us
+        """Time of the next periodic check of the followers. It is separate from the heartbeat
+        timer, which reads postpone by sending their own heartbeats.
+        """
         self._queue: list[LogCommand] = []
-        self.hand_over = HandOver(node, self)
+        self.hand_over = LeadershipTransfer(node, self)
         self._missing: tuple[NodeId, ...] = ()
         self._clock_alarms = Throttle(10 * node.timing.max_clock_skew_us, 1)
         self._questions: dict[int, tuple[NodeId, int]] = {}
-        """Followers' numbered questions for a read index, by the ticket they wait under."""
-        self._next_question = -1
+        """Sender and number of each follower's pending `ReadIndex` request, by its id in the read
+        queue.
+        """
+        self._next_follower_read_id = -1
         self.changes = Changes(node, self)
-        self.gate = Gate(node, self)
-        self._disk = OwnDisk(node)
+        self.gate = VersionGate(node, self)
+        self._disk = LeaderDiskMonitor(node)
         self._since = node.now
 
     def start(self) -> None:
-        """Append the no-op. It carries the log's last time: no clock is known good yet."""
+        """Append the no-op. It reuses the log's last timestamp, because no clock is trusted yet."""
         self._append(EntryKind.NOOP, b"", self._node.log.last_time_us)
-        self._beat()
+        self._send_heartbeats()
 
     # --- ordering -----------------------------------------------------------------------------
 
@@ -108,16 +115,18 @@ class Leader:
         self._queue += commands
 
     def tick(self, due_us: int) -> None:
-        """Append an empty batch, so that what is due at that time of the log expires."""
+        """Append an empty batch, so that everything due by log time `due_us` expires."""
         if self.handing_over:
-            return  # the successor has to catch up with everything
+            return  # The successor must be able to catch up completely.
         if self.serving and not self._queue and self.gate.may_append(EntryKind.COMMANDS):
             time_us = self._stamp()
             if time_us >= due_us and self._node.log.dissolved is None:
                 self._append(EntryKind.COMMANDS, encode_batch([]), time_us)
 
     def append_noop(self) -> None:
-        """For a health check. Unlike an empty batch, a no-op does not count as client data."""
+        """Append a no-op for a health check. Unlike an empty batch, a no-op does not count as
+        client data.
+        """
         log = self._node.log
         if self._node.commit == log.last_index and not self.handing_over and log.dissolved is None:
             self._append(EntryKind.NOOP, b"", log.last_time_us)
@@ -128,15 +137,15 @@ class Leader:
 
     @property
     def queued(self) -> bool:
-        """Commands were accepted that are not in the log yet."""
+        """Whether there are accepted commands that are not in the log yet."""
         return bool(self._queue)
 
     def end_turn(self) -> None:
         node = self._node
-        if self._queue and self.serving and node.durability.writing < WRITES_UNDER_WAY:
+        if self._queue and self.serving and node.durability.writing < WRITES_IN_FLIGHT_MAX:
             self._append_batches()
         if self.reads.waiting and self.reads.next_round(node.now, node.timing.read_round_us):
-            self._beat()
+            self._send_heartbeats()
             self._confirm_reads()
 
     def _append_batches(self) -> None:
@@ -152,49 +161,58 @@ class Leader:
             self._append(EntryKind.COMMANDS, encode_batch(batch), self._stamp())
 
     def _stamp(self) -> int:
-        """The time of the next entry. Says so, or hands over, when the own clock is in doubt."""
+        """Return the timestamp for the next entry.
+
+        If other voters' clocks disagree with the local clock, log an error. If a majority
+        disagrees, also start a leadership transfer.
+        """
         node = self._node
         sets = node.sets
         differing = node.clocks.differing(sets)
         if differing and self._clock_alarms.allows("", node.now):
             names = ", ".join(node.name_of(each) for each in differing)
-            node.tell(f"this server's clock differs too much from that of {names}", "error")
+            node.tell(f"this server's clock differs too much from the clock of {names}", "error")
         if differing and node.clocks.outvoted(sets) and not self.handing_over:
-            self.hand_over.leave_to_a_better_clock()
+            self.hand_over.begin_for_better_clock()
         return self.time_us
 
     @property
     def time_us(self) -> int:
-        """What it would stamp now: its clock's time, if that is known to be right and the log is
-        not ahead of it. It goes on in any case."""
+        """The timestamp that an entry would get now.
+
+        This is the wall-clock time if the clock is trusted and log time is not ahead of it.
+        Otherwise it is the log time, which always advances.
+        """
         node = self._node
-        goes_on = max(node.log.last_time_us, node.log_time.at(node.now))
-        return max(goes_on, node.clock_us) if node.clocks.trusted(node.sets) else goes_on
+        log_time_us = max(node.log.last_time_us, node.log_time.at(node.now))
+        return max(log_time_us, node.clock_us) if node.clocks.trusted(node.sets) else log_time_us
 
     def append_voters(self, payload: bytes) -> None:
-        """Append another voter set: it counts at once, and until it is known committed so does
-        the one before it."""
+        """Append a voter set. It takes effect immediately, alongside the previous set until it is
+        known to be committed.
+        """
         if not self.gate.may_append(EntryKind.VOTERS):
             return
         node = self._node
         for peer in node.other_voters():
-            self._peers[peer].name = self.name_of(peer)  # the log tells only those of voters
+            # Save the name, because the log holds only the names of current voters.
+            self._peers[peer].name = self.name_of(peer)
         self._append(EntryKind.VOTERS, payload, self._stamp())
         for peer in node.other_voters():
             if peer not in self._peers:
                 self._peers[peer] = FollowerProgress(Mode.PROBE, node.now, node.now)
-        self.gate.look()
+        self.gate.refresh()
 
     def append_dissolved(self, successor: Successor) -> None:
-        """Append this cluster's last entry: see `dissolution.py`."""
+        """Append this cluster's final entry (see `dissolution.py`)."""
         self._append(EntryKind.DISSOLVED, encode_successor(successor), self._stamp())
 
-    def has_to_tell(self, index: int) -> bool:
-        """Somebody whom it reaches does not know yet that the log is committed up to `index`."""
+    def has_followers_unaware_of(self, index: int) -> bool:
+        """Return whether a reachable follower does not know yet that `index` is committed."""
         return any(self.reaches(peer) and self.commit_of(peer) < index for peer in self._peers)
 
     def _append(self, kind: EntryKind, payload: bytes, time_us: int) -> None:
-        """Append, persist and multicast at the same time."""
+        """Append an entry, then persist and multicast it in parallel."""
         node = self._node
         previous = node.log.last
         entry = make_entry(previous, self.ballot, time_us, kind, payload)
@@ -202,13 +220,14 @@ class Leader:
         self._disk.appended_at = node.now
         for progress in self._peers.values():
             if progress.verified == previous.index:
-                progress.progressed_at = node.now  # until now there was nothing to acknowledge
+                # The follower had nothing to acknowledge until now.
+                progress.progressed_at = node.now
         streaming = tuple(peer for peer, each in self._peers.items() if each.mode is Mode.STREAM)
         if streaming:
             message = Append(self.ballot, previous, (entry,), node.commit, self.reads.round)
             node.emit(MulticastMessage(streaming, message))
 
-    # --- what followers answer ----------------------------------------------------------------
+    # --- responses from followers -------------------------------------------------------------
 
     def on_message(self, source: NodeId, message: Any) -> None:
         _MESSAGES[type(message)](self, source, message)
@@ -219,13 +238,13 @@ class Leader:
         if progress is None or ack.ballot != self.ballot:
             return
         if ack.verified > node.log.last_index:
-            node.tell(f"{node.name_of(source)} acknowledges entries that were never sent", "error")
+            node.tell(f"{node.name_of(source)} acknowledged entries that were never sent", "error")
             return
         progress.last_heard, progress.in_ballot = node.now, True
         if source in self._missing:
-            self._look_who_is_reached()
-        if progress.came_blank is None:
-            progress.came_blank = ack.commit == 0
+            self._check_reachability()
+        if progress.joined_empty is None:
+            progress.joined_empty = ack.commit == 0
         if ack.commit > progress.commit:
             progress.commit = ack.commit
             if self.changes.requests:
@@ -236,29 +255,33 @@ class Leader:
             self._confirm_reads()
         if ack.verified > progress.verified:
             progress.verified = ack.verified
-            progress.most_verified = max(progress.most_verified, ack.verified)
+            progress.max_verified = max(progress.max_verified, ack.verified)
             progress.progressed_at = node.now
             if ack.verified > node.commit:
-                self._count()
+                self._count_acks()
         if isinstance(ack, AppendAck):
-            self._serve_follower(source, progress, ack)
+            self._on_append_ack(source, progress, ack)
         else:
-            self._look_after(source, progress, ack)
+            self._on_heartbeat_ack(source, progress, ack)
         if self.hand_over.target is not None:
-            self.hand_over.pursue()
+            self.hand_over.advance()
 
     def on_late_promise(self, source: NodeId, ballot: Ballot) -> None:
-        """Others were quicker; but it has promised."""
+        """Record a promise that arrived after the quorum was reached."""
         progress = self._peers.get(source)
         if progress is not None and ballot == self.ballot:
             progress.in_ballot = True
 
-    def _look_after(self, source: NodeId, progress: FollowerProgress, ack: HeartbeatAck) -> None:
-        """What it says of itself, and whether it lacks something."""
+    def _on_heartbeat_ack(
+        self, source: NodeId, progress: FollowerProgress, ack: HeartbeatAck
+    ) -> None:
+        """Record the follower's protocol version and abstention, and check whether it is missing
+        entries.
+        """
         if self._node.note_protocol(source, ack.protocol):
-            self.gate.look()
-        # That it takes no vote any more ends with one that it is given, or with its process: else
-        # it is an earlier answer, which a later one has overtaken.
+            self.gate.refresh()
+        # A server stops abstaining only when it is promoted or restarted. Any other report that it
+        # does not abstain is an old acknowledgement that arrived out of order.
         late = progress.abstains and not self._node.is_voter(source)
         if ack.abstains != progress.abstains and not late:
             progress.abstains = ack.abstains
@@ -266,29 +289,34 @@ class Leader:
         if progress.mode is Mode.PROBE:
             self._probe(source, progress)
         elif ack.verified < self._node.log.last_index:
-            # By what it says now: one that lost sight of this leader has to verify anew.
+            # Use the index in this acknowledgement, because a follower that lost contact with this
+            # leader must verify its log again.
             self._check_stall(source, progress)
 
-    def _serve_follower(self, source: NodeId, progress: FollowerProgress, ack: AppendAck) -> None:
+    def _on_append_ack(self, source: NodeId, progress: FollowerProgress, ack: AppendAck) -> None:
         arrived = progress.mode is Mode.CATCH_UP and ack.verified > progress.sent
         if progress.mode is Mode.PROBE or arrived:
             progress.sent = ack.verified
             self._send_missing(source, progress)
 
     def _probe(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """It lives: ask where it stands."""
+        """Send an empty `Append` to find out how much of the log a responsive follower has."""
         node = self._node
         if node.now - progress.probed_at >= node.timing.retry_us:
             progress.probed_at = node.now
             node.send(peer, Append(self.ballot, node.log.last, (), node.commit, self.reads.round))
 
     def _check_stall(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """It answers heartbeats but acknowledges nothing new: something was lost on the way."""
+        """Probe a follower that responds to heartbeats but acknowledges no new entries, which
+        suggests message loss.
+        """
         node = self._node
         stall_us = node.with_writes_us(node.timing.pull_stall_us, 2)
         if node.now - progress.progressed_at >= stall_us:
             progress.progressed_at = node.now
-            progress.mode = Mode.PROBE  # if it lacks little, it has kept up all the same
+            # Keep `streams_since`: a follower that is missing only a few entries still counts as
+            # keeping up.
+            progress.mode = Mode.PROBE
             self._probe(peer, progress)
 
     def _on_mismatch(self, source: NodeId, message: AppendMismatch) -> None:
@@ -297,36 +325,40 @@ class Leader:
             return
         progress.last_heard = self._node.now
         if message.matches >= message.previous_index:
-            # It has another entry there and calls it committed: two histories. Asking again at
-            # once would go on for ever.
+            # The follower has committed a different entry at this index, so the histories conflict.
+            # Probing again immediately would loop forever.
             progress.enter(Mode.PROBE, self._node.now)
             progress.probed_at = self._node.now
             return
         if progress.mode is Mode.CATCH_UP and message.previous_index != progress.sent:
-            return  # answers something sent before the catch-up began
+            return  # This responds to a message sent before the catch-up began.
         before_covered = progress.sent < message.previous_index <= progress.covered
         if progress.mode is Mode.STREAM and before_covered:
-            return  # answers something sent before what was missing
+            return  # This responds to a message sent before the missing entries.
         matches = min(message.matches, message.previous_index, self._node.log.last_index)
         if matches < self._node.log.base.index:
-            self._say_behind(source, progress)
+            self._send_snapshot_needed(source, progress)
             return
         progress.sent = max(progress.verified, matches)
         self._send_missing(source, progress)
 
-    def _say_behind(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """What it lacks is not in the log any more. It is asked again how far it is."""
+    def _send_snapshot_needed(self, peer: NodeId, progress: FollowerProgress) -> None:
+        """Notify the follower that it needs a snapshot because its missing entries were compacted,
+        and probe it again later.
+        """
         node = self._node
         progress.enter(Mode.PROBE, node.now)
         progress.probed_at = node.now
         node.send(peer, Behind(self.ballot, node.log.base.index))
 
     def _send_missing(self, peer: NodeId, progress: FollowerProgress) -> None:
-        """Send what follows `progress.sent`: the rest at once if it is little, else a chunk."""
+        """Send the entries after `progress.sent`: all of them if they are few, otherwise one
+        chunk.
+        """
         node, log = self._node, self._node.log
         previous = log.position(progress.sent)
         if previous is None:
-            self._say_behind(peer, progress)
+            self._send_snapshot_needed(peer, progress)
             return
         if progress.sent == log.last_index:
             progress.enter(Mode.STREAM, node.now)
@@ -341,7 +373,7 @@ class Leader:
                 )
                 node.send(peer, message)
                 progress.covered = log.last_index
-                # The link is FIFO: batches follow behind this.
+                # The link is FIFO, so later batches arrive after this message.
                 progress.enter(Mode.STREAM, node.now)
                 return
         progress.enter(Mode.CATCH_UP, node.now)
@@ -349,33 +381,37 @@ class Leader:
         node.emit(SendEntries(peer, self.ballot, previous, last, False))
 
     def on_link_lost(self, peer: NodeId) -> None:
-        """What was under way is gone; it will be asked where it stands when it answers."""
+        """Reset the peer's progress after its link was lost. It is probed as soon as it
+        responds.
+        """
         progress = self._peers.get(peer)
         if progress is not None:
             progress.enter(Mode.PROBE, self._node.now)
             progress.probed_at = -1_000_000_000
             progress.abstains = None
-            progress.verified = 0  # it says anew what it holds: perhaps less than before
+            progress.verified = 0  # The peer may now hold less than before.
 
     def _on_join(self, source: NodeId, message: Join) -> None:
-        """A server that belongs to the cluster and does not vote gets the log all the same."""
+        """Start replicating the log to a server that belongs to the cluster but has no vote."""
         node = self._node
         if source not in self._peers and len(self._peers) < node.limits.servers_max:
             self._peers[source] = FollowerProgress(
                 Mode.PROBE, node.now, node.now, name=message.server_name
             )
-            node.tell(f"server {message.server_name} receives the log as a learner")
-            self.gate.look()
+            node.tell(f"server {message.server_name} joined as a learner")
+            self.gate.refresh()
             node.emit(MembersChanged())
             node.send(source, self._heartbeat())
 
     # --- commit -------------------------------------------------------------------------------
 
     def on_persisted(self, log_grew: bool) -> None:
-        self._count()
+        self._count_acks()
 
-    def _count(self) -> None:
-        """Commit what a quorum holds durably, once that includes the own no-op."""
+    def _count_acks(self) -> None:
+        """Commit the entries that a quorum holds durably, provided that they include this leader's
+        no-op.
+        """
         node = self._node
         held = {peer: each.verified for peer, each in self._peers.items()}
         held[node.self_id] = node.durability.durable_index
@@ -386,11 +422,11 @@ class Leader:
                 self.changes.on_commit()
 
     def maybe_serve(self) -> None:
-        """Serve once the store has applied everything up to the own no-op."""
+        """Start serving once the store has applied this leader's no-op."""
         node = self._node
         if not self.serving and node.applied >= self._noop_index:
             self.serving = node.serving = True
-            self.heard_all_at = node.now + 2 * node.timing.heartbeat_us
+            self.leavers_known_at = node.now + 2 * node.timing.heartbeat_us
             node.tell(f"serving clients in term {self.ballot.term}")
             node.emit(LeaderChanged(node.self_id, self.ballot, True))
 
@@ -422,8 +458,11 @@ class Leader:
         if not self.serving or len(self._questions) >= node.limits.pending_reads:
             node.send(source, ReadIndexReply(message.number, self.ballot, -1))
             return
-        # Questions of followers wait among the own reads, under negative tickets.
-        ticket, self._next_question = self._next_question, self._next_question - 1
+        # Followers' `ReadIndex` requests share the queue with local reads, using negative ids.
+        ticket, self._next_follower_read_id = (
+            self._next_follower_read_id,
+            self._next_follower_read_id - 1,
+        )
         self._questions[ticket] = (source, message.number)
         self.reads.add(ticket, node.commit)
 
@@ -434,30 +473,34 @@ class Leader:
         return Heartbeat(self.ballot, node.commit, node.log.last_index, self.reads.round)
 
     def begin_round(self) -> int:
-        """Who echoes this number, or a later one, has answered what was sent from now on."""
+        """Start a heartbeat round and return its number.
+
+        A follower that echoes this number or a higher number has responded to a message sent after
+        this call.
+        """
         self.reads.round += 1
-        self._beat()
+        self._send_heartbeats()
         self._confirm_reads()
         return self.reads.round
 
-    def _beat(self) -> None:
+    def _send_heartbeats(self) -> None:
         node = self._node
         heartbeat = self._heartbeat()
-        spares = self._spares_the_lost()
+        has_quorum = self._has_quorum_without_lost()
         for peer, progress in self._peers.items():
-            if progress.mode is Mode.PROBE and spares:
-                # It may have started anew, on the disk of last night.
+            if progress.mode is Mode.PROBE and has_quorum:
+                # The follower may have restarted from an older copy of its disk.
                 reminder = replace(heartbeat, acknowledged=progress.acknowledged)
                 node.send(peer, reminder)
             else:
                 node.send(peer, heartbeat)
         self._heartbeat_at = node.now + node.timing.heartbeat_us
 
-    def _spares_the_lost(self) -> bool:
-        """Whether there is a majority without those whose link was lost.
+    def _has_quorum_without_lost(self) -> bool:
+        """Return whether there is a quorum without the followers whose links were lost.
 
-        Only then they may find out that their disks were put back, and give up their votes: without
-        a majority nobody could give these to their new ids.
+        Only then may those followers learn that their disks were rolled back, and give up their
+        votes. Without a quorum, the votes could never be reassigned to their new ids.
         """
         certain = [
             peer
@@ -471,49 +514,51 @@ class Leader:
         heard = [peer for peer in self._peers if self.reaches(peer)]
         successor = self.hand_over.successor
         if successor is not None and successor not in heard:
-            # It follows nobody until its promise is durable.
-            patience_us = node.with_writes_us(node.timing.quorum_us, 2)
-            if node.now - self._peers[successor].last_heard <= patience_us:
+            # The successor responds to no leader until its own promise is durable.
+            timeout_us = node.with_writes_us(node.timing.quorum_us, 2)
+            if node.now - self._peers[successor].last_heard <= timeout_us:
                 heard.append(successor)
         return is_quorum(node.sets, [node.self_id, *heard])
 
     def deadline(self) -> int | None:
-        at = min(self._heartbeat_at, self._look_at, self.changes.deadline())
+        at = min(self._heartbeat_at, self._next_check_at, self.changes.deadline())
         read = self.reads.deadline(self._node.timing.read_round_us)
         if read is not None and read < at:
             at = read
         until = self.hand_over.until
         return at if until is None else min(at, until)
 
-    def excuse(self, late_us: int) -> None:
-        """This process slept for so long: that was nobody's silence."""
+    def discount_pause(self, late_us: int) -> None:
+        """Discount a pause of this process from the followers' silence."""
         for progress in self._peers.values():
             progress.last_heard = min(progress.last_heard + late_us, self._node.now)
 
     def on_time(self) -> None:
         node = self._node
-        looks = node.now >= min(self._look_at, self._heartbeat_at)
-        if looks:
-            self._look_at = node.now + node.timing.heartbeat_us
+        check_due = node.now >= min(self._next_check_at, self._heartbeat_at)
+        if check_due:
+            self._next_check_at = node.now + node.timing.heartbeat_us
         if not self._hears_quorum():
-            node.tell("no quorum answers: stepping down", "warning")
+            node.tell("lost contact with a quorum; stepping down", "warning")
             node.become_follower(None, self.ballot)
             return
         if self._disk.is_too_slow({peer: each.verified for peer, each in self._peers.items()}):
-            node.tell("the disk has not finished a write for too long: stepping down", "error")
+            node.tell("a disk write is taking too long; stepping down", "error")
             node.become_follower(None, self.ballot, node.timing.suspect_ceiling_us)
             return
-        if looks and node.clocks.trusted(node.sets):
-            # Should it be doubted next, time goes on from here, not from the last entry.
+        if check_due and node.clocks.trusted(node.sets):
+            # If the clock is distrusted later, log time continues from here and not from the last
+            # entry.
             node.log_time.saw(node.clock_us, node.now)
         if node.now >= self._heartbeat_at:
-            self._beat()
-        if looks:
-            self._count()  # a change that is committed since ends the say of the set before it
+            self._send_heartbeats()
+        if check_due:
+            # Recount, because the previous voter set stops counting once a change is committed.
+            self._count_acks()
             self._drop_silent_learners()
-            self.gate.look()
-            self._look_who_is_reached()
-            self.hand_over.maybe_give_way()
+            self.gate.refresh()
+            self._check_reachability()
+            self.hand_over.maybe_preempt()
         self.changes.on_time()
         self.hand_over.on_time()
 
@@ -526,7 +571,7 @@ class Leader:
             if each.last_heard < limit
             or (each.abstains and not self.reaches(peer))
             or self.is_replaced(peer)
-        ]  # who was removed and is not heard any more has gone
+        ]  # A removed server that stops responding has left.
         for peer in silent:
             if not node.is_voter(peer):
                 del self._peers[peer]
@@ -535,48 +580,58 @@ class Leader:
                 node.emit(MembersChanged())
 
     def reaches(self, peer: NodeId) -> bool:
-        """It has answered lately."""
+        """Return whether the peer has responded recently."""
         progress = self._peers.get(peer)
         now, quorum_us = self._node.now, self._node.timing.quorum_us
         return progress is not None and now - progress.last_heard <= quorum_us
 
     def is_replaced(self, peer: NodeId) -> bool:
-        """It is silent, and since then another server has come that has its name for itself: a
-        container without a volume, or a server that had to take a new id.
+        """Return whether the peer is silent and exactly one other server has since joined under its
+        name.
 
-        So nobody waits for it. One that came with nothing took its place just now. Any other may
-        have been there before this leadership, under the same name by chance: then it gets the time
-        of a restart. All that is for speed only: should it return, it is a learner.
+        This happens with a container that has no volume, or with a server that had to take a new
+        id. The leader then need not wait for the old id to return.
+
+        If the new server joined with an empty log, it has just replaced the peer. Otherwise it may
+        predate this leadership and have the same name by coincidence, so the peer is given enough
+        time for a restart. This is only an optimization: if the peer does return, it becomes a
+        learner.
         """
         progress, name = self._peers.get(peer), self.name_of(peer)
         if progress is None or self.reaches(peer):
             return False
-        alike = [
+        same_name = [
             each
             for other, each in self._peers.items()
             if self.reaches(other) and self.name_of(other) == name
         ]
-        if len(alike) != 1 or name == self._node.server_name:
+        if len(same_name) != 1 or name == self._node.server_name:
             return False
-        if alike[0].served_since <= progress.last_heard:
+        if same_name[0].served_since <= progress.last_heard:
             return False
         silent_us = self._node.now - progress.last_heard
-        return alike[0].came_blank is True or silent_us > self._node.timing.link_idle_us
+        return same_name[0].joined_empty is True or silent_us > self._node.timing.link_idle_us
 
-    def _look_who_is_reached(self) -> None:
-        """People and clients are shown who is not."""
+    def _check_reachability(self) -> None:
+        """Emit `MembersChanged` if the set of unreachable peers has changed, so that operators and
+        clients see it.
+        """
         missing = tuple([peer for peer in self._peers if not self.reaches(peer)])
         if missing != self._missing:
             self._missing = missing
             self._node.emit(MembersChanged())
 
-    # --- losing and giving away ---------------------------------------------------------------
+    # --- losing and transferring leadership ---------------------------------------------------
 
-    def on_ballot_refused(self, source: NodeId, message: BallotRefused) -> None:
-        """Somebody promised a higher ballot. If it hears no other leader, lead above it."""
+    def on_ballot_rejected(self, source: NodeId, message: BallotRefused) -> None:
+        """Handle a peer that has promised a higher ballot.
+
+        Step down if the peer is in contact with another leader. Otherwise prepare a ballot above
+        its promise.
+        """
         node = self._node
         if message.leader not in (0, node.self_id):
-            node.tell(f"{node.name_of(NodeId(message.leader))} leads in a later term")
+            node.tell(f"{node.name_of(NodeId(message.leader))} is the leader of a later term")
             node.become_follower(None, self.ballot)
             return
         recently = (
@@ -585,27 +640,28 @@ class Leader:
         )
         if recently or self.hand_over.ordered or source not in self._peers:
             return
-        self._peers[source].refuses = True
-        if self._may_wait_for_refusers():
+        self._peers[source].rejects_ballot = True
+        if self._may_defer_reprepare():
             return
         node.last_reprepare = node.now
         above = min(message.promised, Ballot(self.ballot.term + TERM_JUMP_MAX - 1, 0))
         node.become_candidate(f"{node.name_of(source)} has promised a later term", above=above)
 
-    def _may_wait_for_refusers(self) -> bool:
-        """The others are a majority, and have been led for a short time only.
+    def _may_defer_reprepare(self) -> bool:
+        """Return whether this leadership is recent and has a quorum without the servers that reject
+        its ballot.
 
-        To prepare again takes two writes, and nobody is served meanwhile: on slow disks, a server
-        that restarts again and again would end every leadership as soon as it has begun.
+        Preparing a new ballot takes two writes, during which no client is served. On slow disks, a
+        server that keeps restarting would otherwise end every leadership as soon as it began.
         """
         node = self._node
         willing = [
             peer
             for peer, each in self._peers.items()
-            if each.in_ballot and not each.refuses and self.reaches(peer)
+            if each.in_ballot and not each.rejects_ballot and self.reaches(peer)
         ]
         led_us = node.now - self._since
-        return led_us < node.with_writes_us(0, _WRITES_LED) and is_quorum(
+        return led_us < node.with_writes_us(0, _MIN_TENURE_WRITES) and is_quorum(
             node.sets, [node.self_id, *willing]
         )
 
@@ -614,18 +670,18 @@ class Leader:
         return self.hand_over.target is not None
 
     def transfer_to(self, target: NodeId | None) -> None:
-        """Stop taking commands, let `target` catch up, order it to take over."""
+        """Stop accepting commands, let `target` catch up, and tell it to take over."""
         self.hand_over.begin(target)
 
-    # --- what people see ----------------------------------------------------------------------
+    # --- introspection ------------------------------------------------------------------------
 
     def name_of(self, peer: NodeId) -> str:
-        """A name for people, and for the voter set that `peer` is to be in."""
+        """Return the peer's name, for display and for use in a new voter set."""
         progress = self._peers.get(peer)
         return progress.name if progress is not None and progress.name else self._node.name_of(peer)
 
     def commit_of(self, peer: NodeId) -> int:
-        """Up to where `peer` said that it knows the log committed."""
+        """Return the highest commit index that `peer` has reported."""
         return self._peers[peer].commit
 
     def progress_of(self, peer: NodeId) -> FollowerProgress | None:
@@ -633,7 +689,7 @@ class Leader:
 
     @property
     def followers(self) -> ItemsView[NodeId, FollowerProgress]:
-        """Everybody whom it serves: the voters in every set in play, and learners."""
+        """The progress of all followers: the voters in every set in play, and the learners."""
         return self._peers.items()
 
     @property
@@ -642,14 +698,16 @@ class Leader:
 
     def check(self) -> None:
         node = self._node
-        assert self.ballot.node == node.self_id, "leads in somebody else's ballot"
-        assert self.ballot == node.promised, "leads below its own promise"
+        assert self.ballot.node == node.self_id, "leading in another server's ballot"
+        assert self.ballot == node.promised, "the leader's ballot differs from its promise"
         for peer, progress in self._peers.items():
-            assert progress.verified <= node.log.last_index, f"{peer:x} verified beyond the log"
+            assert progress.verified <= node.log.last_index, (
+                f"{peer:x} verified an index beyond the end of the log"
+            )
         target = self.hand_over.target
-        assert target is None or target in self._peers, "hands over to whom it does not serve"
+        assert target is None or target in self._peers, "the transfer target is not a follower"
         if self.serving:
-            assert node.commit >= self._noop_index, "serves before its no-op is committed"
+            assert node.commit >= self._noop_index, "serving before the no-op is committed"
 
 
 def _command_bytes(command: LogCommand) -> int:

@@ -1,6 +1,7 @@
-"""The log as one server holds it: positions of all entries, bodies of the recent ones.
+"""A server's in-memory view of the log: the positions of all entries, and the bodies of recent
+entries.
 
-What is durable is not decided here (see `durability.py`), nor what is committed (`node.py`).
+Durability is tracked in `durability.py`, and the commit index in `replica.py`.
 """
 
 from __future__ import annotations
@@ -27,41 +28,44 @@ from distinv.storage.api import BaseRecord
 
 
 class Log:
-    """Entries `base.index + 1 .. last.index`; the chain of hashes begins at `base`."""
+    """The entries `base.index + 1 .. last.index`. The hash chain starts at `base`."""
 
     def __init__(
         self, entries: Iterable[Entry], *, cache_bytes: int, base: BaseRecord | None = None
     ) -> None:
         self._cache_bytes = cache_bytes
         self.held_commands = False
-        """A client command was in this log at some time, be it only for a moment."""
+        """Whether this log has ever held a client command, however briefly."""
         self._begin(base)
         for entry in entries:
             self.append(entry)
 
     def _begin(self, base: BaseRecord | None) -> None:
-        """Hold nothing behind `base`."""
+        """Reset to an empty log that starts after `base`."""
         self._base_record = base
         self.base = ORIGIN if base is None else base.position
         self._positions: list[Position] = []
         self._times_us = array("Q")
         self._bytes = array("Q")
-        """Of all payloads up to each entry, since this object was made."""
+        """Cumulative payload size up to each entry, including entries that have since been
+        compacted.
+        """
         self._bodies: dict[int, Entry] = {}
         self._body_bytes = 0
         self._oldest_body = self.base.index + 1
         self.last = self.base
         self.last_index = self.base.index
         self.last_time_us = 0 if base is None else base.time_us
-        """The time of the last entry; never less than any before it."""
+        """Timestamp of the last entry. Timestamps never decrease along the log."""
         self.dissolved: Entry | None = None
-        """What says that this cluster gives way to another, committed or not."""
+        """The entry that dissolves this cluster, whether committed or not, or None."""
         self.voter_indexes: tuple[int, ...] = () if base is None else (base.voters_index,)
-        """Where the voter sets stand, ascending, the one in force at the base among them; another
-        tuple whenever one comes or goes."""
+        """Ascending indexes of the voter entries, including the entry in force at the base. Every
+        change creates a new tuple.
+        """
 
     def voters_at(self, index: int) -> VoterSet:
-        """The set of the voter entry at `index`, which is one of `voter_indexes`."""
+        """Return the voter set at `index`, which must be in `voter_indexes`."""
         base = self._base_record
         if base is not None and index == base.voters_index:
             return base.voters
@@ -70,9 +74,10 @@ class Log:
         return decode_voters(entry.payload)
 
     def base_at(self, index: int) -> BaseRecord:
-        """What is to be kept of the log up to `index`, an entry it holds, when that is forgotten.
+        """Return the base record that replaces the entries up to `index` in a compaction.
 
-        `index` is committed, so the last voter set up to there is the one in force.
+        The log must hold `index`, and `index` must be committed, so that the last voter set up to
+        it is the set in force.
         """
         position = self.position(index)
         assert position is not None
@@ -87,16 +92,20 @@ class Log:
         )
 
     def dispensable_now(self, limits: Limits) -> bool:
-        """A quarter of what is kept could go, in entries or in bytes: then it is worth the work."""
+        """Return whether compaction is worthwhile, because the excess is a quarter of the retention
+        limit in entries or bytes.
+        """
         index = self.dispensable(limits.log_keep_entries, limits.log_keep_bytes)
         count = index - self.base.index
         if count > limits.log_keep_entries // 4:
             return True
-        # The first entry's own bytes are not known any more: but for that one.
+        # The size of the first entry is no longer known, so it is left out.
         return count > 0 and self._bytes[count - 1] - self._bytes[0] >= limits.log_keep_bytes // 4
 
     def dispensable(self, entries: int, max_bytes: int) -> int:
-        """Up to where entries may go when so many of the last ones, or so many bytes, are kept."""
+        """Return the highest index that may be compacted while keeping the last `entries` entries
+        or `max_bytes` bytes, whichever is less.
+        """
         by_count = self.last_index - entries
         if not self._bytes:
             return self.base.index
@@ -104,12 +113,14 @@ class Log:
         return max(self.base.index, by_count, by_size if self._bytes[-1] > max_bytes else 0)
 
     def compact(self, base: BaseRecord) -> None:
-        """Forget the entries up to `base`, which this log holds; none of them is needed again."""
+        """Drop the entries up to `base`, which this log must hold. They must never be needed
+        again.
+        """
         index = base.position.index
         if not self.holds(base.position) or index <= self.base.index:
             raise InvariantBroken(f"cannot compact to {index}, log is {self.base}..{self.last}")
         count = index - self.base.index
-        kept = [at for at in self.voter_indexes if at <= index]  # those are never evicted
+        kept = [at for at in self.voter_indexes if at <= index]  # These bodies are never evicted.
         for gone in (*kept, *range(self._oldest_body, index + 1)):
             entry = self._bodies.pop(gone, None)
             if entry is not None:
@@ -123,26 +134,31 @@ class Log:
         self.voter_indexes = (base.voters_index, *later)
 
     def install(self, base: BaseRecord) -> None:
-        """Begin anew behind `base`: a snapshot holds everything up to there."""
+        """Restart the log after `base`, which is the end of an installed snapshot."""
         self._begin(base)
 
     def position(self, index: int) -> Position | None:
-        """The position at `index`, or None when the log does not hold it."""
+        """Return the position at `index`, or None if the log does not hold that index."""
         if index == self.base.index:
             return self.base
         offset = index - self.base.index - 1
         return self._positions[offset] if 0 <= offset < len(self._positions) else None
 
     def holds(self, position: Position) -> bool:
-        """Whether this log has that very entry, and so everything before it."""
+        """Return whether this log contains exactly this entry, and therefore the same entries
+        before it.
+        """
         return self.position(position.index) == position
 
     def body(self, index: int) -> Entry | None:
-        """The whole entry, or None when it must be read from storage."""
+        """Return the whole entry, or None if it must be read from storage."""
         return self._bodies.get(index)
 
     def bodies(self, first: int, last: int, max_bytes: int) -> list[Entry] | None:
-        """Entries `first..last` up to about `max_bytes` (one at least); None: ask storage."""
+        """Return the entries `first..last`, limited to about `max_bytes` but at least one entry.
+
+        Return None if the first entry must be read from storage.
+        """
         found: list[Entry] = []
         size = 0
         for index in range(first, last + 1):
@@ -156,17 +172,17 @@ class Log:
         return found
 
     def append(self, entry: Entry) -> None:
-        """Add the next entry; the caller has verified the chain.
+        """Append the next entry. The caller must have verified the hash chain.
 
-        Raises UpgradeNeeded for one that this release cannot read. Whoever calls stops with it:
-        nothing of what was taken in since the last turn is acknowledged, or written.
+        Raise `UpgradeNeeded` if this release cannot read the entry. The caller must then stop,
+        without writing or acknowledging anything received since the last turn.
         """
         if entry.index != self.last_index + 1 or entry.ballot < self.last.ballot:
             raise InvariantBroken(f"entry {entry.index} does not follow {self.last}")
         if entry.kind not in KIND_SINCE:
             raise UpgradeNeeded(
-                f"entry {entry.index} is of a kind that this release does not know: the cluster "
-                "runs a later one; upgrade this server"
+                f"entry {entry.index} has a kind that this release does not know. The cluster "
+                "runs a newer release; upgrade this server"
             )
         self.last = entry.position
         self.last_index = entry.index
@@ -184,12 +200,12 @@ class Log:
             self.dissolved = entry
 
     def truncate(self, index: int) -> None:
-        """Forget every entry after `index`; none of them has been applied."""
+        """Drop every entry after `index`. These entries must not have been applied."""
         kept = self.position(index)
         if kept is None:
             raise InvariantBroken(f"cannot truncate to {index}, log is {self.base}..{self.last}")
         for gone in range(index + 1, self.last.index + 1):
-            # Whatever is not applied still has its body.
+            # Bodies of unapplied entries are never evicted.
             self._body_bytes -= len(self._bodies.pop(gone).payload)
         del self._positions[index - self.base.index :]
         del self._times_us[index - self.base.index :]
@@ -203,7 +219,7 @@ class Log:
         self.last_time_us = self._times_us[-1] if self._times_us else base.time_us if base else 0
 
     def evict_bodies(self, applied: int) -> None:
-        """Drop the oldest bodies beyond the cache's size; never those still to be applied."""
+        """Evict the oldest applied bodies until the cache is within its size limit."""
         while self._body_bytes > self._cache_bytes and self._oldest_body <= applied:
             entry = self._bodies.get(self._oldest_body)
             if entry is not None and entry.kind != EntryKind.VOTERS:
@@ -212,10 +228,10 @@ class Log:
             self._oldest_body += 1
 
     def guess_match(self, index: int, ballot: Ballot) -> int:
-        """Where a log that has `ballot` at `index` may agree with this one (Raft, section 5.3).
+        """Return the highest index at which this log may match a log that has `ballot` at `index`.
 
-        The last own index not above `index` whose ballot is not above `ballot`: everything
-        after it certainly differs.
+        This is the last local index, at most `index`, whose ballot is not above `ballot`. All later
+        entries certainly differ (Raft, section 5.3).
         """
         guess = min(index, self.last.index)
         while guess > self.base.index:
@@ -234,5 +250,5 @@ class Log:
 
 
 def more_up_to_date(one: Position, other: Position) -> bool:
-    """Invariant 3: by the last entry's ballot, then by length."""
+    """Compare two logs by the ballot of their last entries, then by length (invariant 3)."""
     return (one.ballot, one.index) > (other.ballot, other.index)

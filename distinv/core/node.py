@@ -1,13 +1,13 @@
-"""One server's consensus, without I/O: `step(event, now) -> effects`.
+"""One server's consensus state machine, without I/O: `step(event, now) -> effects`.
 
-Here are all changes of role, and who gets which event and which message: the two tables at the
-end. What a role does is in `follower.py`, `candidate.py` and `leader.py`, what all of them share in
-`replica.py`. Time is an int of microseconds handed in, chance an injected `random.Random`,
-durability an event fed back.
+This module contains all role transitions, and the two tables at its end dispatch events and
+messages. The roles are implemented in `follower.py`, `candidate.py` and `leader.py`, and their
+shared state in `replica.py`. Time is passed in as integer microseconds, randomness comes from an
+injected `random.Random`, and durability is reported back as an event.
 
-Where it leaves the textbooks is said in docs/protocol.md: ballots with owners and promises that
-report positions (Viewstamped Replication Revisited, Liskov and Cowling 2012), the log rules of
-Raft (Ongaro and Ousterhout 2014).
+The protocol combines ballots that have owners and promises that report log positions (Viewstamped
+Replication Revisited, Liskov and Cowling 2012) with the log rules of Raft (Ongaro and Ousterhout
+2014). docs/protocol.md describes where it departs from these papers.
 """
 
 from __future__ import annotations
@@ -82,11 +82,13 @@ from distinv.wire.messages import (
 
 
 class Node(Replica):
-    """The `Sequencer` of a cluster with a leader: a replica with a role."""
+    """The `Sequencer` of a leader-based cluster: a replica together with its current role."""
 
     def _take_first_role(self) -> None:
         self._deadline: int | None = None
-        """Never later than `TimeReached` is due, while it is known."""
+        """Cached deadline. While `_deadline_known` is true, it is never later than the actual
+        deadline.
+        """
         self._deadline_known = False
         self._checked = 0
         self.role = Follower(self)
@@ -97,15 +99,18 @@ class Node(Replica):
         if type(event) not in _ROUTINE or self.birth is not None:
             self._deadline_known = False
         _EVENTS[type(event)](self, event)
-        if self.elector.was_called:
+        if self.election_adapter.was_called:
             self._deadline_known = False
-            self._follow_elector()
+            self._collect_election_actions()
         out, self._out = self._out, []
         return out
 
     def deadline(self) -> int | None:
-        """When to ask whether anything `is_due`. What happens all the time only puts it off, and
-        then it is not worked out anew."""
+        """Return the time at which to call `is_due`.
+
+        Routine events can only postpone the actual deadline, so they do not cause it to be
+        recomputed.
+        """
         if not self._deadline_known:
             self._deadline = self._earliest()
             self._deadline_known = True
@@ -119,19 +124,23 @@ class Node(Replica):
     def _earliest(self) -> int | None:
         if self.birth is not None:
             return self.birth.deadline()
-        due, election = self.role.deadline(), self.elector.deadline()
+        due, election = self.role.deadline(), self.election_adapter.deadline()
         if due is None or election is None:
             return election if due is None else due
         return min(due, election)
 
     def own_deadline(self) -> int | None:
-        """The same, but for the election: a plugin's times say nothing about this process."""
+        """Return the deadline without the election plugin's, whose timers do not show whether this
+        process is running late.
+        """
         return self.role.deadline() if self.birth is None else self.birth.deadline()
 
-    # --- changes of role: all of them are here ----------------------------------------------------
+    # --- role transitions -------------------------------------------------------------------------
 
     def become_follower(self, leader: NodeId | None, ballot: Ballot, grace_us: int = 0) -> None:
-        """Follow `leader` in `ballot`, or wait for one to appear, at least for `grace_us`."""
+        """Follow `leader` in `ballot`. If `leader` is None, wait at least `grace_us` for a leader
+        to appear.
+        """
         old = self.role
         self._leave_role(old)
         changed = leader != self.leader or (leader is not None and ballot != self.leader_ballot)
@@ -140,48 +149,52 @@ class Node(Replica):
         if leader is not None:
             self.leader_ballot = ballot
             self.campaigns.on_leader(self.now)
-            self.offers.taken(leader)
+            self.transfer_backoff.on_success(leader)
             self.detector.heard(self.now)
         self.role = Follower(self, grace_us)
         if changed or isinstance(old, Leader):
             self.emit(LeaderChanged(leader, ballot, False))
         if leader is not None and changed:
             self.tell(f"following {self.name_of(leader)} in term {ballot.term}")
-            self.elector.on_leader(leader, ballot, self.now)
+            self.election_adapter.on_leader(leader, ballot, self.now)
 
     def become_candidate(
-        self, why: str, ordered_by: Ballot = NO_BALLOT, above: Ballot = NO_BALLOT
+        self, reason: str, ordered_by: Ballot = NO_BALLOT, above: Ballot = NO_BALLOT
     ) -> None:
-        """Campaign. With `ordered_by` (a hand-over) or after leading, without a pre-vote."""
+        """Start a campaign. The pre-vote is skipped in a leadership transfer (`ordered_by`), or if
+        this node was the leader.
+        """
         old = self.role
         self._leave_role(old)
         skip_pre_vote = isinstance(old, Leader) or ordered_by != NO_BALLOT
         if self.leader is not None:
             self.leader = None
             self.emit(LeaderChanged(None, self.promised, False))
-        self.campaigns.turn_at = None
-        self.tell(f"starting an election: {why}")
+        self.campaigns.campaign_at = None
+        self.tell(f"starting an election: {reason}")
         self.clocks.begin()
         candidate = Candidate(self, ordered_by, above)
         self.role = candidate
         candidate.start(skip_pre_vote)
 
     def become_leader(self, ballot: Ballot, promisers: Collection[NodeId] = ()) -> None:
-        """A quorum has promised `ballot` and the log is the most up-to-date of theirs."""
+        """Become the leader. A quorum must have promised `ballot`, and the local log must be the
+        most up-to-date of their logs.
+        """
         if ballot != self.promised or ballot.node != self.self_id:
             raise InvariantBroken(f"cannot lead in {ballot}, promised {self.promised}")
         self.leader = self.self_id
         self.leader_ballot = ballot
         self.campaigns.failed = 0
-        self.tell(f"leading in term {ballot.term} from entry {self.log.last_index + 1} on")
+        self.tell(f"leading in term {ballot.term} from entry {self.log.last_index + 1}")
         leader = Leader(self, ballot, promisers)
         self.role = leader
         leader.start()
         self.emit(LeaderChanged(self.self_id, ballot, False))
-        self.elector.on_leader(self.self_id, ballot, self.now)
+        self.election_adapter.on_leader(self.self_id, ballot, self.now)
 
     def _leave_role(self, old: Role) -> None:
-        """What waited for the old role is told that it waits in vain."""
+        """Fail all commands, reads and admin requests that were waiting on the old role."""
         self._deadline_known = False
         self.serving = False
         if isinstance(old, Leader):
@@ -194,7 +207,9 @@ class Node(Replica):
             self.emit(ReadFailed(tickets, "no_leader"))
 
     def may_campaign(self) -> bool:
-        """A voter of this log that runs on time and hears no leader."""
+        """Return whether this node is a voter without a leader, and has no reason to delay a
+        campaign.
+        """
         return (
             self.birth is None
             and not self.outdated
@@ -205,18 +220,18 @@ class Node(Replica):
             and self.promise_ticket <= self.durability.durable_ticket
         )
 
-    def _follow_elector(self) -> None:
-        self.elector.was_called = False
-        for effect in self.elector.take_effects():
+    def _collect_election_actions(self) -> None:
+        self.election_adapter.was_called = False
+        for effect in self.election_adapter.take_effects():
             nominates = isinstance(effect, Send) and isinstance(effect.message, NominateHint)
             if not (nominates and isinstance(self.role, Candidate)):
-                self._out.append(effect)  # who campaigns itself nominates nobody else
-        why, self.elector.nominated = self.elector.nominated, None
-        if why is not None and self.may_campaign():
-            self.become_candidate(why)
-            self._out.extend(self.elector.take_effects())
+                self._out.append(effect)  # A candidate does not nominate other servers.
+        reason, self.election_adapter.nominated = self.election_adapter.nominated, None
+        if reason is not None and self.may_campaign():
+            self.become_candidate(reason)
+            self._out.extend(self.election_adapter.take_effects())
 
-    # --- what people and checkers see -------------------------------------------------------------
+    # --- status and invariants --------------------------------------------------------------------
 
     @property
     def standing(self) -> ServerState:
@@ -244,10 +259,10 @@ class Node(Replica):
     def check(self) -> None:
         log, role, promised = self.log, self.role, self.promised
         last, applied, durable = log.last_index, self.applied, self.durability.durable_index
-        assert promised >= log.last.ballot, "an entry above the promise"
-        assert promised >= self.leader_ballot, "follows a ballot above the promise"
-        assert applied <= self.commit <= last, "applied, commit, last out of order"
-        assert applied <= durable <= last, "applied, durable, last out of order"
+        assert promised >= log.last.ballot, "the last entry's ballot is above the promise"
+        assert promised >= self.leader_ballot, "the leader's ballot is above the promise"
+        assert applied <= self.commit <= last, "expected applied <= commit <= last"
+        assert applied <= durable <= last, "expected applied <= durable <= last"
         self.membership.check(self.commit)
         role.check()
         if isinstance(role, Leader):
@@ -256,7 +271,7 @@ class Node(Replica):
         if self._deadline_known:
             earliest, known = self._earliest(), self._deadline
             assert earliest is None or (known is not None and known <= earliest), (
-                "due, and not known"
+                "the cached deadline is too late"
             )
         self._checked = max(log.base.index, min(self._checked, last))
         while self._checked < last:
@@ -285,8 +300,8 @@ def _on_persisted(node: Node, event: Persisted) -> None:
     before = node.durability.durable_index
     for effect in node.durability.persisted(event.ticket, node.now):
         node.emit(effect)
-    if node.birth is not None and node.birth_ticket <= node.durability.durable_ticket:
-        joining.do_birth(node, node.birth.on_durable())
+    if node.birth is not None and node.bootstrap_write_id <= node.durability.durable_ticket:
+        joining.run_bootstrap_actions(node, node.birth.on_durable())
     node.role.on_persisted(node.durability.durable_index > before)
     if node.commit > node.commit_told:
         node.advance_commit(node.commit)
@@ -329,16 +344,16 @@ def _on_protocol_heard(node: Node, event: ProtocolHeard) -> None:
         protocol = min(protocol, node.protocols.of(source).protocol)
     changed = node.note_protocol(source, protocol, event.server_name)
     if changed and isinstance(node.role, Leader):
-        node.role.gate.look()
+        node.role.gate.refresh()
 
 
 def _on_link_lost(node: Node, event: LinkLost) -> None:
-    node.contradicting.discard(event.peer)  # it may have started anew, with another disk
+    node.contradicting.discard(event.peer)  # The peer may have restarted with a different disk.
     if isinstance(node.role, Leader):
         node.role.on_link_lost(event.peer)
 
 
-def _on_refused(node: Node, event: PeerRefused) -> None:
+def _on_connection_refused(node: Node, event: PeerRefused) -> None:
     if event.peer == node.leader and isinstance(node.role, Follower):
         node.detector.refused_at = node.now
 
@@ -353,7 +368,7 @@ def _on_transfer(node: Node, event: TransferLeadership) -> None:
         node.emit(RequestAnswered(event.ticket, False, "not_leader"))
 
 
-def _on_order(node: Node, event: VoteChange) -> None:
+def _on_vote_change(node: Node, event: VoteChange) -> None:
     if isinstance(node.role, Leader):
         node.role.changes.change_vote(event)
     else:
@@ -364,23 +379,26 @@ def _on_time(node: Node, event: TimeReached) -> None:
     due = node.own_deadline()
     late_us = 0 if due is None else node.health.observe(due, node.now)
     if late_us:
-        # This process slept: whoever seems silent may have spoken to nobody.
-        node.detector.excuse(late_us, node.now)
-        node.durability.excuse(late_us, node.now)
+        # This process was paused, so peers that seem silent may have sent messages in the meantime.
+        node.detector.discount_pause(late_us, node.now)
+        node.durability.discount_pause(late_us, node.now)
         if node.now - node.campaigns.late_until > node.timing.suspect_ceiling_us:
             node.campaigns.late_until = node.now + node.timing.heartbeat_us
-        node.role.excuse(late_us)
+        node.role.discount_pause(late_us)
     if node.birth is not None:
-        joining.do_birth(node, node.birth.on_deadline(node.now, announces=node.identified))
+        joining.run_bootstrap_actions(
+            node, node.birth.on_deadline(node.now, announces=node.identified)
+        )
     else:
-        node.elector.on_deadline(node.now)
+        node.election_adapter.on_deadline(node.now)
     node.role.on_time()
 
 
 def _on_end_turn(node: Node, event: EndTurn) -> None:
     node.role.end_turn()
     if node.role.reads.waiting:
-        node._deadline_known = False  # a question may have gone out, which is soon asked again
+        # A read index request may have been sent, and its retry will be due soon.
+        node._deadline_known = False
     if node.log.last_time_us > node.log_time.latest_us:
         node.log_time.saw(node.log.last_time_us, node.now)
     write = node.durability.take_write(node.log.last_index, node.now)
@@ -388,15 +406,17 @@ def _on_end_turn(node: Node, event: EndTurn) -> None:
         node.emit(write)
 
 
-# --- a leader speaks --------------------------------------------------------------------------
+# --- messages from a leader -------------------------------------------------------------------
 
 
 def _follow(node: Node, source: NodeId, ballot: Ballot) -> Follower | None:
-    """Follow the leader of `ballot`; None when it is not to be followed."""
+    """Follow the leader of `ballot` and return the follower role, or return None if the ballot is
+    unacceptable.
+    """
     if not node.accepts(source, ballot):
         return None
     if ballot < node.promised:
-        votes.refuse(node, source, ballot)
+        votes.reject_leader(node, source, ballot)
         return None
     if ballot > node.promised:
         node.raise_promise(ballot)
@@ -409,7 +429,7 @@ def _follow(node: Node, source: NodeId, ballot: Ballot) -> Follower | None:
 
 
 def _on_heartbeat(node: Node, source: NodeId, message: Heartbeat) -> None:
-    if votes.is_shown_by(node, source, message):
+    if votes.proves_rollback(node, source, message):
         votes.retire(node)
         return
     follower = _follow(node, source, message.ballot)
@@ -424,11 +444,11 @@ def _on_append(node: Node, source: NodeId, message: Append) -> None:
         if node.birth is not None and node.log.last_index:
             current = node.membership.current()
             assert current is not None
-            joining.settle_birth(node, current.cluster_id)
+            joining.finish_bootstrap(node, current.cluster_id)
 
 
 def _on_pull(node: Node, source: NodeId, message: Pull) -> None:
-    """Anybody who holds the log that is asked for may send it."""
+    """Serve a candidate's pull. Any server that holds the requested log may do so."""
     until = node.log.position(message.until_index)
     after, base = message.after, node.log.base.index
     if until is None or until.ballot != message.until_ballot:
@@ -445,12 +465,13 @@ def _on_pull(node: Node, source: NodeId, message: Pull) -> None:
 
 
 def _on_election(node: Node, source: NodeId, message: ElectionMessage) -> None:
-    node.elector.on_message(source, message, node.now)
+    node.election_adapter.on_message(source, message, node.now)
 
 
 def _on_hint(node: Node, source: NodeId, message: NominateHint) -> None:
     if source == node.promised.node:
-        node.campaigns.quiet_until = node.now  # it leaves its own campaign to this server
+        # The candidate is forfeiting its campaign to this server.
+        node.campaigns.quiet_until = node.now
     if node.is_voter(source) and node.may_campaign():
         node.become_candidate(f"{node.name_of(source)} nominates this server")
 
@@ -463,7 +484,9 @@ def _for_follower(node: Node, source: NodeId, message: Any) -> None:
 def _on_dismissed(node: Node, source: NodeId, message: Dismissed) -> None:
     if isinstance(node.role, Follower) and source == node.leader:
         node.abstain(message.voters_index)
-        node.role.acknowledge()  # it may stop at once, and its leader waits to hear of it
+        # Acknowledge now, because this server may stop at once and the leader is waiting for
+        # confirmation.
+        node.role.acknowledge()
 
 
 def _for_candidate(node: Node, source: NodeId, message: Any) -> None:
@@ -487,14 +510,14 @@ def _for_leader(node: Node, source: NodeId, message: Any) -> None:
 _ROUTINE = frozenset(
     {Received, Persisted, EntryApplied, Submit, EndTurn, Append, AppendAck, Heartbeat, HeartbeatAck}
 )
-"""Events and messages behind which nothing is due earlier than before."""
+"""Events and messages that never move the deadline earlier."""
 
 _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     Received: _on_received,
     BeaconSeen: joining.on_beacon,
     ProtocolHeard: _on_protocol_heard,
-    OtherClusterMet: dissolution.on_met,
-    ClusterGone: dissolution.on_gone,
+    OtherClusterMet: dissolution.on_other_cluster,
+    ClusterGone: dissolution.on_dissolved,
     Persisted: _on_persisted,
     EntryApplied: _on_applied,
     StoreDurable: compaction.on_store_durable,
@@ -504,21 +527,21 @@ _EVENTS: dict[type, Callable[[Node, Any], None]] = {
     AppendNoop: _on_append_noop,
     Read: _on_read,
     LinkLost: _on_link_lost,
-    PeerRefused: _on_refused,
+    PeerRefused: _on_connection_refused,
     TransferLeadership: _on_transfer,
-    VoteChange: _on_order,
+    VoteChange: _on_vote_change,
     TimeReached: _on_time,
     EndTurn: _on_end_turn,
 }
 
 _MESSAGES: dict[type, Callable[[Node, NodeId, Any], None]] = {
-    BirthOffer: joining.on_birth_offer,
-    BirthAnswer: joining.on_birth_answer,
+    BirthOffer: joining.on_bootstrap_offer,
+    BirthAnswer: joining.on_bootstrap_response,
     ElectionMessage: _on_election,
     NominateHint: _on_hint,
     PreVote: votes.on_pre_vote,
     Prepare: votes.on_prepare,
-    BallotRefused: votes.on_ballot_refused,
+    BallotRefused: votes.on_ballot_rejected,
     Heartbeat: _on_heartbeat,
     Append: _on_append,
     Pull: _on_pull,

@@ -1,4 +1,4 @@
-"""What a leader knows of each follower, and of its own disk."""
+"""The leader's view of each follower's progress, and of its own disk."""
 
 from __future__ import annotations
 
@@ -13,48 +13,60 @@ from distinv.entry import NodeId
 
 
 class Mode(Enum):
-    """How one follower is served."""
+    """Replication mode of a follower."""
 
     PROBE = "probe"
-    """Where it stands is not known: it is asked, when it shows that it lives."""
+    """The follower's position is unknown. It is probed when it next responds."""
     CATCH_UP = "catch up"
-    """It gets chunks, one at a time, each after the one before is acknowledged."""
+    """The follower receives one chunk of entries at a time, each after acknowledging the previous
+    chunk.
+    """
     STREAM = "stream"
-    """It gets every batch by multicast as it is appended."""
+    """The follower receives every batch by multicast as it is appended."""
 
 
 @define
 class FollowerProgress:
-    """What the leader knows of one follower in this ballot."""
+    """The leader's view of one follower in the current ballot."""
 
     mode: Mode
     last_heard: int
     progressed_at: int
     verified: int = 0
-    """The highest acknowledged index: durable there and verified against this log."""
+    """Highest acknowledged index, which is durable on the follower and verified against this
+    log.
+    """
     sent: int = 0
-    """The last index sent, while catching up."""
+    """Last index sent during catch-up."""
     covered: int = 0
-    """The last index sent together, when what was missing went at once."""
+    """Last index of the message that carried all missing entries at once."""
     in_ballot: bool = False
-    """It has promised this ballot, or answered in it: so it has it on its disk."""
-    refuses: bool = False
-    """It has promised a later ballot: it can follow only when the leader prepares one above it."""
-    most_verified: int = 0
-    """The most that it has ever acknowledged in this ballot, over whatever link."""
-    came_blank: bool | None = None
-    """It had nothing when it answered first; None: it has not answered."""
+    """Whether the follower has promised this ballot or responded in it, so that the ballot is on
+    its disk.
+    """
+    rejects_ballot: bool = False
+    """Whether the follower has promised a higher ballot. It can follow only after the leader
+    prepares a ballot above that promise.
+    """
+    max_verified: int = 0
+    """Highest index ever acknowledged in this ballot, even over a link that was later lost."""
+    joined_empty: bool | None = None
+    """Whether the follower had no committed entries when it first responded, or None if it has not
+    responded.
+    """
     commit: int = 0
     round: int = 0
     probed_at: int = -1_000_000_000
     streams_since: int | None = None
-    """Since when it has kept up with every batch."""
+    """Time since which the follower has kept up with every batch."""
     name: str = ""
-    """What a server without a vote calls itself, or did while it had one."""
+    """Name of a learner, or the saved name of a former voter."""
     served_since: int = field(init=False)
-    """When it came, or this leadership began."""
+    """Time at which the follower joined, or at which this leadership began."""
     abstains: bool | None = None
-    """Without a vote, it takes none but on request, as it said itself; None: it has not said."""
+    """Whether the follower reported that it must be promoted only on request, or None if it has not
+    reported.
+    """
 
     @served_since.default
     def _now(self) -> int:
@@ -69,8 +81,10 @@ class FollowerProgress:
 
     @property
     def acknowledged(self) -> int | None:
-        """What it holds, whatever restarts there were; None: it has not answered in this ballot."""
-        return self.most_verified if self.in_ballot else None
+        """Index that the follower must hold even after a restart, or None if it has not responded
+        in this ballot.
+        """
+        return self.max_verified if self.in_ballot else None
 
     def streams_for_us(self, now: int) -> int:
         if self.streams_since is None or self.mode is not Mode.STREAM:
@@ -78,38 +92,37 @@ class FollowerProgress:
         return now - self.streams_since
 
 
-# --- own disk ---------------------------------------------------------------------------------
+# --- the leader's disk ------------------------------------------------------------------------
+# A slow disk alone is no reason for a leader to step down. If all disks are slow (SD cards, a
+# network drive, a rebuilding RAID), any other leader would be just as slow, and a sole voter has no
+# successor at all. The followers' acknowledgements therefore decide: the leader steps down if they
+# could have committed its whole log without it, and made the log durable in a third of the time.
 #
-# When a leader leaves the office because of its disk.
-#
-# A disk that is slow is no reason by itself: where all disks are (an SD card, a network drive, a
-# RAID that rebuilds), every other leader would wait as long, and a server that votes alone has
-# nobody to leave it to. So the others' acknowledgements decide: if they could have committed all of
-# its log without this server, and had it on their disks in a third of the time, one of them should
-# lead.
-#
-# A disk that ends no write at all ends the office in any case, after `Replica.dead_disk_us`.
+# A leader whose disk completes no write for `Replica.dead_disk_us` steps down in any case.
 
 
 _TIMES_SLOWER = 3
-"""Two syncs of one disk often differ by a factor of two."""
+"""Two syncs on the same disk often differ by a factor of two."""
 
 
-class OwnDisk:
-    """Judges the write that a leader's disk is at."""
+class LeaderDiskMonitor:
+    """Decides whether the leader's current disk write is taking too long."""
 
     def __init__(self, node: Replica) -> None:
         self._node = node
         self.appended_at = node.now
-        """When the leader has appended its last entry."""
+        """Time at which the leader appended its last entry."""
         self._measured_at = -1
-        """When the entry was appended that `_others_us` is about."""
+        """Append time of the entry that `_others_us` refers to."""
         self._others_us = 0
-        """How long the others needed for the last entry. The own write may have begun later than
-        theirs, behind another one: that says nothing of their disks."""
+        """Time that the followers needed for the last entry. It is measured from the append,
+        because the leader's own write may have started later, after waiting for another write.
+        """
 
     def is_too_slow(self, acknowledged: Mapping[NodeId, int]) -> bool:
-        """To be asked at every heartbeat, with what each other server has acknowledged."""
+        """Return whether the leader should step down. Call this at every heartbeat, with each
+        follower's acknowledged index.
+        """
         node = self._node
         lasts_us = node.durability.oldest_write_us(node.now)
         if quorum_value(node.sets, acknowledged) < node.log.last_index:

@@ -1,7 +1,7 @@
-"""The protocol that each other server last said it speaks.
+"""The newest protocol version that each peer last reported.
 
-Every server keeps this in every role, so that a new leader knows the protocol of a server that is
-down. It is not stored: while this server was down, the others may have been downgraded.
+Every server tracks this in every role, so that a new leader knows the version of a server that is
+down. It is not persisted, because the peers may be downgraded while this server is down.
 """
 
 from __future__ import annotations
@@ -12,37 +12,37 @@ from typing import NamedTuple
 from distinv.entry import NodeId
 
 
-class Spoken(NamedTuple):
+class ReportedVersion(NamedTuple):
     protocol: int
     name: str
-    """Empty until a beacon of the server has arrived."""
+    """The server's name; empty until a beacon from it has arrived."""
     at: int
 
 
 class Holdout(NamedTuple):
-    """A member that is not known to speak this server's protocol."""
+    """A member that is not known to support this server's protocol version."""
 
     name: str
     protocol: int
-    """0 if it is unknown."""
+    """The member's protocol version, or 0 if it is unknown."""
     reached: bool
-    """The member has answered lately, or has not had the time to answer yet."""
+    """Whether the member has responded recently, or has not had time to respond yet."""
 
 
 class Protocols:
     def __init__(self, servers_max: int) -> None:
         self._servers_max = servers_max
-        self.heard: dict[NodeId, Spoken] = {}
+        self.heard: dict[NodeId, ReportedVersion] = {}
 
-    def of(self, server: NodeId) -> Spoken:
-        """Return what a server said last; protocol 0 if it was never heard."""
+    def of(self, server: NodeId) -> ReportedVersion:
+        """Return the server's last report, with protocol 0 if there has been none."""
         return self.heard.get(server, _NOTHING)
 
-    def note(self, server: NodeId, spoken: Spoken, voters: Container[NodeId]) -> None:
+    def note(self, server: NodeId, reported: ReportedVersion, voters: Container[NodeId]) -> None:
         heard = self.heard
-        heard[server] = spoken if spoken.name else spoken._replace(name=self.of(server).name)
+        heard[server] = reported if reported.name else reported._replace(name=self.of(server).name)
         if len(heard) > self._servers_max:
             del heard[min(heard, key=lambda each: (each in voters, heard[each].at))]
 
 
-_NOTHING = Spoken(0, "", 0)
+_NOTHING = ReportedVersion(0, "", 0)

@@ -1,4 +1,4 @@
-"""The voter sets in play, and counting votes over them (invariant 5)."""
+"""Quorums over the voter sets in play (invariant 5)."""
 
 from __future__ import annotations
 
@@ -11,30 +11,36 @@ from distinv.entry import Entry, EntryKind, NodeId, VoterSet, decode_voters
 from distinv.wire.messages import VotersInPlay
 
 VoterSets = Sequence[Sequence[NodeId]]
-"""One set, or the old and the new one while a change is not known committed."""
+"""The voter sets in play: one set, or both the old and the new set until a change is known to be
+committed.
+"""
 
 
 def majority(count: int) -> int:
-    """The least number of `count` voters of which any two such groups share one."""
+    """Return the smallest group size at which any two groups out of `count` voters intersect."""
     return count // 2 + 1
 
 
-def is_quorum(sets: VoterSets, who: Collection[NodeId]) -> bool:
-    """Whether `who` holds a majority of each set. No set, no quorum."""
+def is_quorum(sets: VoterSets, servers: Collection[NodeId]) -> bool:
+    """Return whether the given servers include a majority of each set. Without any set there is no
+    quorum.
+    """
     return bool(sets) and all(
-        sum([voter in who for voter in voters]) >= majority(len(voters)) for voters in sets
+        sum([voter in servers for voter in voters]) >= majority(len(voters)) for voters in sets
     )
 
 
-def can_win(sets: VoterSets, refused: Collection[NodeId]) -> bool:
-    """Whether a quorum is still possible when `refused` will never agree."""
+def can_win(sets: VoterSets, rejected: Collection[NodeId]) -> bool:
+    """Return whether a quorum is still possible without the servers that have rejected."""
     return bool(sets) and all(
-        sum(voter not in refused for voter in voters) >= majority(len(voters)) for voters in sets
+        sum(voter not in rejected for voter in voters) >= majority(len(voters)) for voters in sets
     )
 
 
 def quorum_value(sets: VoterSets, value_of: Mapping[NodeId, int]) -> int:
-    """The highest value that a majority of each set has reached (absent voters have 0)."""
+    """Return the highest value that a majority of each set has reached. Missing voters count as
+    0.
+    """
     value = None
     for voters in sets:
         ascending = sorted([value_of.get(voter, 0) for voter in voters])
@@ -45,50 +51,54 @@ def quorum_value(sets: VoterSets, value_of: Mapping[NodeId, int]) -> int:
 
 
 def members(sets: VoterSets) -> tuple[NodeId, ...]:
-    """Everybody in any of the sets, ascending."""
+    """Return the members of all sets, in ascending order."""
     return tuple(sorted({voter for voters in sets for voter in voters}))
 
 
 # --- membership -------------------------------------------------------------------------------
+# The voter sets in play are derived from the log, never from which servers were seen recently
+# (invariant 5).
 #
-# The voter sets in play, read off the log and never off who was lately seen (invariant 5).
-#
-# A change entry counts from the moment it is appended. Until it is known committed the set before
-# it is in play too, and every quorum needs a majority of each (as ZooKeeper's dynamic
-# reconfiguration; Shraer, Reed, Malkhi, Junqueira, ATC 2012).
+# A new voter set takes effect as soon as it is appended. Until it is known to be committed, the
+# previous set stays in play too, and every quorum needs a majority of each. This follows
+# ZooKeeper's dynamic reconfiguration (Shraer, Reed, Malkhi and Junqueira, ATC 2012).
 
 
 class Membership:
-    """What `look` has read off the log. Whoever changes the log's voter sets, or commits one, calls
-    it again."""
+    """Cache of the voter sets in play.
+
+    Call `refresh` again after every change to the log's voter entries, and after committing such an
+    entry.
+    """
 
     def __init__(self, log: Log) -> None:
         self._log = log
         self._seen: tuple[int, ...] | None = None
-        """The log's voter indexes then."""
+        """The log's `voter_indexes` at the last refresh."""
         self.unknown_from = 0
-        """The first of them not known committed then."""
+        """Index of the first voter entry that was not known to be committed at the last refresh."""
         self.sets: VoterSets = ()
-        """In play."""
+        """The voter sets in play."""
         self.voters: tuple[NodeId, ...] = ()
-        """Everybody in one of them, ascending."""
+        """The members of all sets in play, in ascending order."""
 
     def current(self) -> VoterSet | None:
-        """The last set in the log, committed or not."""
+        """Return the latest voter set in the log, whether committed or not."""
         return self._log.voters_at(self._log.voter_indexes[-1]) if self._log.voter_indexes else None
 
     def _indexes_in_play(self, commit: int) -> list[int]:
-        """The last that is committed, and those behind it: never more than two.
+        """Return the indexes of the last committed voter entry and any later entry; at most two.
 
-        None is appended before the one before it is committed. So whoever has forgotten what is
-        committed still knows it of all but the last.
+        A voter entry is appended only after the previous voter entry is committed. Even a server
+        that has forgotten its commit index therefore knows that all voter entries but the last are
+        committed.
         """
         indexes = self._log.voter_indexes[-2:]
         committed = [index for index in indexes if index <= commit]
         return committed[-1:] + [index for index in indexes if index > commit]
 
-    def look(self, commit: int) -> None:
-        """The log is committed up to `commit`."""
+    def refresh(self, commit: int) -> None:
+        """Refresh the cache from the log, which is committed up to `commit`."""
         self._seen = self._log.voter_indexes
         self.unknown_from = min((index for index in self._seen if index > commit), default=1 << 64)
         self.sets = tuple(
@@ -97,12 +107,14 @@ class Membership:
         self.voters = members(self.sets)
 
     def check(self, commit: int) -> None:
-        """Assert that nobody has forgotten to look."""
-        assert self._seen is self._log.voter_indexes, "the voter sets of the log have changed"
-        assert commit < self.unknown_from, "a voter set was committed"
+        """Assert that the cache is up to date."""
+        assert self._seen is self._log.voter_indexes, (
+            "the log's voter sets changed without a refresh"
+        )
+        assert commit < self.unknown_from, "a voter set was committed without a refresh"
 
     def describe(self, commit: int) -> tuple[VotersInPlay, ...]:
-        """What a promise reports."""
+        """Return the voter sets in play, in the form that a promise reports them."""
         return tuple(
             VotersInPlay(
                 index, self._log.ballot_at(index), self._log.voters_at(index).ids, index <= commit
@@ -112,7 +124,7 @@ class Membership:
 
 
 def has_readable_voters(entries: Iterable[Entry]) -> bool:
-    """Whether every voter entry among `entries`, which a peer sent, holds a voter set."""
+    """Return whether every voter entry received from a peer can be decoded."""
     for entry in entries:
         if entry.kind == EntryKind.VOTERS:
             try:
@@ -123,5 +135,5 @@ def has_readable_voters(entries: Iterable[Entry]) -> bool:
 
 
 def sets_in_play(described: tuple[VotersInPlay, ...]) -> VoterSets:
-    """The sets of a promise, as `quorum` counts them."""
+    """Convert the voter sets of a promise to the form that `is_quorum` expects."""
     return [tuple(NodeId(voter) for voter in each.voters) for each in described]

@@ -1,8 +1,8 @@
-"""Whether the servers that shall vote can take their votes right now.
+"""Checks that the members of a proposed voter set are able to vote right now.
 
-What a leader knows of the others may be old: it slept, or hears nobody any more. And who answers
-may have a disk that stands still. A change of voters that is made in such a moment might be one
-that nobody can undo, since the new voters are needed for it.
+The leader's information may be stale, because it was paused or has lost contact with its followers.
+A follower that responds may also have a stalled disk. A reconfiguration made at such a moment could
+be impossible to undo, because undoing it requires the new voters.
 """
 
 from __future__ import annotations
@@ -14,55 +14,58 @@ from distinv.core.quorum import is_quorum
 from distinv.core.replica import Replica
 from distinv.entry import NodeId
 
-if TYPE_CHECKING:  # it owns what is here
+if TYPE_CHECKING:  # The leader imports this module.
     from distinv.core.leader import Leader
 
 
 class Readiness:
-    """Asked again and again, until a wanted set of voters has shown that it is there."""
+    """Polled repeatedly until a proposed voter set has proved that it is available."""
 
     def __init__(self, node: Replica, leader: Leader) -> None:
         self._node = node
         self._leader = leader
         self._wanted: tuple[NodeId, ...] = ()
-        """The set that it is about; empty: none."""
+        """The voter set being checked; empty if there is none."""
         self._round = 0
-        """A heartbeat round: who echoes it has answered since the set is wanted."""
-        self._asked_at = node.now
-        self._patience_us = 0
+        """A heartbeat round. A follower that echoes it has responded since the check began."""
+        self._sent_at = node.now
+        self._timeout_us = 0
         self._tested: tuple[NodeId, ...] = ()
-        """The set that `_test_index` is for. It outlives a short change of mind."""
+        """The voter set that `_test_index` belongs to. It is kept if the proposed set changes
+        briefly.
+        """
         self._test_index = 0
-        """The index of an entry: who acknowledges it can write."""
+        """Index of the test entry. A server that acknowledges it has proved that it can write."""
         self._tested_at = node.now
 
     def forget(self) -> None:
-        """No set is wanted any more."""
+        """Stop checking the proposed voter set."""
         self._wanted = ()
 
     @property
     def testing(self) -> bool:
-        """Newcomers were given something to write, and may be at it still."""
+        """Whether the new voters may still be writing the test entry."""
         node = self._node
         return bool(self._tested) and node.now - self._tested_at <= node.timing.autopilot_us
 
     def probe(self, voters: tuple[NodeId, ...], present: tuple[NodeId, ...]) -> bool:
-        """Ask the servers of a wanted set of voters for signs of life.
+        """Probe the members of a proposed voter set, and return whether the set is ready.
 
-        True when all newcomers, and a majority of `voters` and of the `present` ones, have answered
-        since the set is wanted, and the newcomers have written an entry.
+        The set is ready when all new voters, a majority of `voters` and a majority of the `present`
+        voters have responded since the check began, and the new voters have written an entry.
         """
         node, timing = self._node, self._node.timing
         newcomers = set(voters) - set(present)
         if voters != self._wanted:
-            self._wanted, self._patience_us = voters, 3 * timing.heartbeat_us
+            self._wanted, self._timeout_us = voters, 3 * timing.heartbeat_us
             if newcomers:
                 self._begin_test()
-            self._ask()
-        elif node.now - self._asked_at > self._patience_us:
-            # Answers must not be old either; but a leader that is paused often needs more time.
-            self._patience_us = min(2 * self._patience_us, 2 * timing.quorum_us)
-            self._ask()
+            self._start_round()
+        elif node.now - self._sent_at > self._timeout_us:
+            # Start a new round so that the responses stay fresh, but allow more time in case this
+            # leader is paused often.
+            self._timeout_us = min(2 * self._timeout_us, 2 * timing.quorum_us)
+            self._start_round()
         own_us = node.with_writes_us(3 * timing.heartbeat_us, 1)
         writes = node.durability.oldest_write_us(node.now) < own_us
         answered = [node.self_id] if writes else []
@@ -75,11 +78,11 @@ class Readiness:
             self._tested = ()
             return True
         if not writes:
-            self._ask()  # when the own disk goes on, these answers will be old
+            self._start_round()  # These responses will be stale when the local disk recovers.
         return False
 
-    def _ask(self) -> None:
-        self._round, self._asked_at = self._leader.begin_round(), self._node.now
+    def _start_round(self) -> None:
+        self._round, self._sent_at = self._leader.begin_round(), self._node.now
 
     def _begin_test(self) -> None:
         node = self._node
@@ -90,6 +93,6 @@ class Readiness:
 
     def _can_write(self, newcomers: Collection[NodeId]) -> bool:
         if newcomers and self._node.log.last_index < self._test_index:
-            self._leader.tick(0)  # nobody else writes now
+            self._leader.tick(0)  # No other entry has been appended, so append an empty batch.
         found = [self._leader.progress_of(peer) for peer in newcomers]
         return all(each is not None and each.verified >= self._test_index for each in found)

@@ -1,8 +1,9 @@
-"""Linearizable reads without writing to the log (Ongaro's thesis, section 6.4).
+"""Linearizable reads that do not write to the log (ReadIndex; Ongaro's thesis, section 6.4).
 
-A leader notes its commit index, confirms by a round of acknowledgements that *started after*
-the read arrived that it still leads, and serves. A follower asks the leader for such an index;
-an answer serves only the reads that were waiting when that numbered question was sent.
+The leader notes its commit index, confirms its leadership with a heartbeat round that *started
+after* the read arrived, and then serves the read. A follower requests such an index from the
+leader. Its requests are numbered, and a response serves only the reads that were already waiting
+when the matching request was sent.
 """
 
 from __future__ import annotations
@@ -16,8 +17,10 @@ from distinv.core.quorum import VoterSets, quorum_value
 from distinv.entry import NodeId
 
 _DOUBLINGS_MAX = 4
-_ASKED_MAX = 16
-"""Questions under way; with the doubling patience an answer may take two seconds."""
+_IN_FLIGHT_MAX = 16
+"""Maximum number of requests in flight. With the doubling timeout, this allows a response to take
+two seconds.
+"""
 
 
 @define
@@ -28,40 +31,47 @@ class _Waiting:
 
 
 class ReadRounds:
-    """The leader's side: reads wait for a round of confirmations."""
+    """The leader's queue of reads that are waiting for a heartbeat round to be confirmed."""
 
     def __init__(self) -> None:
         self.round = 0
         self.waiting: deque[_Waiting] = deque()
-        self._asked_at = 0
+        self._sent_at = 0
         self._confirmed = 0
         self._fresh = False
 
     def add(self, ticket: int, commit: int) -> None:
-        """A read arrived: only a round that starts from now on confirms it."""
+        """Queue a read. Only a round that starts after this call can confirm it."""
         self.waiting.append(_Waiting(self.round + 1, commit, ticket))
         self._fresh = True
 
     def next_round(self, now: int, interval_us: int) -> bool:
-        """Start one for the reads that wait, if none is under way, or that one is overdue."""
-        under_way = self.round > self._confirmed
-        if under_way and now - self._asked_at < interval_us:
+        """Return whether to send heartbeats for the waiting reads, because no round is in progress
+        or the current round is overdue.
+        """
+        in_progress = self.round > self._confirmed
+        if in_progress and now - self._sent_at < interval_us:
             return False
         if self._fresh:
             self.round += 1
             self._fresh = False
-        self._asked_at = now
+        self._sent_at = now
         return True
 
     def deadline(self, interval_us: int) -> int | None:
-        """When the round under way is overdue; a read without one gets it as the turn ends."""
-        under_way = self.waiting and self.round > self._confirmed
-        return self._asked_at + interval_us if under_way else None
+        """Return the time at which the current round is overdue, or None.
+
+        If no round is in progress, a waiting read starts a round at the end of the turn.
+        """
+        in_progress = self.waiting and self.round > self._confirmed
+        return self._sent_at + interval_us if in_progress else None
 
     def confirm(
         self, sets: VoterSets, rounds: Mapping[NodeId, int], self_id: NodeId
     ) -> tuple[tuple[int, ...], int] | None:
-        """Reads whose round a quorum has confirmed: (tickets, index to have applied)."""
+        """Remove the reads that a quorum has confirmed. Return their ids and the index that must be
+        applied first, or None.
+        """
         if not self.waiting and self.round == self._confirmed:
             return None
         confirmed = quorum_value(sets, {**rounds, self_id: self.round})
@@ -80,21 +90,24 @@ class ReadRounds:
         return tickets
 
 
-class ReadQuestions:
-    """A follower's side: numbered questions to the leader.
+class ReadIndexRequests:
+    """A follower's queue of reads, and its numbered `ReadIndex` requests to the leader.
 
-    A process has one of these for life, so that no number is used twice: an answer may be late
-    by so much that the leader was suspected meanwhile, and is followed again.
+    A process keeps one instance for its whole life, so that no number is reused. This matters
+    because a response can be so late that the follower has suspected the leader and followed it
+    again in the meantime.
     """
 
     def __init__(self) -> None:
         self.waiting: deque[int] = deque()
-        self._gone = 0
-        """Reads that do not wait any more, since the start."""
-        self._asked: dict[int, int] = {}
-        """By question under way: how many reads had come, since the start, when it was sent."""
+        self._dequeued = 0
+        """Total number of reads that have left the queue."""
+        self._in_flight: dict[int, int] = {}
+        """For each request in flight, the total number of reads that had arrived when it was
+        sent.
+        """
         self._number = 0
-        self._asked_at = 0
+        self._sent_at = 0
         self._unanswered_since = 0
 
     def add(self, ticket: int, now: int) -> None:
@@ -103,43 +116,51 @@ class ReadQuestions:
         self.waiting.append(ticket)
 
     def unanswered_us(self, now: int) -> int:
-        """For how long reads have waited without any answer."""
+        """Return how long reads have been waiting without any response."""
         return now - self._unanswered_since if self.waiting else 0
 
-    def _patience_us(self, interval_us: int) -> int:
-        """Doubles with every unanswered question: an answer may be under way for long."""
-        return interval_us << min(len(self._asked) - 1, _DOUBLINGS_MAX) if self._asked else 0
+    def _timeout_us(self, interval_us: int) -> int:
+        """Return the retry timeout. It doubles with each outstanding request, because responses may
+        simply be slow.
+        """
+        return (
+            interval_us << min(len(self._in_flight) - 1, _DOUBLINGS_MAX) if self._in_flight else 0
+        )
 
-    def next_question(self, now: int, interval_us: int) -> int | None:
-        """The number of a question to send now, or None."""
-        if not self.waiting or now - self._asked_at < self._patience_us(interval_us):
+    def next_request(self, now: int, interval_us: int) -> int | None:
+        """Return the number of the request to send now, or None."""
+        if not self.waiting or now - self._sent_at < self._timeout_us(interval_us):
             return None
         self._number += 1
-        self._asked[self._number] = self._gone + len(self.waiting)
-        while len(self._asked) > _ASKED_MAX:
-            del self._asked[next(iter(self._asked))]
-        self._asked_at = now
+        self._in_flight[self._number] = self._dequeued + len(self.waiting)
+        while len(self._in_flight) > _IN_FLIGHT_MAX:
+            del self._in_flight[next(iter(self._in_flight))]
+        self._sent_at = now
         return self._number
 
     def deadline(self, interval_us: int) -> int | None:
-        """When to ask again; a read that nobody was asked about is as the turn ends."""
-        under_way = self.waiting and self._asked
-        return self._asked_at + self._patience_us(interval_us) if under_way else None
+        """Return the time of the next retry, or None. A first request is sent at the end of the
+        turn.
+        """
+        in_progress = self.waiting and self._in_flight
+        return self._sent_at + self._timeout_us(interval_us) if in_progress else None
 
-    def answered(self, number: int, now: int) -> tuple[int, ...]:
-        """The reads that this answer serves."""
-        until = self._asked.pop(number, None)
+    def on_response(self, number: int, now: int) -> tuple[int, ...]:
+        """Remove and return the reads that the response to request `number` serves."""
+        until = self._in_flight.pop(number, None)
         if until is None:
             return ()
         self._unanswered_since = now
-        self._asked = {later: reads for later, reads in self._asked.items() if later > number}
-        served = tuple(self.waiting.popleft() for _ in range(until - self._gone))
-        self._gone += len(served)
+        self._in_flight = {
+            later: reads for later, reads in self._in_flight.items() if later > number
+        }
+        served = tuple(self.waiting.popleft() for _ in range(until - self._dequeued))
+        self._dequeued += len(served)
         return served
 
     def abandon(self) -> tuple[int, ...]:
         tickets = tuple(self.waiting)
-        self._gone += len(tickets)
+        self._dequeued += len(tickets)
         self.waiting.clear()
-        self._asked.clear()
+        self._in_flight.clear()
         return tickets

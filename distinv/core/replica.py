@@ -1,7 +1,7 @@
-"""What a server has for consensus, whatever its role: the promise, the voters, the commit rules.
+"""Consensus state shared by all roles: the promise, the voter sets and the commit rules.
 
-The roles read and change it by these methods, each of which keeps the invariants of
-docs/protocol.md. What is to be sent or written is collected here (`emit`, `hold`, `record`).
+The roles use the methods defined here, each of which preserves the invariants in docs/protocol.md.
+Outgoing messages and records are collected with `emit`, `hold` and `record`.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from attrs import define
 
 from distinv._util.throttle import Throttle
 from distinv.config import Timing
-from distinv.core.birth import Birth
-from distinv.core.elector import Elector
+from distinv.core.birth import Bootstrap
+from distinv.core.elector import ElectionAdapter
 from distinv.core.events import Committed, Effect, InvariantBroken, MembersChanged, Send
 from distinv.core.failure import FailureDetector, LocalHealth
-from distinv.core.protocols import Protocols, Spoken
+from distinv.core.protocols import Protocols, ReportedVersion
 from distinv.core.quorum import VoterSets, is_quorum
-from distinv.core.reads import ReadQuestions, ReadRounds
+from distinv.core.reads import ReadIndexRequests, ReadRounds
 from distinv.core.sequencer import Sequencer, Startup
 from distinv.election.api import Election
 from distinv.entry import NO_BALLOT, TERM_JUMP_MAX, Ballot, Entry, EntryKind, NodeId
@@ -32,97 +32,106 @@ from distinv.storage.api import (
 from distinv.wire.messages import BallotRefused, Promise
 
 # --- campaigns --------------------------------------------------------------------------------
-#
-# What a node knows of campaigns, its own and others', since a leader was last heard.
+# A node's knowledge of its own and other servers' campaigns since it last had a leader.
 
 
 _DOUBLINGS_MAX = 3
-"""A campaign is two exchanges and two writes, each of which may take a second (`disk_stall_us`)."""
+"""A campaign needs two round trips and two writes, each of which may take a second
+(`disk_stall_us`).
+"""
 
 
 @define(eq=False)
 class Campaigns:
     quiet_until: int
-    """Another campaign has its time, or the own one failed: none is begun before."""
+    """Earliest start of a campaign, while another server is campaigning or after this node's
+    campaign failed.
+    """
     late_until: int
-    """Having slept, this node listens before it campaigns; but not again and again, or slow
-    machines would never have a leader."""
+    """Earliest start of a campaign after a pause of this process, so that the node listens for a
+    leader first. Repeated pauses do not extend it, or a cluster of slow machines would never elect
+    a leader.
+    """
     failed: int = 0
-    """Own and others'."""
-    turn_at: int | None = None
-    """When to campaign if nobody leads until then; None once somebody has led, or this node has
-    campaigned."""
-    passed_over: int = 0
-    """Others' that it has waited for since then."""
+    """Number of failed campaigns, by this node and by others."""
+    campaign_at: int | None = None
+    """Time at which to campaign if there is still no leader. None once a leader has replicated an
+    entry or this node has campaigned.
+    """
+    waited_for: int = 0
+    """Number of other campaigns that this node has waited for since `campaign_at` was set."""
     forfeited: bool = False
-    """One was left to a fresher server."""
+    """Whether this node has already forfeited a campaign to a more up-to-date server."""
 
     def on_leader(self, now: int) -> None:
-        """Somebody leads: whoever had that time."""
+        """Reset the backoff, because there is a leader."""
         self.failed = 0
         self.forfeited = False
         self.quiet_until = now
 
-    def patience_us(self, time_us: int) -> int:
-        """`time_us`, doubled with every campaign that failed: however slow the disks and the
-        network are, some campaign has time enough."""
+    def with_backoff_us(self, time_us: int) -> int:
+        """Return `time_us`, doubled for each failed campaign, so that campaigns get enough time
+        even on slow disks and networks.
+        """
         return time_us << min(self.failed, _DOUBLINGS_MAX)
 
 
-# --- offers -----------------------------------------------------------------------------------
+# --- transfer attempts ------------------------------------------------------------------------
+# The servers that this node has asked to take over leadership, and that have not led since.
 #
-# Who was asked to take leadership over from this node, and has not led since.
-#
-# Nobody is served during a hand-over. A successor that cannot win, because it reaches this node
-# only, would be asked again by every leadership of this node, and by each after a moment.
+# No client is served during a leadership transfer. Without a backoff, a successor that cannot win,
+# because it can reach only this node, would be asked again shortly after each time that this node
+# becomes leader.
 
 
-_OFFER_DOUBLINGS_MAX = 6
+_TRANSFER_DOUBLINGS_MAX = 6
 
 
-class Offers:
+class TransferBackoff:
     def __init__(self, timing: Timing) -> None:
-        self._rest_us = timing.suspect_ceiling_us
-        self._offered: dict[NodeId, tuple[int, int]] = {}
-        """How often in a row, and until when it is not to be asked again."""
+        self._delay_us = timing.suspect_ceiling_us
+        self._attempts: dict[NodeId, tuple[int, int]] = {}
+        """For each successor, the number of consecutive attempts and the earliest time of the next
+        attempt.
+        """
 
-    def made(self, successor: NodeId, now: int) -> None:
-        times = self._offered.get(successor, (0, 0))[0]
-        rest_us = self._rest_us << min(times, _OFFER_DOUBLINGS_MAX)
-        self._offered[successor] = times + 1, now + rest_us
+    def on_attempt(self, successor: NodeId, now: int) -> None:
+        times = self._attempts.get(successor, (0, 0))[0]
+        delay_us = self._delay_us << min(times, _TRANSFER_DOUBLINGS_MAX)
+        self._attempts[successor] = times + 1, now + delay_us
 
     def times(self, successor: NodeId) -> int:
-        """How often in a row."""
-        return self._offered.get(successor, (0, 0))[0]
+        """Return the number of consecutive attempts to transfer leadership to `successor`."""
+        return self._attempts.get(successor, (0, 0))[0]
 
-    def taken(self, successor: NodeId) -> None:
-        """It can, so it may be asked as if nothing had been."""
-        self._offered.pop(successor, None)
+    def on_success(self, successor: NodeId) -> None:
+        """Reset the backoff of a successor that has proved that it can lead."""
+        self._attempts.pop(successor, None)
 
     def may_repeat(self, successor: NodeId, now: int) -> bool:
-        return now >= self._offered.get(successor, (0, 0))[1]
+        return now >= self._attempts.get(successor, (0, 0))[1]
 
 
 class Role(Protocol):
-    """What a follower, a candidate and a leader have in common."""
+    """The interface shared by `Follower`, `Candidate` and `Leader`."""
 
     @property
-    def reads(self) -> ReadQuestions | ReadRounds: ...
+    def reads(self) -> ReadIndexRequests | ReadRounds: ...
     def read(self, ticket: int) -> None:
-        """A client wants to know something; `ReadReady` or `ReadFailed` is the answer."""
+        """Start a linearizable read. The result is `ReadReady` or `ReadFailed`."""
         ...
 
     def on_persisted(self, log_grew: bool) -> None: ...
-    def on_ballot_refused(self, source: NodeId, message: BallotRefused) -> None: ...
+    def on_ballot_rejected(self, source: NodeId, message: BallotRefused) -> None: ...
     def deadline(self) -> int | None: ...
     def on_time(self) -> None: ...
-    def excuse(self, late_us: int) -> None:
-        """This process has slept for so long."""
+    def discount_pause(self, late_us: int) -> None:
+        """Adjust the timers for a pause of this process that lasted `late_us`."""
         ...
 
     def end_turn(self) -> None: ...
     def check(self) -> None:
-        """Assert what always holds."""
+        """Assert the role's invariants."""
         ...
 
 
@@ -130,7 +139,7 @@ class Replica(Sequencer):
     """The consensus state of one server. Fields are public to the roles and to `check()`."""
 
     role: Role
-    """Changed by the transitions only."""
+    """The current role. Only the `become_*` methods change it."""
 
     def __init__(
         self,
@@ -142,42 +151,46 @@ class Replica(Sequencer):
         preempt: bool = False,
         joins: int = 0,
     ) -> None:
-        """`joins`: the cluster that a blank server is going to join, if that is known."""
+        """`joins` is the id of the cluster that an uninitialized server will join, if known."""
         super().__init__(startup)
         self_id, timing, now, recovered = self.self_id, self.timing, self.now, startup.recovered
         self.random = startup.random
         self.preempt = preempt
         self._abstains_from: int | None = None
-        """It was removed on request: a leader may give it a vote on request only, with a voter set
-        above this index. Nothing durable: who starts it again wants it back."""
+        """Index of the voter set that removed this server on request, or None. Only a later voter
+        set, also made on request, ends the abstention. This is not persisted, because restarting a
+        server is taken as a wish to use it again.
+        """
         self.sets: VoterSets = ()
         """The voter sets in play (invariant 5)."""
         self.promised: Ballot = recovered.promised
-        """Invariant 2: never decreases, durable before anybody hears of it."""
+        """The highest ballot promised. It never decreases, and is durable before any peer learns of
+        it (invariant 2).
+        """
         self.promise_ticket = 0
-        """The write that makes `promised` durable."""
+        """Id of the write that makes `promised` durable."""
         self.last_promise: Promise | None = None
-        self.read_voters()
+        self.refresh_voters()
 
         self.protocols = Protocols(self.limits.servers_max)
         self.health = LocalHealth(timing)
         self.detector = FailureDetector(timing, self.health)
-        self.elector = Elector(election_label, election, self_id, timing)
-        self.questions = ReadQuestions()
+        self.election_adapter = ElectionAdapter(election_label, election, self_id, timing)
+        self.questions = ReadIndexRequests()
         self.campaigns = Campaigns(now, -timing.suspect_ceiling_us)
-        self.offers = Offers(timing)
+        self.transfer_backoff = TransferBackoff(timing)
         self.last_reprepare: int | None = None
 
-        self.birth_ticket = 0
-        """The write that makes what birth remembers durable."""
+        self.bootstrap_write_id = 0
+        """Id of the write that makes the latest bootstrap record durable."""
         if self.log.last.ballot > self.promised:
-            # A snapshot took the place of the store, and the crash came before what that implies
-            # was written as well.
+            # The server crashed after a snapshot replaced the store, but before the promise that
+            # the snapshot implies was written.
             self.raise_promise(self.log.last.ballot)
         if self.log.last_index:
-            self.elector.on_members(self.voters, now)
+            self.election_adapter.on_members(self.voters, now)
         else:
-            self.birth = Birth(
+            self.birth = Bootstrap(
                 *(self_id, self.server_name, self.cluster_name, expect, recovered.birth),
                 timing=timing,
                 limits=self.limits,
@@ -186,42 +199,48 @@ class Replica(Sequencer):
                 joins=joins,
             )
         self.contradicting: set[NodeId] = set()
-        """Servers whose log is another one where this log is committed: see `contradict`."""
+        """Servers whose logs conflict with locally committed entries (see `contradict`)."""
         self._contradictions = Throttle(timing.alarm_us, 1)
         self._take_first_role()
 
-    # --- what roles use ---------------------------------------------------------------------------
+    # --- methods for the roles --------------------------------------------------------------------
 
     def send(self, to: NodeId, message: Any) -> None:
         self._out.append(Send(to, message))
 
     def hold(self, effect: Effect) -> None:
-        """Emit once everything recorded so far is durable."""
+        """Emit `effect` once all records so far are durable."""
         ready = self.durability.hold(effect)
         if ready is not None:
             self._out.append(ready)
 
     def hold_for_promise(self, effect: Effect) -> None:
-        """Emit once the promise in force is durable, whatever else is still being written."""
+        """Emit `effect` only once the current promise is durable. If it already is, do not wait for
+        other writes.
+        """
         if self.promise_ticket > self.durability.durable_ticket:
             self.hold(effect)
         else:
             self._out.append(effect)
 
     def note_protocol(self, server: NodeId, protocol: int, name: str = "") -> bool:
-        """Remember the newest protocol that another server speaks. Return whether it changed."""
+        """Record the newest protocol version that a peer supports, and return whether it
+        changed.
+        """
         before = self.protocols.of(server).protocol
-        self.protocols.note(server, Spoken(protocol, name, self.now), self.voters)
+        self.protocols.note(server, ReportedVersion(protocol, name, self.now), self.voters)
         return protocol != before
 
-    def read_voters(self) -> None:
-        """The log's voter sets, or what is committed of them, may be others."""
-        self.membership.look(self.commit)
+    def refresh_voters(self) -> None:
+        """Refresh the voter sets in play after a change to the log's voter entries or the commit
+        index.
+        """
+        self.membership.refresh(self.commit)
         self.sets, self.voters = self.membership.sets, self.membership.voters
 
     @property
     def voters_index(self) -> int:
-        """Where the last voter set of the log stands, 0 before the first."""
+        """Index of the latest voter entry, or 0 if there is none."""
         return self.log.voter_indexes[-1] if self.log.voter_indexes else 0
 
     def is_voter(self, node: NodeId) -> bool:
@@ -235,10 +254,11 @@ class Replica(Sequencer):
         return f"{node:016x}"
 
     def accepts(self, source: NodeId, ballot: Ballot) -> bool:
-        """Invariant 1: a ballot has one owner; and no term is far above the last one.
+        """Return whether `source` owns the ballot (invariant 1) and its term is not too far ahead.
 
-        One out of reach is approached by a step, which promises nothing to anybody: a server that
-        was away while the terms leapt, and every new one, would else be left behind for good.
+        If the term is too far ahead, the local term moves one step towards it, using a ballot that
+        no server owns. Otherwise a new server, or a server that was away while the term jumped,
+        could never catch up.
         """
         if ballot.node != source:
             return False
@@ -249,7 +269,9 @@ class Replica(Sequencer):
         return ballot.term <= reach
 
     def raise_promise(self, ballot: Ballot) -> None:
-        """Take part in nothing below `ballot` from now on; durable with this turn's write."""
+        """Promise to take part in no ballot below `ballot`. The promise becomes durable with this
+        turn's write.
+        """
         if ballot <= self.promised:
             raise InvariantBroken(f"promise {ballot} is not above {self.promised}")
         self.promised = ballot
@@ -258,14 +280,14 @@ class Replica(Sequencer):
         self.promise_ticket = self.durability.open_ticket
 
     def append(self, entry: Entry) -> None:
-        """The next entry of the log; durable with this turn's write."""
+        """Append the next entry, which becomes durable with this turn's write."""
         self.log.append(entry)
         self.record(EntryRecord(entry))
         if entry.kind == EntryKind.VOTERS:
-            self.tell_elector()
+            self.on_voters_changed()
 
     def adopt(self, entries: tuple[Entry, ...]) -> None:
-        """Take over verified entries, truncating only on a conflict."""
+        """Add verified entries to the log, truncating it only at a conflict."""
         for entry in entries:
             own = self.log.position(entry.index)
             if own is not None:
@@ -277,51 +299,62 @@ class Replica(Sequencer):
     def _truncate(self, index: int) -> None:
         if index < self.commit:
             raise InvariantBroken(
-                f"asked to drop entries after {index}, but {self.commit} is committed"
+                f"cannot truncate after index {index}: the commit index is {self.commit}"
             )
         self.log.truncate(index)
         self.durability.truncated(index)
         self.record(TruncateRecord(index))
-        self.tell_elector()
+        self.on_voters_changed()
         self.tell(f"dropped uncommitted entries after {index}", "debug")
 
     def advance_commit(self, index: int) -> None:
-        """`index` is committed; hand over what is durable here as well (invariant 7)."""
+        """Advance the commit index, and emit `Committed` for the entries that are also locally
+        durable (invariant 7).
+        """
         if index > self.commit:
             self.commit = index
             if index >= self.membership.unknown_from:
-                self.tell_elector()
+                self.on_voters_changed()
         usable = min(self.commit, self.durability.durable_index)
         if usable > self.commit_told and usable > self.applied:
             self.commit_told = usable
             self.emit(Committed(usable))
 
-    def tell_elector(self) -> None:
-        """The voters in play may be others: an entry came, was truncated, or is now committed."""
-        self.read_voters()
+    def on_voters_changed(self) -> None:
+        """Refresh the voter sets and notify the election, after a voter entry was appended,
+        truncated or committed.
+        """
+        self.refresh_voters()
         self._end_abstention()
         voters = self.voters
-        if voters != self.elector.members:
+        if voters != self.election_adapter.members:
             self.voters_heard = {
                 node: at for node, at in self.voters_heard.items() if node in voters
             }
-            self.elector.on_members(voters, self.now)
+            self.election_adapter.on_members(voters, self.now)
             self.emit(MembersChanged())
 
     def wants_log(self) -> bool:
-        """No leader sends it the log. It may be a voter by its own log, and have been voted out:
-        nobody tells it but a leader, and none has it on its list."""
+        """Return whether this server should ask a leader for the log, because no leader is sending
+        it.
+
+        This applies even if the local log lists it as a voter. It may have been removed since: only
+        a leader could tell it so, and leaders do not contact removed servers.
+        """
         return not self.hears_leader()
 
     @property
     def abstains(self) -> bool:
-        """It goes without a vote until it is promoted on request, or started again."""
+        """Whether this server stays a learner until it is promoted on request or restarted."""
         return self._abstains_from is not None
 
     def abstain(self, voters_index: int) -> None:
-        """It was removed on request, and no voter set up to this index gives it a vote."""
+        """Record that this server was removed on request, by the voter set at `voters_index`."""
         if not self.abstains:
-            self.tell("was removed on request: goes on as a replica, and takes no vote by itself")
+            self.tell(
+                "this server was removed on request; it remains a learner and will not be "
+                "promoted automatically"
+            )
         self._abstains_from = voters_index
         self._end_abstention()
 
@@ -335,48 +368,55 @@ class Replica(Sequencer):
 
     @property
     def campaign_us(self) -> int:
-        """The time that a campaign has, its own or another's, from when others are asked: each of
-        them may be at another write before it gets to its promise.
+        """Timeout of any server's campaign, measured from when `Prepare` is sent.
 
-        Only what is unknown doubles, not the writes: who campaigns in vain, and again and again,
-        would else keep the others waiting for a minute each time."""
-        return self.with_writes_us(self.campaigns.patience_us(self.timing.campaign_us), 2)
+        It allows for two writes, because a voter may have to finish another write before its
+        promise. Only the base timeout doubles after a failure, not the allowance for writes.
+        Otherwise a server that keeps campaigning in vain would block the others for a minute each
+        time.
+        """
+        return self.with_writes_us(self.campaigns.with_backoff_us(self.timing.campaign_us), 2)
 
-    # --- another history --------------------------------------------------------------------------
+    # --- conflicting histories --------------------------------------------------------------------
 
     def contradict(self, peer: NodeId, index: int) -> None:
-        """`peer` holds another entry at `index`, or none, though one is committed here.
+        """Start ignoring `peer`, whose log has a different entry, or none, at the committed
+        `index`.
 
-        That cannot be, unless disks forgot what they had acknowledged. Nothing can put the two
-        histories together; but those who share one can go on without the others. So neither follows
-        the other, nor votes for it, nor counts its vote, until one of the two starts anew.
+        This is possible only if disks have lost writes that they had acknowledged. The two
+        histories cannot be merged, but the servers that share a history can continue without the
+        others. The two servers therefore do not follow each other, vote for each other, or count
+        each other's votes until one of them restarts.
         """
         self.contradicting.add(peer)
         if self._contradictions.allows("", self.now):
             self.tell(
                 f"the log of {self.name_of(peer)} contradicts entry {index}, which is committed "
-                "here: some server's disk was put back to an earlier state, and what was "
-                "acknowledged since is on one side only. This server ignores that one. Those that "
-                "are a majority go on; stop the other, keep its data directory to compare, and "
-                "start it with an empty one",
+                "here. A server's disk was rolled back to an earlier state, so writes "
+                "acknowledged since then exist on one side only. This server will ignore that "
+                "server, and the side with a majority will continue. Stop the server on the "
+                "other side, keep its data directory for comparison, and restart it with an "
+                "empty directory",
                 "error",
             )
 
-    # --- who is heard -----------------------------------------------------------------------------
+    # --- reachability -----------------------------------------------------------------------------
 
     def hears_leader(self) -> bool:
-        """Somebody leads, as far as this node can tell: no reason for another leader."""
+        """Return whether this node is the leader or is in contact with a leader, so that no
+        election is needed.
+        """
         if self.leader == self.self_id:
             return True
         return self.leader is not None and self.detector.hears(self.now)
 
     def hears_quorum(self) -> bool:
-        """A majority of the voters is there, whether or not it has a leader."""
+        """Return whether a quorum of voters was seen recently, with or without a leader."""
         since = self.now - self.timing.suspect_ceiling_us
         heard = [node for node, at in self.voters_heard.items() if at > since]
         return is_quorum(self.sets, [self.self_id, *heard])
 
-    # --- transitions: `node.py` has them ------------------------------------------------------
+    # --- role transitions, implemented in `node.py` -------------------------------------------
 
     @abstractmethod
     def _take_first_role(self) -> None: ...
@@ -386,7 +426,7 @@ class Replica(Sequencer):
 
     @abstractmethod
     def become_candidate(
-        self, why: str, ordered_by: Ballot = NO_BALLOT, above: Ballot = NO_BALLOT
+        self, reason: str, ordered_by: Ballot = NO_BALLOT, above: Ballot = NO_BALLOT
     ) -> None: ...
 
     @abstractmethod

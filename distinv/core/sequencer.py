@@ -1,7 +1,7 @@
-"""`Sequencer`: the interface between a server and whatever puts its commands in order.
+"""`Sequencer`, the interface between a server and the component that orders its commands.
 
-`core.node.Node` implements it by consensus, `sharedlog.relay.Relay` by a log in a service. The base
-class holds what both keep: the local log, how much of it is durable, and the clocks.
+`core.node.Node` implements it with consensus, and `sharedlog.relay.Relay` with an external log
+service. The base class holds their common state: the local log, its durability, and the clocks.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any
 from attrs import frozen
 
 from distinv.config import Limits, Timing
-from distinv.core.birth import Birth
+from distinv.core.birth import Bootstrap
 from distinv.core.clocks import SETTLED_US, Clocks, LogTime
 from distinv.core.durability import Durability
 from distinv.core.events import Effect, Event, InvariantBroken, ServerState, Tell
@@ -28,12 +28,14 @@ from distinv.wire.frame import SPEAKS
 from distinv.wire.messages import LogStatus, ServerInfo
 
 _DEAD_DISK = 10
-"""Times `disk_stall_us`: an SD card and a RAID that rebuilds take seconds, not ten."""
+"""A disk is considered dead after this multiple of `disk_stall_us`. An SD card or a rebuilding RAID
+can take a few seconds for a write, but not ten.
+"""
 
 
 @frozen
 class Startup:
-    """The arguments that every `Sequencer` is made from."""
+    """Constructor arguments common to every `Sequencer`."""
 
     self_id: NodeId
     server_name: str
@@ -45,18 +47,20 @@ class Startup:
     random: Random
     now: int
     has_client_data: bool = True
-    """The store may hold commands or sessions of clients."""
+    """Whether the store may hold client commands or sessions."""
     speaks: tuple[int, int] = SPEAKS
     boot: int = 0
 
 
 class Sequencer(ABC):
-    """Takes events and returns effects (`core/events.py`). No I/O."""
+    """A state machine without I/O that handles events and returns effects (see
+    `core/events.py`).
+    """
 
     role: object = None
     """The `Follower`, `Candidate` or `Leader`, if servers have roles."""
     voters: tuple[NodeId, ...] = ()
-    """The members of all voter sets in play, ascending; this server may be among them."""
+    """The members of all voter sets in play, in ascending order. May include this server."""
 
     def __init__(self, startup: Startup) -> None:
         recovered, applied = startup.recovered, startup.applied
@@ -67,14 +71,15 @@ class Sequencer(ABC):
         self.limits = limits = startup.limits
         self.now = now = startup.now
         self.protocol = startup.speaks[1]
-        """The newest that this server speaks."""
+        """The newest protocol version that this server supports."""
         self.log = Log(recovered.entries, cache_bytes=limits.log_cache_bytes, base=recovered.base)
         self._has_client_data = startup.has_client_data
         self.membership = Membership(self.log)
         self.durability = Durability(self.log.last_index, self.dead_disk_us)
         self.commit = max(applied, min(1, self.log.last_index))
-        """Invariant 8: never decreases, nothing at or below it is truncated. Entry 1 is
-        committed by the birth contract before any log holds it."""
+        """The commit index. It never decreases, and no entry up to it is ever truncated (invariant
+        8). Bootstrap commits entry 1 before any log holds it.
+        """
         self.applied = applied
         self.commit_told = 0
         self._check_applied()
@@ -83,21 +88,25 @@ class Sequencer(ABC):
         self.log_time.saw(self.log.last_time_us, now)
         self.leader: NodeId | None = None
         self.leader_ballot: Ballot = NO_BALLOT
-        """The ballot of the leader followed last; it answers no Prepare of that ballot again."""
+        """Ballot of the most recent leader. This server no longer responds to a `Prepare` for that
+        ballot.
+        """
         self.serving = False
-        """This node may take commands from clients."""
+        """Whether this node may accept commands from clients."""
         self.voters_heard: dict[NodeId, int] = {}
-        """When each voter last sent any message."""
-        self.birth: Birth | None = None
+        """Time of the last message from each voter."""
+        self.birth: Bootstrap | None = None
         self.outdated = False
-        """Invariant 12: what it acknowledged under its id is not here. It takes part in nothing."""
+        """Whether this server has lost data that it acknowledged under its current id. If so, it
+        takes no further part in the protocol (invariant 12).
+        """
         self._out: list[Effect] = []
         self.snapshot_ticket = 0
-        """The write that makes the journal begin behind the last snapshot."""
-        self.identity_ticket = 0
+        """Id of the write that restarts the journal after the latest snapshot."""
+        self.identity_write_id = 0
         if recovered.node is None:
             self.record(IdentityRecord(self_id, self.cluster_name))
-            self.identity_ticket = self.durability.open_ticket
+            self.identity_write_id = self.durability.open_ticket
 
     # --- the interface ----------------------------------------------------------------------------
 
@@ -107,15 +116,15 @@ class Sequencer(ABC):
 
     @abstractmethod
     def deadline(self) -> int | None:
-        """Return when to call `is_due`."""
+        """Return the time at which to call `is_due`, or None."""
 
     @abstractmethod
     def is_due(self, now: int) -> bool:
-        """Whether to step `TimeReached`."""
+        """Return whether `TimeReached` should be stepped now."""
 
     @abstractmethod
     def check(self) -> None:
-        """Assert what must hold after every step."""
+        """Assert the invariants that must hold after every step."""
 
     @property
     @abstractmethod
@@ -125,37 +134,45 @@ class Sequencer(ABC):
     @property
     @abstractmethod
     def cluster_protocol(self) -> int:
-        """While serving: the newest protocol that every server is known to speak."""
+        """The newest protocol version that every server is known to support. Valid only while
+        serving.
+        """
 
     @abstractmethod
     def hears_leader(self) -> bool:
-        """Whether a server, perhaps this one, is known to take commands."""
+        """Return whether some server, possibly this one, is known to accept commands."""
 
     @abstractmethod
     def hears_quorum(self) -> bool:
-        """Whether everything that a commit needs is reachable, with or without a leader."""
+        """Return whether everything needed for a commit is reachable, with or without a leader."""
 
     @abstractmethod
     def name_of(self, node: NodeId) -> str:
-        """Return the name of a server if the log holds it, else its id."""
+        """Return a server's name if the log contains it, otherwise its id."""
 
     @property
     def time_us(self) -> int:
-        """A lower bound of the log's current time."""
+        """A lower bound on the current log time."""
         return max(self.log.last_time_us, self.log_time.at(self.now))
 
     @property
     def may_change_agreement(self) -> bool:
-        """While serving: whether it knows enough of the other servers to replace an `Agreement`."""
+        """Whether this server knows enough about its peers to change the cluster settings. Valid
+        only while serving.
+        """
         return True
 
     @property
     def protocol_confirmed(self) -> bool:
-        """While serving: `cluster_protocol` rests on no memory from before this leadership."""
+        """Whether `cluster_protocol` is based only on reports received during this leadership.
+        Valid only while serving.
+        """
         return True
 
     def holdouts(self) -> tuple[Holdout, ...]:
-        """While serving: the members that keep `cluster_protocol` low, if they can be named."""
+        """Return the members that hold back `cluster_protocol`, if they are known. Valid only while
+        serving.
+        """
         return ()
 
     def other_voters(self) -> tuple[NodeId, ...]:
@@ -166,7 +183,7 @@ class Sequencer(ABC):
         return ()
 
     def announced_addresses(self) -> Sequence[Address]:
-        """Return every address of the running servers among them."""
+        """Return all addresses of the running servers that announce themselves in the log."""
         return ()
 
     def log_status(self) -> LogStatus | None:
@@ -176,23 +193,25 @@ class Sequencer(ABC):
     # --- the local log ----------------------------------------------------------------------------
 
     def _check_applied(self) -> None:
-        """Raises InvariantBroken."""
+        """Raise `InvariantBroken` if the applied index is outside the journal."""
         base, end = self.log.base.index, self.log.last_index
         if self.applied < base:
             raise InvariantBroken(
-                f"the store is at {self.applied}, the journal begins after {base}"
+                f"the store is at {self.applied}, but the journal begins after {base}"
             )
         if self.applied > end:
-            raise InvariantBroken(f"the store is at {self.applied}, the journal ends at {end}")
+            raise InvariantBroken(f"the store is at {self.applied}, but the journal ends at {end}")
 
     def read_clock(self, wall_us: int, now: int, slept_us: int = 0) -> None:
-        """The driver says before each turn what the wall clock shows; see `WallClock.read`."""
+        """Record a wall-clock reading. The driver calls this before each turn (see
+        `WallClock.read`).
+        """
         jumped_from_us = self.clocks.own.shown_us
         if self.clocks.read_own(wall_us - now, now, slept_us):
             by_s = (self.clocks.own.shown_us - jumped_from_us) // 1_000_000
             self.tell(
-                f"the clock of this machine has jumped by {by_s:+} s: it counts when it has stayed "
-                f"there for {SETTLED_US // 1_000_000} s",
+                f"this machine's clock has jumped by {by_s:+} s; the new time will be used if it "
+                f"persists for {SETTLED_US // 1_000_000} s",
                 "warning",
             )
 
@@ -211,42 +230,58 @@ class Sequencer(ABC):
 
     @property
     def has_client_data(self) -> bool:
-        """This cluster may hold client commands: a server that says so goes on saying it."""
+        """Whether this cluster may hold client commands. Once true, it stays true on this
+        server.
+        """
         return self._has_client_data or self.log.held_commands
 
     def touch(self) -> None:
-        """Something of clients has come by a snapshot."""
+        """Record that a snapshot contained client data."""
         self._has_client_data = True
 
     @property
     def identified(self) -> bool:
-        """Its id is durable. Until then nobody may know it: one that vanishes in a crash would
-        keep its seat in a cluster proposed meanwhile."""
-        return self.identity_ticket <= self.durability.durable_ticket
+        """Whether this server's id is durable.
+
+        Until then the id must not be announced. If a crash lost it, a cluster proposed in the
+        meantime would contain a voter that does not exist.
+        """
+        return self.identity_write_id <= self.durability.durable_ticket
 
     @property
     def may_fetch_snapshot(self) -> bool:
-        """The journal knows of the last one. Until then only that snapshot's head explains the
-        store after a crash, and fetching another would replace it."""
+        """Whether the journal has durably recorded the latest snapshot.
+
+        Until then, crash recovery needs that snapshot's header to interpret the store, and fetching
+        another snapshot would overwrite the header.
+        """
         return self.snapshot_ticket <= self.durability.durable_ticket
 
     @property
     def stalled(self) -> bool:
-        """Its disk is at a write for much longer than it has needed lately: it may be dead."""
+        """Whether the current write is taking much longer than recent writes, so that the disk may
+        be dead.
+        """
         unusual_us = max(self.timing.disk_stall_us, 3 * self.durability.slowest_us)
         return self.durability.oldest_write_us(self.now) > min(unusual_us, self.dead_disk_us)
 
     @property
     def dead_disk_us(self) -> int:
-        """However slow it has been: a disk that is at one write for so long counts as dead."""
+        """Duration of a single write after which the disk is considered dead, however slow it
+        usually is.
+        """
         return _DEAD_DISK * self.timing.disk_stall_us
 
     def with_writes_us(self, time_us: int, writes: int) -> int:
-        """`time_us`, and so many writes one after the other, on disks like this one."""
+        """Return `time_us` plus the expected duration of `writes` consecutive writes on a disk like
+        the local disk.
+        """
         return time_us + writes * self.durability.slowest_us
 
     def compact(self, store_index: int) -> bool:
-        """Forget what the store holds durably, but for the last entries. False: nothing goes."""
+        """Drop the entries that are durable in the store, except for the most recent. Return
+        whether any were dropped.
+        """
         limits, log = self.limits, self.log
         index = min(
             store_index,

@@ -1,11 +1,13 @@
-"""Sessions: every command takes effect at most once, and one client's in the order it sent them.
+"""Client sessions: each command takes effect at most once, in the order in which its client sent
+it.
 
-Replicated state, changed at apply alone: the same log gives the same table everywhere (the
-client sessions of Ongaro's thesis, section 6.3). A command is taken only right after the one
-before it, so a second copy in the log is recognised by its number, and a lost one stops those
-behind it. Results are kept for the numbers a client may still ask about.
+The session table is replicated state (Ongaro's thesis, section 6.3). It changes only when entries
+are applied, so the same log produces the same table on every server. A command is admitted only if
+its number directly follows the last number of its session. A duplicate in the log is therefore
+recognized by its number, and a lost command blocks all later commands. Results are kept for as long
+as the client may still request them.
 
-Time is the log's. Results are opaque bytes.
+All times are log times. Results are opaque bytes.
 """
 
 from __future__ import annotations
@@ -23,43 +25,46 @@ from distinv.config import Limits
 
 @final
 class Skip(Enum):
-    """Why a command that stands in the log has no effect."""
+    """Reason why a logged command is skipped."""
 
     DUPLICATE = "duplicate"
-    """Its number was decided before; the result may have been dropped since."""
+    """The command's number was already decided. Its result may have been dropped since."""
     GAP = "gap"
-    """The number before it was not applied yet; a later copy may be taken."""
+    """The previous number has not been applied yet. A later attempt may be admitted."""
     EXPIRED = "expired"
-    """No such session, or it is closed: that stays so."""
+    """The session does not exist or is closed. This is permanent."""
 
 
 @define
 class Session:
-    """One client's place in its stream of commands."""
+    """A client's position in its stream of commands."""
 
     id: int
     nonce: int
     name: str
     used: int
-    """Stamp of the last log command that touched it; the order of eviction."""
+    """Stamp of the last log command that used the session, which determines the order of
+    eviction.
+    """
     used_us: int
     last: int = 0
-    """The last number decided; numbers are decided without gaps."""
+    """The last number decided. Numbers are decided without gaps."""
     closed: bool = False
-    """No number after `last` will ever be decided."""
+    """Whether the session is closed, so that no number after `last` will ever be decided."""
     results: dict[int, bytes] = field(factory=dict)
-    """Of the numbers `first..last`."""
+    """Results of the commands `first..last`, by number."""
     results_bytes: int = 0
     first: int = 1
 
 
 Admission: TypeAlias = Session | Skip
-"""Of a command that stands in the log. The session of one that is its next: apply the command, then
-`record` the result."""
+"""Result of `SessionTable.admit`. A `Session` means that the command is next in that session: apply
+it, then `record` its result.
+"""
 
 
 class SessionRow(msgspec.Struct, frozen=True, array_like=True):
-    """A session as it is kept on disk and in snapshots."""
+    """A session as stored on disk and in snapshots."""
 
     nonce: int
     name: str
@@ -89,7 +94,7 @@ def encode_session(session: Session) -> bytes:
 
 
 def decode_session(session: int, data: bytes) -> Session:
-    """Decode what `encode_session` made. Raises msgspec.DecodeError."""
+    """Decode the output of `encode_session`. Raise `msgspec.DecodeError` if it is malformed."""
     row = _decoder.decode(data)
     size = sum(len(result) for _, result in row.results)
     return Session(
@@ -109,7 +114,8 @@ def decode_session(session: int, data: bytes) -> Session:
 class SessionTable:
     """All sessions, least recently used first.
 
-    `stamp` is the place of the log command, `batch.session_id(entry index, offset)`.
+    In the methods below, `stamp` is a command's position in the log, as computed by
+    `batch.session_id(entry index, offset)`.
     """
 
     __slots__ = ("_changed", "_limits", "_newest", "_nonces", "_sessions", "due_us")
@@ -121,9 +127,9 @@ class SessionTable:
         self._nonces = {session.nonce: session.id for session in ordered if not session.closed}
         self._changed: dict[int, None] = {}
         self._newest: Session | None = None
-        """The one used last, if that is among the changes already."""
+        """The most recently used session, if it is already marked as changed."""
         self.due_us = 0
-        """When to call `expire`: before that none does."""
+        """Time at which to call `expire`. No session expires earlier."""
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -132,11 +138,14 @@ class SessionTable:
         return self._sessions.get(session)
 
     def of_nonce(self, nonce: int) -> int | None:
-        """The open session that was opened with this nonce."""
+        """Return the id of the open session with this nonce, or None."""
         return self._nonces.get(nonce)
 
     def open(self, nonce: int, name: str, stamp: int, now_us: int, session: int = 0) -> int:
-        """Open `session`, by default with `stamp` as its id. A known nonce gets its own session."""
+        """Open a session and return its id, which is `session` if given and `stamp` otherwise.
+
+        If an open session already has this nonce, return that session's id instead.
+        """
         known = self._nonces.get(nonce)
         if known is not None:
             state = self._sessions[known]
@@ -152,7 +161,7 @@ class SessionTable:
         return session
 
     def admit(self, session: int, number: int, lowest: int, stamp: int, now_us: int) -> Admission:
-        """Decide about command `number`, and drop the results below `lowest`."""
+        """Decide whether to apply command `number`, and drop the results below `lowest`."""
         state = self._sessions.get(session)
         if state is None:
             return Skip.EXPIRED
@@ -170,11 +179,13 @@ class SessionTable:
         return state if number == state.last + 1 else Skip.GAP
 
     def has_room(self, state: Session, size: int) -> bool:
-        """Whether a result of so many bytes can be kept; a shorter form is recorded else."""
+        """Return whether a result of `size` bytes fits. If not, the caller records a shorter
+        form.
+        """
         return state.results_bytes + size <= self._limits.session_results_bytes
 
     def record(self, state: Session, result: bytes) -> None:
-        """The result of the command that `admit` has just admitted."""
+        """Record the result of the command that `admit` has just admitted."""
         state.last += 1
         state.results[state.last] = result
         state.results_bytes += len(result)
@@ -182,18 +193,20 @@ class SessionTable:
             self._drop_oldest(state)
 
     def _drop_oldest(self, state: Session) -> None:
-        """Keep no more results than the limits allow."""
+        """Drop the oldest results that exceed the session window."""
         while len(state.results) > self._limits.session_window:
             state.results_bytes -= len(state.results.pop(state.first))
             state.first += 1
 
     def result(self, session: int, number: int) -> bytes | None:
-        """The recorded result; None when there is none, or not any more."""
+        """Return the recorded result, or None if there is none or it was dropped."""
         state = self._sessions.get(session)
         return None if state is None else state.results.get(number)
 
     def close(self, session: int) -> None:
-        """Decide that no further number takes effect; of an unknown session none does anyway."""
+        """Close a session, so that no further command takes effect. An unknown session is
+        ignored.
+        """
         state = self._sessions.get(session)
         if state is not None and not state.closed:
             state.closed = True
@@ -210,16 +223,17 @@ class SessionTable:
                 self.close(state.id)
 
     def start_clock(self, now_us: int) -> None:
-        """The log bears its first time: until now nobody's clock was trusted, and time was 0.
+        """Treat all sessions as used at `now_us`, the log's first timestamp.
 
-        What happened before happened just now, not in 1970: the step must not expire it.
+        Log time is 0 until a clock is trusted. Without this step, the jump from 1970 to the present
+        would expire every session.
         """
         for state in self._sessions.values():
             state.used_us = now_us
             self._changed[state.id] = None
 
     def expire(self, now_us: int) -> None:
-        """Forget the sessions that were not used for `Limits.session_kept_us`."""
+        """Drop the sessions that have not been used for `Limits.session_kept_us`."""
         kept_us, sessions = self._limits.session_kept_us, self._sessions
         self.due_us = now_us + kept_us
         while sessions:
@@ -230,7 +244,7 @@ class SessionTable:
             self._remove(oldest.id)
 
     def shrink(self) -> None:
-        """The limits may be lower than they were."""
+        """Evict sessions and results to satisfy limits that may have been lowered."""
         while len(self._sessions) > self._limits.sessions_max:
             self._remove(next(iter(self._sessions)))
         for state in self._sessions.values():
@@ -239,7 +253,9 @@ class SessionTable:
                 self._changed[state.id] = None
 
     def take_changed(self) -> list[tuple[int, Session | None]]:
-        """What changed since the last call, in order of first change; None: it is gone."""
+        """Return the sessions changed since the last call, in order of first change. None marks a
+        removed session.
+        """
         changed, self._changed, self._newest = self._changed, {}, None
         return [(session, self._sessions.get(session)) for session in changed]
 
@@ -257,7 +273,7 @@ class SessionTable:
             assert session.closed or self._nonces[session.nonce] == session.id
 
     def _touch(self, state: Session) -> None:
-        """It is the newest now, and has changed."""
+        """Mark the session as most recently used, and as changed."""
         self._sessions.move_to_end(state.id)
         self._changed[state.id] = None
         self._newest = state

@@ -1,7 +1,7 @@
-"""How a server answers those who want to lead: what it grants, promises and refuses.
+"""A server's responses to candidates: granting pre-votes, and promising or rejecting ballots.
 
-What binds it, the promise and the log, is the node's; what becomes of a promise that is made
-durable, too. Here is only who gets one.
+This module only decides which candidate gets a promise. The node owns the promise and the log, and
+makes them durable.
 """
 
 from __future__ import annotations
@@ -29,9 +29,11 @@ def on_pre_vote(node: Replica, source: NodeId, message: PreVote) -> None:
 
 
 def was_removed(node: Replica, source: NodeId, voters_index: int) -> bool:
-    """It is in no voter set in play here, and knows of none that is newer than the last here.
+    """Return whether `source` is in no voter set in play here, and knows of no newer voter set than
+    this node.
 
-    One that was voted out and does not know it would disturb the others for ever.
+    Such a server is ignored, because a removed server that is unaware of its removal would
+    otherwise disrupt the cluster forever.
     """
     own = node.voters_index
     return own > 0 and voters_index <= own and not node.is_voter(source)
@@ -42,7 +44,7 @@ def on_prepare(node: Replica, source: NodeId, message: Prepare) -> None:
     if was_removed(node, source, message.voters_index) or not node.accepts(source, ballot):
         return
     if ballot == node.promised:
-        # Repeated answers are identical; in office, a leader needs none.
+        # A repeated `Prepare` gets an identical promise, unless its sender is already the leader.
         if node.last_promise is not None and node.leader_ballot != ballot:
             node.hold_for_promise(Send(source, node.last_promise))
         return
@@ -66,55 +68,61 @@ def on_prepare(node: Replica, source: NodeId, message: Prepare) -> None:
     node.hold(Send(source, node.last_promise))
 
 
-def refuse(node: Replica, source: NodeId, ballot: Ballot) -> None:
-    """Answer a leader whose ballot is below the promise."""
+def reject_leader(node: Replica, source: NodeId, ballot: Ballot) -> None:
+    """Reject a leader whose ballot is below the promise."""
     heard = node.leader if node.leader_ballot == node.promised and node.hears_leader() else None
     node.send(source, BallotRefused(ballot, node.promised, heard or 0))
 
 
-def on_ballot_refused(node: Replica, source: NodeId, message: BallotRefused) -> None:
+def on_ballot_rejected(node: Replica, source: NodeId, message: BallotRefused) -> None:
     if message.ballot != node.promised or message.promised <= message.ballot:
         return
-    node.role.on_ballot_refused(source, message)
+    node.role.on_ballot_rejected(source, message)
 
 
-# --- earlier state ----------------------------------------------------------------------------
+# --- rolled-back disks ------------------------------------------------------------------------
+# A server's disk can be rolled back to an earlier state, by restoring a file backup or a VM
+# snapshot.
 #
-# A server whose disk was put back to an earlier state: by a backup of files, or a VM's snapshot.
+# Such a server has forgotten promises and acknowledgements made under its id, so a majority that
+# includes it may not be a real majority (invariant 12). The leader can detect this. Everything that
+# the server acknowledged in the leader's ballot was on its disk before the acknowledgement was
+# sent, and is never truncated in that ballot. After a link is lost, for example by a restart, the
+# leader's heartbeats therefore repeat the acknowledged index until the server responds. A server
+# that does not hold that ballot and index knows that its disk was rolled back. The check costs no
+# extra messages and no time.
 #
-# It has forgotten what it promised and acknowledged under its id, so a majority that counts it may
-# be none (invariant 12). The leader knows what that server has told it in its ballot: all of that
-# was on the disk there before it was said, and is never given up in that ballot. So after a lost
-# link, as by a restart, the leader's heartbeats repeat it until they are answered, and who does not
-# hold it knows that its disk is not the one that it had. That costs no message, and no time.
+# The leader repeats the index only while it has a majority without the servers whose links were
+# lost. If two of three servers were rolled back at once and both gave up their votes, no quorum
+# would remain to reassign those votes. Instead they keep their votes and catch up from the leader,
+# which has every entry.
 #
-# A leader repeats it only while there is a majority without those whose links were lost. If two of
-# three servers are put back at once and give up their votes together, nobody can give these to
-# anybody. So they keep them, and go on from what the leader has, which is everything.
+# A server that detects a rollback proceeds as if it had lost its disk: it archives its data and
+# joins with a new id.
 #
-# It then goes on as after the loss of the disk: what it has is set aside, and it joins with a new
-# id.
-#
-# While that leader stands, nobody else can be elected by the help of such a server: the leader has
-# a majority without it, or it would have stepped down meanwhile, and that majority denies its
-# votes.
+# While that leader remains in office, a rolled-back server cannot help to elect another leader. The
+# leader must have had a majority without that server, or it would have stepped down in the
+# meantime, and that majority denies its votes to other candidates.
 
 
-def is_shown_by(node: Replica, source: NodeId, heartbeat: Heartbeat) -> bool:
-    """Whether this server has answered that leader in that ballot, and does not know of it."""
+def proves_rollback(node: Replica, source: NodeId, heartbeat: Heartbeat) -> bool:
+    """Return whether the heartbeat proves that this server has forgotten something that it
+    acknowledged to this leader.
+    """
     ballot, index = heartbeat.ballot, heartbeat.acknowledged
     if index is None or ballot.node != source or ballot < node.promised:
-        return False  # what a leader of before was told may have been dropped since
+        # Entries acknowledged to an earlier leader may have been truncated legitimately.
+        return False
     return ballot > node.promised or index > node.log.last_index
 
 
 def retire(node: Replica) -> None:
-    """Take part in nothing any more."""
+    """Stop taking part in the protocol under the current id."""
     node.outdated = True
     node.durability.drop_held()
     node.tell(
-        "this server holds less than it has acknowledged: its disk was put back to an earlier "
-        "state. It must not vote again under its id",
+        "this server holds less than it has acknowledged, so its disk was rolled back to an "
+        "earlier state. It must not vote again under its current id",
         "error",
     )
     node.become_follower(None, node.leader_ballot)

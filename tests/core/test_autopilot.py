@@ -1,4 +1,4 @@
-"""Who should vote: odd, at most five, and nobody is thrown out lightly."""
+"""The autopilot chooses an odd number of voters, at most five, and avoids needless removals."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from distinv.core.autopilot import Member, best_voters
 from distinv.entry import NodeId
 
 VOTER, SILENT, GONE, LEAVING = "voter", "silent", "gone", "leaving"
-READY, FRESH, LEARNS = "ready", "fresh", "learns for good"
+READY, FRESH, LEARNS = "ready", "fresh", "permanent learner"
 _STATES = {
     VOTER: Member(NodeId(0), votes=True),
-    SILENT: Member(NodeId(0), votes=True, works=False),
-    GONE: Member(NodeId(0), votes=True, gone=True, works=False),
+    SILENT: Member(NodeId(0), votes=True, healthy=False),
+    GONE: Member(NodeId(0), votes=True, gone=True, healthy=False),
     LEAVING: Member(NodeId(0), votes=True, leaving=True),
     READY: Member(NodeId(0), votes=False, ready=True),
     FRESH: Member(NodeId(0), votes=False, ready=False),
@@ -26,7 +26,7 @@ _STATES = {
 
 
 def members(*states: str) -> list[Member]:
-    """Servers 1, 2, …, in these states; server 1 leads."""
+    """Return servers 1, 2, … in the given states. Server 1 is the leader."""
     found = []
     for number, state in enumerate(states, 1):
         found.append(evolve(_STATES[state], node=NodeId(number)))
@@ -50,7 +50,7 @@ def best(*states: str) -> tuple[int, ...]:
         ([VOTER, READY, READY, READY, READY], (1, 2, 3, 4, 5)),
     ],
 )
-def test_it_grows_by_two(states: Sequence[str], voters: tuple[int, ...]) -> None:
+def test_voter_set_grows_by_two(states: Sequence[str], voters: tuple[int, ...]) -> None:
     assert best(*states) == voters
 
 
@@ -66,7 +66,7 @@ def test_it_grows_by_two(states: Sequence[str], voters: tuple[int, ...]) -> None
         ([VOTER, VOTER, VOTER, VOTER, GONE, READY], (1, 2, 3, 4, 6)),
     ],
 )
-def test_who_is_gone_is_replaced_or_let_go_but_three_stay(
+def test_absent_voters_are_replaced_or_dropped_down_to_three(
     states: Sequence[str], voters: tuple[int, ...]
 ) -> None:
     assert best(*states) == voters
@@ -83,7 +83,7 @@ def test_who_is_gone_is_replaced_or_let_go_but_three_stay(
         ([VOTER, SILENT, VOTER, READY], (1, 2, 3)),
     ],
 )
-def test_who_is_silent_loses_its_seat_first_but_only_when_there_are_fewer(
+def test_silent_voter_is_dropped_first_but_only_if_the_set_shrinks(
     states: Sequence[str], voters: tuple[int, ...]
 ) -> None:
     assert best(*states) == voters
@@ -100,15 +100,15 @@ def test_who_is_silent_loses_its_seat_first_but_only_when_there_are_fewer(
         ([LEAVING], (1,)),
     ],
 )
-def test_who_leaves_has_no_vote_whatever_remains(
+def test_leaving_server_always_loses_its_vote(
     states: Sequence[str], voters: tuple[int, ...]
 ) -> None:
-    """But for the last one: it would be the cluster's end."""
+    """The only exception is the last voter, whose removal would end the cluster."""
     assert best(*states) == voters
 
 
 @given(st.lists(st.sampled_from(sorted(_STATES)), max_size=10))
-def test_whatever_it_is_shown(others: list[str]) -> None:
+def test_best_voters_is_valid_and_stable_for_any_members(others: list[str]) -> None:
     shown = members(VOTER, *others)
     votes = [each.node for each in shown if each.votes]
     assume(len(votes) % 2 == 1 and len(votes) <= 5)
@@ -122,17 +122,19 @@ def test_whatever_it_is_shown(others: list[str]) -> None:
     assert all(each.ready and not each.leaving for each in newcomers)
     if not any(each.leaving for each in shown if each.votes):
         assert len(chosen) >= min(3, len(votes))
-    # What it proposes is what it would keep.
+    # The proposed set must be stable.
     then = [
         evolve(each, votes=each.node in chosen)
         for each in shown
-        if each.node in chosen or not each.gone  # of the silent only voters are looked at
+        if each.node in chosen or not each.gone  # Silent servers are considered only if they vote.
     ]
     assert best_voters(then, NodeId(1), voters_max=5, voters_min=3) == chosen
 
 
-def test_who_is_silent_goes_before_who_is_only_slow() -> None:
-    """Where all disks are slow nobody keeps up, and the one that was down kept its vote."""
+def test_silent_voter_is_dropped_before_a_slow_voter() -> None:
+    """If all disks are slow, no server keeps up, but a server that is down must still be dropped
+    first.
+    """
     found = members(VOTER, SILENT, SILENT, SILENT, LEAVING)
-    found[1] = evolve(found[1], heard=False)
+    found[1] = evolve(found[1], responsive=False)
     assert best_voters(found, NodeId(1), voters_max=5, voters_min=3) == (1, 3, 4)

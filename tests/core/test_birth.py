@@ -1,12 +1,12 @@
-"""How clusters come into being, with real disks between: no acceptance counts before it lasts."""
+"""Cluster bootstrap with whole nodes and disks: an acceptance counts only once it is durable."""
 
 from __future__ import annotations
 
 from itertools import permutations
 
 import pytest
-from scene import CLUSTER_ID, MS, Scene, Server, voter_set
-from storm import Storm
+from core_harness import CLUSTER_ID, MS, CoreCluster, Server, voter_set
+from random_faults import RandomFaults
 from sweeps import sweep
 
 from distinv.core import events
@@ -16,8 +16,8 @@ from distinv.wire.messages import Beacon, BirthAnswer, BirthOffer, Heartbeat, Jo
 from distinv.wire.shared_limits import Limit
 
 
-def clusters(scene: Scene) -> set[int]:
-    return {server.cluster_id for server in scene.servers.values() if server.cluster_id}
+def clusters(cluster: CoreCluster) -> set[int]:
+    return {server.cluster_id for server in cluster.servers.values() if server.cluster_id}
 
 
 def voters_of(server: Server) -> tuple[NodeId, ...]:
@@ -27,257 +27,271 @@ def voters_of(server: Server) -> tuple[NodeId, ...]:
 
 
 @pytest.mark.parametrize(("count", "voters"), [(1, 1), (2, 1), (3, 3), (4, 3), (5, 5), (6, 5)])
-def test_the_lowest_found_become_an_odd_number_of_voters(count: int, voters: int) -> None:
-    scene = Scene(count, born=False)
-    leader = scene.settle()
-    assert len(clusters(scene)) == 1
+def test_bootstrap_picks_an_odd_number_of_the_lowest_ids(count: int, voters: int) -> None:
+    cluster = CoreCluster(count, bootstrapped=False)
+    leader = cluster.settle()
+    assert len(clusters(cluster)) == 1
     assert voters_of(leader) == tuple(range(1, voters + 1))
 
 
 @pytest.mark.parametrize("order", list(permutations((1, 2, 3))))
 @pytest.mark.parametrize("gap_ms", [0, 40, 2_000])
-def test_in_whatever_order_they_start(order: tuple[int, ...], gap_ms: int) -> None:
-    scene = Scene(3, born=False)
-    for server in scene.servers.values():
-        server.crash(server.writes_under_way)
+def test_bootstrap_works_in_any_start_order(order: tuple[int, ...], gap_ms: int) -> None:
+    cluster = CoreCluster(3, bootstrapped=False)
+    for server in cluster.servers.values():
+        server.crash(server.pending_writes)
     for id in order:
-        scene[id].start()
-        scene.run(gap_ms)
-    scene.settle()
-    assert len(clusters(scene)) == 1
+        cluster[id].start()
+        cluster.run(gap_ms)
+    cluster.settle()
+    assert len(clusters(cluster)) == 1
 
 
-def test_servers_wait_for_those_they_expect() -> None:
-    scene = Scene(3, born=False)
-    scene[2].crash()
-    scene.run(20_000)
-    assert clusters(scene) == set()
-    assert any("waiting for servers: 2 of 3" in line for line in scene[1].tells)
-    scene[2].start()
-    scene.settle()
-    assert len(clusters(scene)) == 1
+def test_bootstrap_waits_for_the_expected_servers() -> None:
+    cluster = CoreCluster(3, bootstrapped=False)
+    cluster[2].crash()
+    cluster.run(20_000)
+    assert clusters(cluster) == set()
+    assert any("waiting for servers: found 2 of 3" in line for line in cluster[1].log_lines)
+    cluster[2].start()
+    cluster.settle()
+    assert len(clusters(cluster)) == 1
 
 
 @pytest.mark.parametrize("kept", [0, 1])
 @pytest.mark.parametrize("victim", sweep([1, 2, 3], default=1))
-def test_a_crash_at_any_point_leaves_one_cluster(victim: int, kept: int) -> None:
+def test_crash_at_any_point_of_bootstrap_leaves_one_cluster(victim: int, kept: int) -> None:
     for step in range(1, 160, 9):
-        scene = Scene(3, born=False, seed=step, sync_us=700)
+        cluster = CoreCluster(3, bootstrapped=False, seed=step, sync_us=700)
         for _ in range(step):
-            scene.run(10_000, lambda: True)
-        server = scene[victim]
-        server.crash(min(kept, server.writes_under_way))
-        scene.run(300)
+            cluster.run(10_000, lambda: True)
+        server = cluster[victim]
+        server.crash(min(kept, server.pending_writes))
+        cluster.run(300)
         server.start()
-        scene.settle()
-        assert len(clusters(scene)) == 1
+        cluster.settle()
+        assert len(clusters(cluster)) == 1
 
 
-def test_all_crash_at_once_at_any_point() -> None:
+def test_crash_of_all_servers_during_bootstrap_leaves_one_cluster() -> None:
     for step in range(1, 160, 7):
-        scene = Scene(3, born=False, seed=step, sync_us=700)
+        cluster = CoreCluster(3, bootstrapped=False, seed=step, sync_us=700)
         for _ in range(step):
-            scene.run(10_000, lambda: True)
-        for server in scene.servers.values():
-            server.crash(step % (server.writes_under_way + 1))
-        for server in scene.servers.values():
+            cluster.run(10_000, lambda: True)
+        for server in cluster.servers.values():
+            server.crash(step % (server.pending_writes + 1))
+        for server in cluster.servers.values():
             server.start()
-        scene.settle()
-        assert len(clusters(scene)) == 1
+        cluster.settle()
+        assert len(clusters(cluster)) == 1
 
 
 @pytest.mark.parametrize("seed", sweep(range(12), default=3))
-def test_a_birth_in_a_storm_gives_one_cluster(seed: int) -> None:
-    storm = Storm(seed, born=False)
-    storm.run(2_500)
-    assert len(clusters(storm.scene)) == 1
+def test_bootstrap_under_random_faults_gives_one_cluster(seed: int) -> None:
+    faults = RandomFaults(seed, bootstrapped=False)
+    faults.run(2_500)
+    assert len(clusters(faults.cluster)) == 1
 
 
 @pytest.mark.parametrize("seed", sweep(range(12), default=2))
-def test_who_expects_nobody_may_split_but_no_two_clusters_share_an_acceptor(seed: int) -> None:
-    """The witness looks at the disks of all acceptors at every birth."""
-    storm = Storm(seed, born=False, expect=0)
-    storm.run(2_500)
-    assert storm.scene.witness.born
+def test_clusters_bootstrapped_without_expect_share_no_acceptor(seed: int) -> None:
+    """The witness checks the disks of all acceptors at every bootstrap."""
+    faults = RandomFaults(seed, bootstrapped=False, expect=0)
+    faults.run(2_500)
+    assert faults.cluster.checker.bootstrapped
 
 
-def test_an_acceptance_counts_only_when_it_is_durable_itself() -> None:
-    """The end of an earlier write once counted for it: a sole voter announced a cluster, lost
-    its acceptance in a crash, and founded another one. Who had heard of the first never joined."""
-    scene = Scene(1, born=False)
-    server = scene[1]
-    scene.run(1)
+def test_acceptance_counts_only_when_its_own_write_is_durable() -> None:
+    """The completion of an earlier write must not count for the acceptance.
+
+    Otherwise a sole voter could announce a cluster, lose its acceptance in a crash, and bootstrap
+    another cluster. Servers that had discovered the first cluster would never join.
+    """
+    cluster = CoreCluster(1, bootstrapped=False)
+    server = cluster[1]
+    cluster.run(1)
     server.sync_us = 1_800 * MS
     server.turn(events.Received(NodeId(2), BirthOffer(voter_set([1, 2, 3]))))
-    assert scene.run(1_700, lambda: server.writes_under_way == 2)
-    scene.run(400)
-    assert server.writes_under_way == 1, "its refusal is durable, its acceptance is not"
+    assert cluster.run(1_700, lambda: server.pending_writes == 2)
+    cluster.run(400)
+    assert server.pending_writes == 1, "the rejection is durable, but the acceptance is not"
     assert server.cluster_id == 0
     server.crash()
     server.sync_us = 100
     server.start()
-    scene.settle()
-    assert len(scene.witness.born) == 1
+    cluster.settle()
+    assert len(cluster.checker.bootstrapped) == 1
 
 
-def test_who_belongs_to_a_cluster_refuses_other_proposals() -> None:
-    """Silence left a server that had accepted its own proposal waiting for answers for ever."""
-    scene = Scene(3, learners=1)
-    scene.elect(1)
-    stray = scene[4]
-    for server in scene.servers.values():
-        scene.cut((server.id, 4), (4, server.id))
+def test_cluster_member_rejects_other_proposals() -> None:
+    """Without a rejection, a server that has accepted the proposal would wait for responses
+    forever.
+    """
+    cluster = CoreCluster(3, learners=1)
+    cluster.elect(1)
+    stray = cluster[4]
+    for server in cluster.servers.values():
+        cluster.cut((server.id, 4), (4, server.id))
     stray.restart()
     proposal = voter_set((2, 3, 4), cluster_id=5)
     stray.turn(events.Received(NodeId(2), BirthOffer(proposal)))
     assert stray.node.birth is not None
     assert stray.node.birth.accepted == proposal
-    scene.heal()
-    scene.settle()
+    cluster.heal()
+    cluster.settle()
     assert stray.cluster_id == CLUSTER_ID
-    denials = scene.messages(BirthAnswer, to=4)
+    denials = cluster.messages(BirthAnswer, to=4)
     assert denials
     assert not any(answer.accepted for answer in denials)
 
 
-def test_the_refusal_of_a_member_waits_until_its_log_is_durable() -> None:
-    """A crash would make it blank again, and free to accept what it refused."""
-    scene = Scene(3, learners=1)
-    scene.elect(1)
-    learner = scene[4]
-    assert scene.run(5_000, lambda: learner.durable_promise > NO_BALLOT)
+def test_member_rejects_a_proposal_only_once_its_log_is_durable() -> None:
+    """A crash would leave the server uninitialized, and free to accept the proposal that it
+    rejected.
+    """
+    cluster = CoreCluster(3, learners=1)
+    cluster.elect(1)
+    learner = cluster[4]
+    assert cluster.run(5_000, lambda: learner.durable_promise > NO_BALLOT)
     assert learner.node.birth is not None
     learner.stalled = True
-    assert scene.run(5_000, lambda: learner.node.birth is None)
+    assert cluster.run(5_000, lambda: learner.node.birth is None)
     learner.turn(events.Received(NodeId(9), BirthOffer(voter_set((4, 8, 9), cluster_id=5))))
-    assert scene.messages(BirthAnswer, source=4) == []
+    assert cluster.messages(BirthAnswer, source=4) == []
     learner.stalled = False
     learner.sync()
-    assert scene.messages(BirthAnswer, source=4) == [BirthAnswer(5, False, None)]
+    assert cluster.messages(BirthAnswer, source=4) == [BirthAnswer(5, False, None)]
 
 
-def test_a_server_that_follows_a_leader_before_it_learns_of_the_birth_keeps_following() -> None:
-    scene = Scene(3, born=False)
-    scene.isolate(3)
-    server, leader = scene[3], NodeId(1)
+def test_server_keeps_its_leader_when_bootstrap_completes_late() -> None:
+    cluster = CoreCluster(3, bootstrapped=False)
+    cluster.isolate(3)
+    server, leader = cluster[3], NodeId(1)
     server.turn(events.Received(leader, BirthOffer(voter_set((1, 2, 3)))))
-    scene.run(1)
+    cluster.run(1)
     server.turn(events.Received(leader, Heartbeat(Ballot(1, leader), 1, 1, 0)))
     assert (server.cluster_id, server.node.leader) == (0, leader)
     server.turn(events.Received(leader, BirthAnswer(CLUSTER_ID, True, None)))
-    assert server.node.role._suspect_at > scene.now, "it must not call an election"
-    scene.run(100)
+    assert server.node.role._suspect_at > cluster.now, "it must not call an election"
+    cluster.run(100)
     assert (server.cluster_id, server.node.leader) == (CLUSTER_ID, leader)
 
 
-def test_fresh_servers_do_not_outvote_an_old_one() -> None:
-    """State on disk wins: two blank servers wait beside one that cannot lead."""
-    scene = Scene(3, learners=2, expect=2)
-    scene[2].crash()
-    scene[3].crash()
-    scene[4].restart()
-    scene[5].restart()
-    scene.run(20_000)
-    assert clusters(scene) == {CLUSTER_ID}
-    assert scene[4].node.birth is not None
-    assert scene.leader is None
-    scene[2].start()
-    scene.settle()
-    assert scene[5].cluster_id == CLUSTER_ID
+def test_new_servers_do_not_bootstrap_beside_a_leaderless_cluster() -> None:
+    """Existing data takes precedence: two uninitialized servers wait for a member that has no
+    quorum.
+    """
+    cluster = CoreCluster(3, learners=2, expect=2)
+    cluster[2].crash()
+    cluster[3].crash()
+    cluster[4].restart()
+    cluster[5].restart()
+    cluster.run(20_000)
+    assert clusters(cluster) == {CLUSTER_ID}
+    assert cluster[4].node.birth is not None
+    assert cluster.leader is None
+    cluster[2].start()
+    cluster.settle()
+    assert cluster[5].cluster_id == CLUSTER_ID
 
 
-def test_a_proposal_of_another_size_is_refused_and_its_proposer_free_again() -> None:
-    """It was ignored once: who had accepted it under another `expect` waited for ever."""
-    scene = Scene(3, born=False, expect=3)
+def test_wrong_size_proposal_is_rejected_and_then_abandoned() -> None:
+    """If the proposal were ignored, a server that accepted it under another `expect` would wait
+    forever.
+    """
+    cluster = CoreCluster(3, bootstrapped=False, expect=3)
     for id in (2, 3):
-        scene[id].expect = 5
-        scene[id].restart()
+        cluster[id].expect = 5
+        cluster[id].restart()
     proposal = voter_set((1, 2, 3), cluster_id=5)
-    scene[1].turn(events.Received(NodeId(2), BirthOffer(proposal)))
-    scene.run(2_000)
-    birth = scene[1].node.birth
+    cluster[1].turn(events.Received(NodeId(2), BirthOffer(proposal)))
+    cluster.run(2_000)
+    birth = cluster[1].node.birth
     assert birth is not None
     assert birth.accepted is None
-    assert clusters(scene) == set()
+    assert clusters(cluster) == set()
 
 
-def test_a_proposal_of_another_name_is_not_even_refused_by_a_member() -> None:
-    scene = Scene()
-    server = scene[1]
+def test_member_ignores_a_proposal_for_another_cluster_name() -> None:
+    cluster = CoreCluster()
+    server = cluster[1]
     voters = voter_set((1, 8, 9)).voters
     server.turn(events.Received(NodeId(9), BirthOffer(VoterSet("other", 5, voters))))
-    scene.run(10)
-    assert scene.messages(BirthAnswer) == []
+    cluster.run(10)
+    assert cluster.messages(BirthAnswer) == []
 
 
 @pytest.mark.parametrize(("source", "name"), [(9, "other"), (1, "shop")])
-def test_beacons_of_another_name_and_the_own_one_introduce_nobody(source: int, name: str) -> None:
-    scene = Scene(1, born=False, expect=2)
-    server = scene[1]
+def test_own_beacons_and_beacons_of_other_names_are_ignored(source: int, name: str) -> None:
+    cluster = CoreCluster(1, bootstrapped=False, expect=2)
+    server = cluster[1]
     for cluster_id in (0, 5):
         beacon = Beacon(name, cluster_id, "s9", source, None, NO_BALLOT, 0, 2, ())
         server.turn(events.BeaconSeen(NodeId(source), beacon))
     assert server.node.birth is not None
     assert server.node.birth.sees == ()
     assert server.node.birth.cluster_id == 0
-    assert scene.messages(Join) == []
+    assert cluster.messages(Join) == []
 
 
 @pytest.mark.parametrize("order", sweep([(1, 2, 3), (3, 2, 1), (2, 1, 3)], default=1))
-def test_a_cluster_that_is_gone_keeps_no_new_servers_from_founding_one(
+def test_vanished_cluster_does_not_block_bootstrap_permanently(
     order: tuple[int, ...],
 ) -> None:
-    """Two had heard it, the third had not, and proposed: in two minutes they had refused so many
-    proposals that they could take part in none any more, however often they were started."""
-    scene = Scene(3, born=False)
+    """Two servers have discovered the vanished cluster, and the third keeps proposing.
+
+    Without a backoff, they would fill their lists of rejected proposals within two minutes, and
+    could never bootstrap again, even after a restart.
+    """
+    cluster = CoreCluster(3, bootstrapped=False)
     gone = Beacon("shop", 77, "s9", 0, None, NO_BALLOT, 5, 0, ())
     for id in (2, 3):
-        scene[id].turn(events.BeaconSeen(NodeId(9), gone))
-    scene.run(300_000)
-    assert clusters(scene) == set(), "it may come back"
-    assert any("waiting for cluster 000000000000004d" in line for line in scene[2].tells)
+        cluster[id].turn(events.BeaconSeen(NodeId(9), gone))
+    cluster.run(300_000)
+    assert clusters(cluster) == set(), "the old cluster may still return"
+    assert any("waiting for cluster 000000000000004d" in line for line in cluster[2].log_lines)
     for id in order:
-        scene[id].restart()
-        scene.run(60_000)
-    scene.settle()
-    assert len(clusters(scene)) == 1
-    assert all(server.cluster_id for server in scene.servers.values())
+        cluster[id].restart()
+        cluster.run(60_000)
+    cluster.settle()
+    assert len(clusters(cluster)) == 1
+    assert all(server.cluster_id for server in cluster.servers.values())
 
 
-def test_nothing_is_founded_with_or_without_a_server_of_other_limits() -> None:
-    scene = Scene(1, born=False)
-    server = scene[1]
+def test_server_with_different_limits_blocks_bootstrap() -> None:
+    cluster = CoreCluster(1, bootstrapped=False)
+    server = cluster[1]
     other = Beacon("shop", 0, "s9", 0, None, NO_BALLOT, 0, 0, (), limits=(Limit(0, 5),))
     for _ in range(20):
         server.turn(events.BeaconSeen(NodeId(9), other))
-        scene.run(500)
-    assert clusters(scene) == set()
-    scene.settle()
-    assert voters_of(server) == (1,), "it has gone"
+        cluster.run(500)
+    assert clusters(cluster) == set()
+    cluster.settle()
+    assert voters_of(server) == (1,), "the other server has disappeared"
 
 
-def test_who_has_other_limits_is_not_asked_for_the_log() -> None:
-    scene = Scene()
-    scene.elect(1)
+def test_leader_with_different_limits_is_not_joined() -> None:
+    cluster = CoreCluster()
+    cluster.elect(1)
     leader = Beacon(
         "shop", CLUSTER_ID, "s9", 9, None, Ballot(99, 9), 9, 0, (), limits=(Limit(0, 5),)
     )
-    scene[2].turn(events.BeaconSeen(NodeId(9), leader))
-    scene.run(10)
-    assert scene.messages(Join) == []
+    cluster[2].turn(events.BeaconSeen(NodeId(9), leader))
+    cluster.run(10)
+    assert cluster.messages(Join) == []
 
 
-def test_a_server_is_blank_until_it_is_born() -> None:
-    scene = Scene(1, born=False)
-    node = scene[1].node
+def test_server_state_is_blank_until_bootstrap() -> None:
+    cluster = CoreCluster(1, bootstrapped=False)
+    node = cluster[1].node
     standings = []
 
     def note(_: Server) -> None:
         if node.standing not in standings:
             standings.append(node.standing)
 
-    scene.on_step = note
-    scene.settle()
+    cluster.on_step = note
+    cluster.settle()
     assert standings == [
         ServerState.BLANK,
         ServerState.FOLLOWER,
@@ -286,24 +300,24 @@ def test_a_server_is_blank_until_it_is_born() -> None:
     ]
 
 
-def test_an_id_is_unknown_until_it_is_durable() -> None:
-    scene = Scene(1, born=False, sync_us=100 * MS)
-    assert not scene[1].node.identified
-    scene.run(99)
-    assert not scene[1].node.identified
-    scene.run(2)
-    assert scene[1].node.identified
-    scene[1].restart()
-    assert scene[1].node.identified
+def test_server_is_not_identified_until_its_id_is_durable() -> None:
+    cluster = CoreCluster(1, bootstrapped=False, sync_us=100 * MS)
+    assert not cluster[1].node.identified
+    cluster.run(99)
+    assert not cluster[1].node.identified
+    cluster.run(2)
+    assert cluster[1].node.identified
+    cluster[1].restart()
+    assert cluster[1].node.identified
 
 
 @pytest.mark.parametrize("expect", [0, 1])
-def test_a_slow_first_sync_does_not_use_up_the_discovery_window(expect: int) -> None:
-    """Until its id is durable it announces nothing, so no cluster answers."""
-    scene = Scene(1, born=False, expect=expect, sync_us=2_600 * MS)
-    node = scene[1].node
+def test_slow_first_sync_does_not_use_up_the_discovery_window(expect: int) -> None:
+    """A server sends no beacons until its id is durable, so no cluster can respond."""
+    cluster = CoreCluster(1, bootstrapped=False, expect=expect, sync_us=2_600 * MS)
+    node = cluster[1].node
     assert node.birth is not None
-    assert scene.run(3_000, lambda: node.identified)
-    scene.run(1_200)
+    assert cluster.run(3_000, lambda: node.identified)
+    cluster.run(1_200)
     assert node.birth.accepted is None
-    assert scene.run(400, lambda: node.birth.accepted is not None)
+    assert cluster.run(400, lambda: node.birth.accepted is not None)

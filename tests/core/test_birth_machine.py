@@ -1,4 +1,4 @@
-"""Birth: however the offers and answers of blank servers interleave, one cluster comes of them."""
+"""The bootstrap state machine produces one cluster, however offers and responses interleave."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ import pytest
 
 from distinv.config import Limits, Timing
 from distinv.core.birth import (
-    Birth,
-    BirthAction,
-    Exists,
-    Offer,
-    Remember,
-    Say,
-    SendAnswer,
+    Bootstrap,
+    BootstrapAction,
+    LogMessage,
+    Persist,
+    ProposalChosen,
+    SendOffer,
+    SendResponse,
     odd_voters,
 )
 from distinv.entry import NO_BALLOT, NodeId, Voter, VoterSet
@@ -33,8 +33,8 @@ def birth(
     limits: Limits = LIMITS,
     seed: float = 0,
     joins: int = 0,
-) -> Birth:
-    return Birth(
+) -> Bootstrap:
+    return Bootstrap(
         NodeId(node),
         f"s{node}",
         "shop",
@@ -63,241 +63,249 @@ def proposal(cluster_id: int, *nodes: int) -> VoterSet:
     return VoterSet("shop", cluster_id, tuple(Voter(node, f"s{node}") for node in nodes))
 
 
-def test_a_server_that_lost_its_disk_counts_once() -> None:
-    """It comes back under a new id, from where it was; the two that are there are not three."""
+def test_server_that_lost_its_disk_counts_once() -> None:
+    """The server returns at the same address with a new id. Two machines must not count as
+    three.
+    """
     machine = birth(1, expect=3)
     here, there = ("10.0.0.2", 4747), ("10.0.0.2", 4748)
     machine.on_beacon(NodeId(2), beacon(2), 0, here)
     machine.on_beacon(NodeId(7), beacon(7), 1_000, here)
     assert machine.sees == (7,)
     at = machine.deadline()
-    assert not any(isinstance(each, Remember) for each in machine.on_deadline(at)), "waits for one"
+    assert not any(isinstance(each, Persist) for each in machine.on_deadline(at)), (
+        "a third server is still missing"
+    )
     machine.on_beacon(NodeId(3), beacon(3), at, there)
     machine.on_deadline(at)
     assert machine.accepted is not None
     assert machine.accepted.ids == (1, 3, 7)
 
 
-def test_servers_of_one_host_are_several() -> None:
+def test_servers_on_the_same_host_count_separately() -> None:
     machine = birth(1, expect=3)
     for port in (1, 2):
         machine.on_beacon(NodeId(port + 1), beacon(port + 1), 0, ("10.0.0.2", port))
     assert machine.sees == (2, 3)
 
 
-def answers(actions: list[BirthAction]) -> list[BirthAnswer]:
-    return [action.message for action in actions if isinstance(action, SendAnswer)]
+def responses(actions: list[BootstrapAction]) -> list[BirthAnswer]:
+    return [action.message for action in actions if isinstance(action, SendResponse)]
 
 
-class Nursery:
-    """Some blank servers whose messages arrive in any order, late, or not at all."""
+class BootstrapHarness:
+    """Uninitialized servers whose messages arrive in any order, late, or not at all."""
 
     def __init__(self, count: int, seed: int) -> None:
         self.random = Random(seed)
         self.seed = seed
         self.machines = {node: birth(node, expect=count, seed=seed) for node in range(1, count + 1)}
         self.disks: dict[int, BirthRecord] = dict.fromkeys(self.machines, BLANK)
-        self.born: dict[int, VoterSet] = {}
+        self.bootstrapped: dict[int, VoterSet] = {}
         self.waiting: list[tuple[int, int, object]] = []
         self.now = 0
 
-    def do(self, node: int, actions: list[BirthAction]) -> None:
+    def do(self, node: int, actions: list[BootstrapAction]) -> None:
         durable = False
         for action in actions:
-            if isinstance(action, Remember):
+            if isinstance(action, Persist):
                 self.disks[node] = action.record
                 durable = True
-            elif isinstance(action, (Offer, SendAnswer)):
+            elif isinstance(action, (SendOffer, SendResponse)):
                 self.waiting.append((node, int(action.to), action.message))
-            elif isinstance(action, Exists):
-                self.born[node] = action.proposal
-        if durable and node not in self.born:
+            elif isinstance(action, ProposalChosen):
+                self.bootstrapped[node] = action.proposal
+        if durable and node not in self.bootstrapped:
             self.do(node, self.machines[node].on_durable())
 
     def step(self) -> None:
         self.now += self.random.randrange(20_000)
         node = self.random.choice(list(self.machines))
         machine, chance = self.machines[node], self.random.random()
-        if chance < 0.01 and node not in self.born:
+        if chance < 0.01 and node not in self.bootstrapped:
             self.machines[node] = birth(
                 node, expect=len(self.machines), record=self.disks[node], seed=self.random.random()
-            )  # a crash: what was remembered is back, nothing else
+            )  # Simulate a crash, which only the durable record survives.
         elif chance < 0.4:
             other = self.random.choice(list(self.machines))
-            if other != node and node not in self.born and other not in self.born:
+            if other != node and node not in self.bootstrapped and other not in self.bootstrapped:
                 seen = beacon(other, expect=len(self.machines))
                 self.do(node, machine.on_beacon(NodeId(other), seen, self.now))
         elif chance < 0.6:
-            if node not in self.born:
+            if node not in self.bootstrapped:
                 self.do(node, machine.on_deadline(self.now))
         elif self.waiting:
             source, target, message = self.waiting.pop(self.random.randrange(len(self.waiting)))
-            if self.random.random() < 0.1 or target in self.born:
+            if self.random.random() < 0.1 or target in self.bootstrapped:
                 return
             there = self.machines[target]
             if isinstance(message, BirthAnswer):
-                self.do(target, there.on_answer(NodeId(source), message, self.now))
+                self.do(target, there.on_response(NodeId(source), message, self.now))
             else:
                 offered = message.proposal  # type: ignore[attr-defined]
                 self.do(target, there.on_offer(NodeId(source), offered, self.now))
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 5])
-def test_never_two_clusters_and_sooner_or_later_one(count: int) -> None:
+def test_exactly_one_cluster_is_eventually_bootstrapped(count: int) -> None:
     for seed in range(40):
-        nursery = Nursery(count, seed)
+        harness = BootstrapHarness(count, seed)
         for _ in range(10_000):
-            nursery.step()
-            if nursery.born:
+            harness.step()
+            if harness.bootstrapped:
                 break
-        assert nursery.born, f"seed {seed}: no cluster after 10,000 steps"
+        assert harness.bootstrapped, f"seed {seed}: no cluster after 10,000 steps"
         for _ in range(300):
-            nursery.step()
-        ids = {each.cluster_id for each in nursery.born.values()}
-        assert len(ids) == 1, f"seed {seed}: {nursery.born}"
-        assert len(next(iter(nursery.born.values())).voters) == odd_voters(count, 5)
+            harness.step()
+        ids = {each.cluster_id for each in harness.bootstrapped.values()}
+        assert len(ids) == 1, f"seed {seed}: {harness.bootstrapped}"
+        assert len(next(iter(harness.bootstrapped.values())).voters) == odd_voters(count, 5)
 
 
-def test_one_proposal_is_accepted_and_every_other_refused_for_ever() -> None:
+def test_one_proposal_is_accepted_and_others_are_rejected_permanently() -> None:
     machine = birth(1)
     first, second = proposal(10, 1, 2, 3), proposal(20, 1, 2, 3)
-    assert answers(machine.on_offer(NodeId(2), first, 0)) == [BirthAnswer(10, True, None)]
-    assert answers(machine.on_offer(NodeId(3), second, 0)) == [BirthAnswer(20, False, first)]
+    assert responses(machine.on_offer(NodeId(2), first, 0)) == [BirthAnswer(10, True, None)]
+    assert responses(machine.on_offer(NodeId(3), second, 0)) == [BirthAnswer(20, False, first)]
     again = birth(1, record=machine.record())
-    assert answers(again.on_offer(NodeId(2), first, 0)) == [BirthAnswer(10, True, None)]
-    assert answers(again.on_offer(NodeId(3), second, 0)) == [BirthAnswer(20, False, first)]
+    assert responses(again.on_offer(NodeId(2), first, 0)) == [BirthAnswer(10, True, None)]
+    assert responses(again.on_offer(NodeId(3), second, 0)) == [BirthAnswer(20, False, first)]
 
 
-def test_an_acceptance_is_dropped_only_when_it_cannot_win_any_more() -> None:
+def test_acceptance_is_abandoned_only_when_it_cannot_win() -> None:
     machine = birth(1)
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
-    machine.on_answer(NodeId(2), BirthAnswer(10, False, None), 0)
-    assert machine.accepted is not None, "the third may still accept"
-    machine.on_answer(NodeId(3), BirthAnswer(10, False, None), 0)
+    machine.on_response(NodeId(2), BirthAnswer(10, False, None), 0)
+    assert machine.accepted is not None, "the third server may still accept"
+    machine.on_response(NodeId(3), BirthAnswer(10, False, None), 0)
     assert machine.accepted is None
-    assert answers(machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)) == [
+    assert responses(machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)) == [
         BirthAnswer(10, False, None)
     ]
 
 
 RIVALS = {
-    "one like it": (proposal(20, 1, 2, 3), True),
-    "of another name": (VoterSet("other", 20, proposal(20, 1, 2, 3).voters), False),
+    "valid": (proposal(20, 1, 2, 3), True),
+    "other cluster name": (VoterSet("other", 20, proposal(20, 1, 2, 3).voters), False),
     "without this server": (proposal(20, 2, 3, 4), False),
-    "refused before": (proposal(5, 1, 2, 3), False),
-    "that nobody would propose": (proposal(20, 3, 2, 1), False),
-    "of another size than expected": (proposal(20, 1), False),
+    "already rejected": (proposal(5, 1, 2, 3), False),
+    "malformed": (proposal(20, 3, 2, 1), False),
+    "unexpected size": (proposal(20, 1), False),
 }
 
 
-def betrayed(machine: Birth, rival: VoterSet | None) -> None:
-    """It accepts proposal 10, and both others say that they refuse it for ever."""
+def accept_then_get_rejected(machine: Bootstrap, rival: VoterSet | None) -> None:
+    """Make the server accept proposal 10, which both other servers then reject."""
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
-    machine.on_answer(NodeId(2), BirthAnswer(10, False, None), 0)
-    machine.on_answer(NodeId(3), BirthAnswer(10, False, rival), 0)
+    machine.on_response(NodeId(2), BirthAnswer(10, False, None), 0)
+    machine.on_response(NodeId(3), BirthAnswer(10, False, rival), 0)
 
 
 @pytest.mark.parametrize("name", RIVALS)
-def test_the_proposal_that_the_others_preferred_is_accepted_if_it_may_be(name: str) -> None:
+def test_rival_proposal_is_accepted_if_valid(name: str) -> None:
     rival, usable = RIVALS[name]
     machine = birth(1, record=BirthRecord(None, (5,)))
-    betrayed(machine, rival)
+    accept_then_get_rejected(machine, rival)
     assert machine.accepted == (rival if usable else None)
     assert machine.record().refused == (5, 10)
 
 
-def test_who_joins_an_existing_cluster_refuses_every_proposal() -> None:
+def test_server_joining_an_existing_cluster_rejects_proposals() -> None:
     machine = birth(1)
     machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
     actions = machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
-    assert answers(actions) == [BirthAnswer(10, False, None)]
+    assert responses(actions) == [BirthAnswer(10, False, None)]
     assert machine.record() == BirthRecord(None, (10,))
 
 
-def test_only_so_many_proposals_are_refused_and_further_ones_ignored() -> None:
+def test_proposals_are_ignored_once_the_rejection_list_is_full() -> None:
     machine = birth(1, limits=Limits(births_refused=2))
     machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
     for cluster_id in (20, 30, 40):
         last = machine.on_offer(NodeId(3), proposal(cluster_id, 1, 2, 3), 0)
-    assert last == [], "what is not remembered is not promised"
+    assert last == [], "a rejection that is not stored must not be sent"
     assert machine.record().refused == (20, 30)
 
 
-def test_who_may_refuse_no_more_accepts_nothing_either() -> None:
-    """It could not refuse for ever what it would have to give up."""
+def test_server_with_a_full_rejection_list_accepts_nothing() -> None:
+    """The server could not record the rejection if it had to abandon the proposal later."""
     machine = birth(1, record=BirthRecord(None, (5, 6)), limits=Limits(births_refused=2))
     assert machine.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0) == []
     assert machine.accepted is None
 
 
-def test_blank_servers_are_remembered_up_to_a_bound() -> None:
+def test_number_of_tracked_uninitialized_peers_is_bounded() -> None:
     machine = birth(1, expect=0, limits=Limits(servers_max=2))
     for node in (4, 3, 2, 4):
         machine.on_beacon(NodeId(node), beacon(node, expect=0), 0)
     assert machine.sees == (3, 4)
 
 
-def test_a_sole_voter_that_crashed_after_accepting_finishes() -> None:
-    """Simulator seed 86: its acceptance was durable, the cluster's first entry was not."""
+def test_sole_voter_finishes_bootstrap_after_a_crash() -> None:
+    """Simulator seed 86: the acceptance was durable, but the cluster's first entry was not."""
     accepted = BirthRecord(proposal(10, 1), ())
     actions = birth(1, expect=1, record=accepted).on_deadline(0)
-    assert [action for action in actions if isinstance(action, Exists)]
+    assert [action for action in actions if isinstance(action, ProposalChosen)]
 
 
-def test_a_blank_server_that_hears_a_cluster_joins_it_and_proposes_nothing() -> None:
+def test_server_that_discovers_a_cluster_joins_instead_of_proposing() -> None:
     machine = birth(1, expect=0)
     machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
     assert machine.cluster_id == 77
     for now in range(0, 20_000_000, 250_000):
-        assert not [a for a in machine.on_deadline(now) if isinstance(a, (Remember, Exists))]
+        assert not [a for a in machine.on_deadline(now) if isinstance(a, (Persist, ProposalChosen))]
 
 
 MINUTE = 60_000_000
 
 
-def said(machine: Birth, until: int) -> list[str]:
-    """What it tells people in the last minute before `until`."""
+def warnings(machine: Bootstrap, until: int) -> list[str]:
+    """Return the warnings logged in the minute before `until`."""
     return [
         each.text
         for now in range(until - MINUTE, until, 250_000)
         for each in machine.on_deadline(now)
-        if isinstance(each, Say) and each.level == "warning"
+        if isinstance(each, LogMessage) and each.level == "warning"
     ]
 
 
-def test_who_waits_for_a_silent_cluster_joins_another_one_that_works() -> None:
+def test_server_switches_from_a_silent_cluster_to_one_with_a_leader() -> None:
     machine = birth(1)
     machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
     machine.on_beacon(NodeId(9), beacon(9, cluster_id=77), MINUTE)
     machine.on_beacon(NodeId(8), beacon(8, cluster_id=88, leader=8), MINUTE + 1)
     machine.on_beacon(NodeId(8), beacon(8, cluster_id=88), 2 * MINUTE)
-    assert machine.cluster_id == 77, "it was heard just now, and then the other had no leader"
+    assert machine.cluster_id == 77, (
+        "cluster 77 was seen recently at first, and later cluster 88 had no leader"
+    )
     machine.on_beacon(NodeId(8), beacon(8, cluster_id=88, leader=8), 2 * MINUTE)
     assert machine.cluster_id == 88
 
 
-def test_who_has_to_begin_anew_in_its_own_cluster_joins_no_other() -> None:
+def test_server_rejoining_its_own_cluster_joins_no_other() -> None:
     machine = birth(1, joins=77)
     machine.on_beacon(NodeId(8), beacon(8, cluster_id=88, leader=8), 2 * MINUTE)
     assert machine.cluster_id == 77
 
 
-def test_who_waits_for_long_says_so_once_a_minute() -> None:
+def test_stuck_bootstrap_warns_once_a_minute() -> None:
     waits = birth(1)
     waits.on_beacon(NodeId(9), beacon(9, cluster_id=77), 0)
-    (text,) = said(waits, 3 * MINUTE)
+    (text,) = warnings(waits, 3 * MINUTE)
     assert "waiting for cluster 000000000000004d" in text
     founds = birth(1)
     founds.on_offer(NodeId(2), proposal(10, 1, 2, 3), 0)
-    (text,) = said(founds, 3 * MINUTE)
-    assert text.startswith("founding a cluster: s2, s3 did not answer for 120 s")
+    (text,) = warnings(founds, 3 * MINUTE)
+    assert text.startswith("cannot bootstrap the cluster: no response from s2, s3 for 120 s")
     full = birth(1, record=BirthRecord(None, (5, 6)), limits=Limits(births_refused=2))
-    (text,) = said(full, 3 * MINUTE)
+    (text,) = warnings(full, 3 * MINUTE)
     assert "remove its data directory" in text
 
 
-def test_proposals_that_are_refused_come_ever_more_rarely() -> None:
-    """Until one of those who refused looks for this server: it was started again."""
+def test_rejected_proposals_back_off_exponentially() -> None:
+    """The backoff ends when a server that rejected them restarts and lists this server in its
+    beacon.
+    """
     machine = birth(1)
     for node in (2, 3):
         machine.on_beacon(NodeId(node), beacon(node), 0)
@@ -310,8 +318,8 @@ def test_proposals_that_are_refused_come_ever_more_rarely() -> None:
         if machine.accepted is not None:
             proposals += 1
             for node in (2, 3):
-                refusal = BirthAnswer(machine.accepted.cluster_id, False, None)
-                machine.on_answer(NodeId(node), refusal, now)
+                rejection = BirthAnswer(machine.accepted.cluster_id, False, None)
+                machine.on_response(NodeId(node), rejection, now)
     assert 5 < proposals < 40
     machine.on_beacon(NodeId(2), beacon(2, sees=(1, 3)), now)
     assert machine.deadline() <= now + Timing().retry_us
@@ -319,7 +327,7 @@ def test_proposals_that_are_refused_come_ever_more_rarely() -> None:
     assert machine.accepted is not None
 
 
-def test_what_nobody_would_propose_is_not_accepted() -> None:
+def test_malformed_proposals_are_not_accepted() -> None:
     machine = birth(1)
     strange = [
         proposal(10, 1, 2),
@@ -333,12 +341,12 @@ def test_what_nobody_would_propose_is_not_accepted() -> None:
         assert machine.accepted is None
 
 
-def test_voters_are_odd() -> None:
+def test_odd_voters_rounds_down_to_an_odd_number() -> None:
     assert [odd_voters(count, 5) for count in range(1, 9)] == [1, 1, 3, 3, 5, 5, 5, 5]
 
 
 @pytest.mark.parametrize("pause_us", [1_499_000, 60_000_000])
-def test_a_pause_of_the_process_does_not_use_up_the_discovery_window(pause_us: int) -> None:
+def test_process_pause_does_not_use_up_the_discovery_window(pause_us: int) -> None:
     machine, now = birth(1, expect=0), pause_us
     while machine.accepted is None:
         machine.on_deadline(now)
@@ -347,8 +355,10 @@ def test_a_pause_of_the_process_does_not_use_up_the_discovery_window(pause_us: i
 
 
 @pytest.mark.parametrize("expect", [1, 2])
-def test_a_sole_voter_listens_to_the_end_though_all_expected_are_there(expect: int) -> None:
-    """Nobody who has heard of a cluster could refuse its proposal."""
+def test_sole_voter_always_waits_for_the_whole_discovery_window(expect: int) -> None:
+    """A sole voter needs no consent, so a server that knows of a cluster could not reject its
+    proposal.
+    """
     machine = birth(1, expect=expect)
     machine.on_beacon(NodeId(2), beacon(2, expect=expect), 0)
     while machine.accepted is None:

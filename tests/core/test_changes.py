@@ -1,4 +1,4 @@
-"""Who votes changes while it runs: one committed entry at a time."""
+"""Reconfiguration of a running cluster, one committed entry at a time."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 from attrs import evolve
-from scene import MS, Scene, Server, voter_set
+from core_harness import MS, CoreCluster, Server, voter_set
 
 from distinv.config import Limits, Timing
 from distinv.core import events
@@ -22,176 +22,188 @@ def voters_of(server: Server) -> tuple[NodeId, ...]:
     return current.ids if current is not None else ()
 
 
-def has_voters(scene: Scene, *ids: int) -> bool:
-    leader = scene.leader
+def has_voters(cluster: CoreCluster, *ids: int) -> bool:
+    leader = cluster.leader
     return leader is not None and [tuple(each) for each in leader.node.sets] == [ids]
 
 
-def propose(scene: Scene, *ids: int) -> None:
-    """The leader appends this voter set now, whatever it thinks of it."""
-    leader = scene.leader
+def propose(cluster: CoreCluster, *ids: int) -> None:
+    """Make the leader append this voter set immediately, bypassing the autopilot."""
+    leader = cluster.leader
     assert leader is not None
     role: Any = leader.node.role
     role.append_voters(encode_voters(voter_set(ids)))
     leader.turn()
 
 
-def grown(count: int, learners: int, timing: Timing = QUICK) -> Scene:
-    """`count` voters that work, and learners that have the log."""
-    scene = Scene(count, learners=learners, timing=evolve(timing, promote_after_us=3_600_000 * MS))
-    scene.elect(1)
-    scene.settle()
-    assert scene.run(10_000, lambda: all(s.node.log.last_index for s in scene.servers.values()))
-    scene.settle()
-    return scene
+def running_cluster(count: int, learners: int, timing: Timing = QUICK) -> CoreCluster:
+    """Return a running cluster with `count` voters, and learners that have caught up."""
+    cluster = CoreCluster(
+        count, learners=learners, timing=evolve(timing, promote_after_us=3_600_000 * MS)
+    )
+    cluster.elect(1)
+    cluster.settle()
+    assert cluster.run(10_000, lambda: all(s.node.log.last_index for s in cluster.servers.values()))
+    cluster.settle()
+    return cluster
 
 
 # --- joining ----------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize(("learners", "voters"), [(1, 1), (2, 3), (3, 3), (4, 5), (6, 5)])
-def test_servers_that_keep_up_are_given_votes(learners: int, voters: int) -> None:
-    scene = Scene(1, learners=learners, timing=QUICK)
-    leader = scene.settle()
-    scene.run(8_000)
-    assert scene.leader is leader
+def test_learners_that_keep_up_are_promoted(learners: int, voters: int) -> None:
+    cluster = CoreCluster(1, learners=learners, timing=QUICK)
+    leader = cluster.settle()
+    cluster.run(8_000)
+    assert cluster.leader is leader
     assert len(voters_of(leader)) == voters
     leader.submit(1)
-    scene.settle()
-    assert scene.numbers() == [1]
+    cluster.settle()
+    assert cluster.numbers() == [1]
     sizes = [
         len(decode_voters(entry.payload).ids)
-        for entry in scene.committed
+        for entry in cluster.committed
         if entry.kind == EntryKind.VOTERS
     ]
-    assert all(size % 2 for size in sizes), "odd at every step"
+    assert all(size % 2 for size in sizes), "every voter set must have an odd size"
 
 
-def test_a_voter_that_was_promoted_counts() -> None:
-    scene = Scene(1, learners=2, timing=QUICK)
-    scene.settle()
-    assert scene.run(8_000, lambda: has_voters(scene, 1, 2, 3))
-    scene.settle()
-    scene[1].crash()
-    assert scene.run(5_000, lambda: scene.leader is not None), "two of three go on"
+def test_promoted_voter_counts_towards_the_quorum() -> None:
+    cluster = CoreCluster(1, learners=2, timing=QUICK)
+    cluster.settle()
+    assert cluster.run(8_000, lambda: has_voters(cluster, 1, 2, 3))
+    cluster.settle()
+    cluster[1].crash()
+    assert cluster.run(5_000, lambda: cluster.leader is not None), (
+        "two of three voters are a quorum"
+    )
 
 
-def test_a_server_that_does_not_keep_up_is_given_none() -> None:
-    scene = Scene(1, learners=2, timing=QUICK)
-    scene[3].stalled = True
-    assert scene.run(10_000, lambda: scene.leader is not None)
-    scene.run(8_000)
-    assert has_voters(scene, 1)
-    scene[3].stalled = False
-    scene[3].sync()
-    assert scene.run(8_000, lambda: has_voters(scene, 1, 2, 3))
+def test_lagging_learner_is_not_promoted() -> None:
+    cluster = CoreCluster(1, learners=2, timing=QUICK)
+    cluster[3].stalled = True
+    assert cluster.run(10_000, lambda: cluster.leader is not None)
+    cluster.run(8_000)
+    assert has_voters(cluster, 1)
+    cluster[3].stalled = False
+    cluster[3].sync()
+    assert cluster.run(8_000, lambda: has_voters(cluster, 1, 2, 3))
 
 
-# --- being away -------------------------------------------------------------------------------
+# --- absent servers ---------------------------------------------------------------------------
 
 
-def test_who_is_gone_for_long_is_replaced() -> None:
-    scene = Scene(3, learners=1, timing=QUICK)
-    scene.elect(1)
-    scene.settle()
-    scene.run(2_000)
-    scene[3].crash()
-    scene.run(4_000)
-    assert has_voters(scene, 1, 2, 3), "minutes, not moments"
-    assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 4))
-    scene[3].start()
-    assert scene.run(8_000, lambda: scene[3].applied == scene[1].applied), "and comes back to learn"
-    assert has_voters(scene, 1, 2, 4)
+def test_long_absent_voter_is_replaced() -> None:
+    cluster = CoreCluster(3, learners=1, timing=QUICK)
+    cluster.elect(1)
+    cluster.settle()
+    cluster.run(2_000)
+    cluster[3].crash()
+    cluster.run(4_000)
+    assert has_voters(cluster, 1, 2, 3), "a short absence must not cause eviction"
+    assert cluster.run(5_000, lambda: has_voters(cluster, 1, 2, 4))
+    cluster[3].start()
+    assert cluster.run(8_000, lambda: cluster[3].applied == cluster[1].applied), (
+        "the server must return as a learner"
+    )
+    assert has_voters(cluster, 1, 2, 4)
 
 
-def test_eviction_does_not_shrink_the_cluster_away() -> None:
-    scene = Scene(5, timing=QUICK)
-    scene.elect(1)
-    scene.settle()
+def test_eviction_does_not_shrink_the_voter_set_below_three() -> None:
+    cluster = CoreCluster(5, timing=QUICK)
+    cluster.elect(1)
+    cluster.settle()
     for gone in (5, 4, 3):
-        scene[gone].crash()
-        scene.run(15_000)
+        cluster[gone].crash()
+        cluster.run(15_000)
         if gone == 5:
-            assert has_voters(scene, 1, 2, 3)
-    assert voters_of(scene[1]) == (1, 2, 3), "two of three lead on, and are no cluster of one"
-    assert scene.leader is scene[1]
+            assert has_voters(cluster, 1, 2, 3)
+    assert voters_of(cluster[1]) == (1, 2, 3), (
+        "the set must keep three voters, although only two are running"
+    )
+    assert cluster.leader is cluster[1]
 
 
-def test_a_leader_that_hears_nobody_any_more_changes_nothing() -> None:
-    """Its last words would be a set of which nobody can find a majority (seed 1016: the leader
-    was deaf, and the voters that it let go were the ones that were well)."""
-    scene = grown(5, 0)
+def test_leader_that_receives_nothing_does_not_change_the_voters() -> None:
+    """The leader could otherwise append a set with no available majority.
+
+    In seed 1016, a leader that received no messages removed the healthy voters.
+    """
+    cluster = running_cluster(5, 0)
     for gone in (4, 5):
-        scene[gone].crash()
-    scene.run(4_700)
-    scene.cut((2, 1), (3, 1))
-    assert scene.run(2_000, lambda: scene.leader is None)
-    assert {voters_of(server) for server in scene.servers.values()} == {(1, 2, 3, 4, 5)}
-    scene.heal()
-    assert scene.run(12_000, lambda: has_voters(scene, 1, 2, 3))
+        cluster[gone].crash()
+    cluster.run(4_700)
+    cluster.cut((2, 1), (3, 1))
+    assert cluster.run(2_000, lambda: cluster.leader is None)
+    assert {voters_of(server) for server in cluster.servers.values()} == {(1, 2, 3, 4, 5)}
+    cluster.heal()
+    assert cluster.run(12_000, lambda: has_voters(cluster, 1, 2, 3))
 
 
 @pytest.mark.parametrize("late_ms", [0, 1_000])
-def test_the_vote_goes_to_nobody_who_has_just_gone(late_ms: int) -> None:
-    """What the leader had heard of the newcomer was a moment old, or as old as its own sleep: its
-    last word was a set of which nobody was left."""
-    scene = grown(1, 2)
-    scene[1].change_vote(7, 2, votes=True, confirmed=True)
-    scene[1].change_vote(8, 1, votes=False, confirmed=True)
-    scene[1].late_us = late_ms * MS
+def test_server_that_has_just_crashed_is_not_promoted(late_ms: int) -> None:
+    """The leader's view of the new voter is stale, by a moment or by the length of its own pause.
+
+    Acting on that view would append a set with no running member.
+    """
+    cluster = running_cluster(1, 2)
+    cluster[1].change_vote(7, 2, votes=True, confirmed=True)
+    cluster[1].change_vote(8, 1, votes=False, confirmed=True)
+    cluster[1].late_us = late_ms * MS
     for gone in (2, 3):
-        scene[gone].crash()
-    scene.run(3_000)
-    scene[1].late_us = 0
-    scene.run(1_000)
-    assert voters_of(scene[1]) == (1,)
-    assert scene.leader is scene[1]
+        cluster[gone].crash()
+    cluster.run(3_000)
+    cluster[1].late_us = 0
+    cluster.run(1_000)
+    assert voters_of(cluster[1]) == (1,)
+    assert cluster.leader is cluster[1]
 
 
 @pytest.mark.parametrize("first", ["datagrams", "timer"])
-def test_answers_of_before_a_sleep_count_for_nothing(first: str) -> None:
-    """They lay in the leader's socket while those who had sent them died."""
-    scene = Scene(1, learners=2)
-    scene.settle()
-    scene.run(3_300)
-    leader = scene[1]
-    held = scene.hold(lambda message: isinstance(message, HeartbeatAck))
-    scene.run(60)
+def test_acks_from_before_a_leader_pause_do_not_prove_readiness(first: str) -> None:
+    """The acknowledgements waited in the leader's socket while their senders crashed."""
+    cluster = CoreCluster(1, learners=2)
+    cluster.settle()
+    cluster.run(3_300)
+    leader = cluster[1]
+    held = cluster.hold(lambda message: isinstance(message, HeartbeatAck))
+    cluster.run(60)
     leader.late_us = 10_000 * MS
-    scene.run(1)
+    cluster.run(1)
     for gone in (2, 3):
-        scene[gone].crash()
-    leader._wake_at = None  # it sleeps
-    scene.run(5_000)
+        cluster[gone].crash()
+    leader._wake_at = None  # Pause the leader.
+    cluster.run(5_000)
     leader.late_us = 0
-    answers = [events.Received(each.source.id, each.message) for each in held]
+    responses = [events.Received(each.source.id, each.message) for each in held]
     held.clear()
     if first == "datagrams":
-        leader.turn(*answers, events.TimeReached())
+        leader.turn(*responses, events.TimeReached())
     else:
         leader.turn(events.TimeReached())
-        leader.turn(*answers)
-    scene.run(3_000)
+        leader.turn(*responses)
+    cluster.run(3_000)
     assert voters_of(leader) == (1,)
-    assert scene.leader is leader
+    assert cluster.leader is leader
 
 
 @pytest.mark.parametrize(("runs_ms", "paused_ms"), [(20, 85), (10, 240)])
-def test_a_leader_that_is_paused_often_gives_votes_all_the_same(
+def test_frequently_paused_leader_still_promotes_learners(
     runs_ms: int, paused_ms: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """As in a container that has used up its share of the processor."""
-    scene = Scene(1, learners=2)
-    leader = scene.settle()
+    """This happens in a container that has exhausted its CPU quota."""
+    cluster = CoreCluster(1, learners=2)
+    leader = cluster.settle()
     turn, waiting, period = Server.turn, list[Any](), (runs_ms + paused_ms) * MS
 
     def paused(server: Server, *what: Any) -> None:
-        phase = scene.now % period
+        phase = cluster.now % period
         if server is not leader or phase < runs_ms * MS:
             turn(server, *what)
             return
         if not waiting:
-            scene.at(scene.now - phase + period, wake)
+            cluster.at(cluster.now - phase + period, wake)
         waiting.extend(what)
 
     def wake() -> None:
@@ -200,595 +212,642 @@ def test_a_leader_that_is_paused_often_gives_votes_all_the_same(
         turn(leader, *what, events.TimeReached())
 
     monkeypatch.setattr(Server, "turn", paused)
-    assert scene.run(10_000, lambda: len(voters_of(leader)) == 3)
+    assert cluster.run(10_000, lambda: len(voters_of(leader)) == 3)
 
 
-# --- orders -----------------------------------------------------------------------------------
+# --- admin requests ---------------------------------------------------------------------------
 
 
-def test_a_server_leaves_by_order_and_is_told_when_it_may() -> None:
-    scene = grown(5, 0)
-    scene[1].change_vote(7, 5, votes=False)
-    assert 7 not in scene[1].answers, "nobody knows yet"
-    assert scene.run(5_000, lambda: 7 in scene[1].answers)
-    assert scene[1].answers[7] == RequestAnswered(7, True, "")
-    assert has_voters(scene, 1, 2, 3)
-    knowing = [id for id in (1, 2, 3) if len(scene[id].node.sets) == 1]
+def test_removal_is_confirmed_once_the_server_can_safely_stop() -> None:
+    cluster = running_cluster(5, 0)
+    cluster[1].change_vote(7, 5, votes=False)
+    assert 7 not in cluster[1].responses, "no follower knows of the change yet"
+    assert cluster.run(5_000, lambda: 7 in cluster[1].responses)
+    assert cluster[1].responses[7] == RequestAnswered(7, True, "")
+    assert has_voters(cluster, 1, 2, 3)
+    knowing = [id for id in (1, 2, 3) if len(cluster[id].node.sets) == 1]
     assert len(knowing) >= 2
-    scene[5].crash()
-    scene[4].crash()
-    scene[1].crash()
-    assert scene.run(8_000, lambda: scene.leader is not None), "they may all be switched off"
+    cluster[5].crash()
+    cluster[4].crash()
+    cluster[1].crash()
+    assert cluster.run(8_000, lambda: cluster.leader is not None), (
+        "the removed servers and the leader can all be switched off"
+    )
 
 
-def shrinks(scene: Scene, ids: tuple[int, ...]) -> None:
-    """5 is removed, and of the three voters that remain one more may fail."""
-    scene.run(1_500)
-    leader = scene.leader
+def shrinks(cluster: CoreCluster, ids: tuple[int, ...]) -> None:
+    """Remove server 5, and check that the three remaining voters tolerate another failure."""
+    cluster.run(1_500)
+    leader = cluster.leader
     assert leader is not None
     leader.change_vote(7, 5, votes=False)
-    assert scene.run(5_000, lambda: 7 in leader.answers)
-    assert leader.answers[7].done
-    assert has_voters(scene, *ids)
-    scene[3].crash()
-    assert scene.run(5_000, lambda: scene.leader not in (None, scene[3])), "two of three go on"
+    assert cluster.run(5_000, lambda: 7 in leader.responses)
+    assert leader.responses[7].done
+    assert has_voters(cluster, *ids)
+    cluster[3].crash()
+    assert cluster.run(5_000, lambda: cluster.leader not in (None, cluster[3])), (
+        "two of three voters are a quorum"
+    )
 
 
-def test_who_is_down_loses_its_seat_when_another_is_removed() -> None:
-    """Of five one is down, another is removed, and a third fails: the rest still decides. The one
-    that was down had kept its seat for its low id, and a server that ran had lost it."""
-    scene = grown(5, 0)
-    scene[2].crash()
-    shrinks(scene, (1, 3, 4))
+def test_crashed_voter_is_dropped_when_another_voter_is_removed() -> None:
+    """Of five servers, one is down, another is removed, and a third fails. The rest must still
+    commit.
+
+    The crashed server must not keep its vote at the expense of a running server just because of its
+    low id.
+    """
+    cluster = running_cluster(5, 0)
+    cluster[2].crash()
+    shrinks(cluster, (1, 3, 4))
 
 
-def test_who_lags_loses_its_seat_when_another_is_removed() -> None:
-    """It answers, but what it holds would help nobody to decide."""
-    scene = grown(5, 0)
-    scene.lose = lambda source, target, message: target == 2 and isinstance(message, Append)
-    scene[1].submit(1)
-    shrinks(scene, (1, 3, 4))
+def test_lagging_voter_is_dropped_when_another_voter_is_removed() -> None:
+    """The lagging voter responds, but cannot help to commit entries."""
+    cluster = running_cluster(5, 0)
+    cluster.lose = lambda source, target, message: target == 2 and isinstance(message, Append)
+    cluster[1].submit(1)
+    shrinks(cluster, (1, 3, 4))
 
 
-def test_a_leader_leaves_by_handing_over_first() -> None:
-    scene = grown(3, 1)
-    scene[1].change_vote(7, 1, votes=False)
-    assert scene.run(5_000, lambda: scene.leader not in (None, scene[1]))
-    assert scene[1].answers[7] == RequestAnswered(7, False, "not_yet")
-    leader = scene.leader
+def test_leader_transfers_leadership_before_it_is_removed() -> None:
+    cluster = running_cluster(3, 1)
+    cluster[1].change_vote(7, 1, votes=False)
+    assert cluster.run(5_000, lambda: cluster.leader not in (None, cluster[1]))
+    assert cluster[1].responses[7] == RequestAnswered(7, False, "not_yet")
+    leader = cluster.leader
     assert leader is not None
     leader.change_vote(8, 1, votes=False)
-    assert scene.run(5_000, lambda: 8 in leader.answers)
-    assert leader.answers[8].done
+    assert cluster.run(5_000, lambda: 8 in leader.responses)
+    assert leader.responses[8].done
     assert 1 not in voters_of(leader)
 
 
-def test_who_left_is_not_promoted_again_while_it_is_there() -> None:
-    scene = Scene(3, learners=1, timing=QUICK)
-    scene.elect(1)
-    scene.settle()
-    scene[1].change_vote(7, 4, votes=False)
-    scene[1].change_vote(8, 3, votes=False)
-    scene.run(10_000)
-    assert scene[1].answers[8].done
-    assert voters_of(scene[1]) == (1,)
-    scene[1].change_vote(9, 4, votes=True)
-    scene.run(10_000)
-    assert voters_of(scene[1]) == (1, 2, 4)
-    assert scene[1].answers[9].done
+def test_removed_server_is_not_promoted_automatically() -> None:
+    cluster = CoreCluster(3, learners=1, timing=QUICK)
+    cluster.elect(1)
+    cluster.settle()
+    cluster[1].change_vote(7, 4, votes=False)
+    cluster[1].change_vote(8, 3, votes=False)
+    cluster.run(10_000)
+    assert cluster[1].responses[8].done
+    assert voters_of(cluster[1]) == (1,)
+    cluster[1].change_vote(9, 4, votes=True)
+    cluster.run(10_000)
+    assert voters_of(cluster[1]) == (1, 2, 4)
+    assert cluster[1].responses[9].done
 
 
-def removed(scene: Scene, id: int) -> None:
-    """`id` is removed on request, and the leader that did it dies for a while."""
-    scene.announce()  # replicas look for the next leader by themselves
-    leader = scene.leader
+def removed(cluster: CoreCluster, id: int) -> None:
+    """Remove server `id` on request, then crash and restart the leader that removed it."""
+    cluster.announce()  # Learners find the next leader through beacons.
+    leader = cluster.leader
     assert leader is not None
     leader.change_vote(7, id, votes=False)
-    assert scene.run(5_000, lambda: 7 in leader.answers)
-    assert leader.answers[7].done
-    scene.run(500)
+    assert cluster.run(5_000, lambda: 7 in leader.responses)
+    assert leader.responses[7].done
+    cluster.run(500)
     leader.crash()
-    assert scene.run(5_000, lambda: scene.leader is not None)
+    assert cluster.run(5_000, lambda: cluster.leader is not None)
     leader.start()
 
 
-def test_who_was_removed_by_order_is_not_promoted_by_a_later_leader() -> None:
-    scene = Scene(5, timing=QUICK)
-    scene.elect(1)
-    scene.settle()
-    removed(scene, 5)
-    scene.run(8_000)
-    later = scene.leader
-    assert later not in (None, scene[1])
-    assert 5 not in voters_of(scene[2])
-    assert scene[5].applied == scene[2].applied, "it goes on as a replica"
+def test_removed_server_is_not_promoted_by_a_later_leader() -> None:
+    cluster = CoreCluster(5, timing=QUICK)
+    cluster.elect(1)
+    cluster.settle()
+    removed(cluster, 5)
+    cluster.run(8_000)
+    later = cluster.leader
+    assert later not in (None, cluster[1])
+    assert 5 not in voters_of(cluster[2])
+    assert cluster[5].applied == cluster[2].applied, "the server must continue as a learner"
 
 
-def test_who_has_not_heard_of_its_removal_is_not_gone_yet() -> None:
-    """The order was answered as soon as the others knew. The leader died with its word unsent, the
-    next one gave the vote back, and an operator took the machine away all the same."""
-    scene = Scene(3, learners=2, timing=QUICK)
-    scene.elect(1)
-    scene.settle()
-    assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
-    unsent = scene.hold(lambda message: isinstance(message, Dismissed))
-    scene[1].change_vote(7, 2, votes=False, confirmed=True)
-    scene.run(2_200)
-    assert has_voters(scene, 1, 3, 4)
-    assert unsent, "it is said again and again"
-    assert scene[1].answers == {7: RequestAnswered(7, False, "not_yet")}
-    scene[1].crash()
-    scene.run(10_000)
-    assert 2 in voters_of(scene.settle()), "nobody knows, and nobody was told otherwise"
+def test_removal_is_not_confirmed_until_the_removed_server_knows() -> None:
+    """If the leader crashes before notifying the removed server, the next leader promotes it again.
+
+    An earlier confirmation would let the operator take away a machine that is a voter.
+    """
+    cluster = CoreCluster(3, learners=2, timing=QUICK)
+    cluster.elect(1)
+    cluster.settle()
+    assert cluster.run(5_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5))
+    unsent = cluster.hold(lambda message: isinstance(message, Dismissed))
+    cluster[1].change_vote(7, 2, votes=False, confirmed=True)
+    cluster.run(2_200)
+    assert has_voters(cluster, 1, 3, 4)
+    assert unsent, "the notification must be repeated"
+    assert cluster[1].responses == {7: RequestAnswered(7, False, "not_yet")}
+    cluster[1].crash()
+    cluster.run(10_000)
+    assert 2 in voters_of(cluster.settle()), (
+        "the removal was forgotten, but it was never confirmed either"
+    )
 
 
-def test_a_removed_server_says_so_and_its_removal_is_answered() -> None:
-    scene = grown(5, 0)
-    scene[1].change_vote(7, 5, votes=False)
-    assert scene.run(5_000, lambda: 7 in scene[1].answers)
-    assert scene[5].node.abstains, "before anybody is told that it is done"
+def test_removed_server_abstains_before_the_removal_is_confirmed() -> None:
+    cluster = running_cluster(5, 0)
+    cluster[1].change_vote(7, 5, votes=False)
+    assert cluster.run(5_000, lambda: 7 in cluster[1].responses)
+    assert cluster[5].node.abstains, "the server must abstain before the removal is confirmed"
 
 
-def test_who_said_that_it_abstains_and_is_gone_is_forgotten_at_once() -> None:
-    scene = grown(5, 0)
-    scene[1].change_vote(7, 5, votes=False)
-    assert scene.run(5_000, lambda: 7 in scene[1].answers)
-    role: Any = scene[1].node.role
+def test_abstaining_learner_is_dropped_soon_after_it_stops() -> None:
+    cluster = running_cluster(5, 0)
+    cluster[1].change_vote(7, 5, votes=False)
+    assert cluster.run(5_000, lambda: 7 in cluster[1].responses)
+    role: Any = cluster[1].node.role
     assert NodeId(5) in role.peers
-    scene[5].crash()
-    assert scene.run(2_000, lambda: NodeId(5) not in role.peers)
+    cluster[5].crash()
+    assert cluster.run(2_000, lambda: NodeId(5) not in role.peers)
 
 
-def test_who_is_dead_has_to_know_nothing() -> None:
-    scene = grown(5, 0)
-    scene[5].crash()
-    scene.run(2_000)
-    scene[1].change_vote(7, 5, votes=False)
-    assert scene.run(2_000, lambda: 7 in scene[1].answers)
-    assert scene[1].answers[7].done
+def test_removal_of_a_crashed_server_does_not_wait_for_it() -> None:
+    cluster = running_cluster(5, 0)
+    cluster[5].crash()
+    cluster.run(2_000)
+    cluster[1].change_vote(7, 5, votes=False)
+    assert cluster.run(2_000, lambda: 7 in cluster[1].responses)
+    assert cluster[1].responses[7].done
 
 
-def test_the_leaders_word_is_repeated_until_it_is_heard() -> None:
-    scene = grown(5, 0)
-    lost = scene.hold(lambda message: isinstance(message, Dismissed))
-    scene[1].change_vote(7, 5, votes=False)
-    assert scene.run(5_000, lambda: len(lost) > 1)
-    assert 7 not in scene[1].answers
-    scene.release(lost)
-    assert scene.run(2_000, lambda: 7 in scene[1].answers)
-    assert scene[1].answers[7].done
+def test_removal_notice_is_repeated_until_acknowledged() -> None:
+    cluster = running_cluster(5, 0)
+    lost = cluster.hold(lambda message: isinstance(message, Dismissed))
+    cluster[1].change_vote(7, 5, votes=False)
+    assert cluster.run(5_000, lambda: len(lost) > 1)
+    assert 7 not in cluster[1].responses
+    cluster.release(lost)
+    assert cluster.run(2_000, lambda: 7 in cluster[1].responses)
+    assert cluster[1].responses[7].done
 
 
-def test_an_order_promotes_who_was_removed() -> None:
-    scene = Scene(5, timing=QUICK)
-    scene.elect(1)
-    scene.settle()
-    removed(scene, 5)
-    leader = scene.settle()
-    scene.run(1_000)
+def test_removed_server_can_be_promoted_on_request() -> None:
+    cluster = CoreCluster(5, timing=QUICK)
+    cluster.elect(1)
+    cluster.settle()
+    removed(cluster, 5)
+    leader = cluster.settle()
+    cluster.run(1_000)
     leader.change_vote(8, 5, votes=True)
-    assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
-    scene.settle()
+    assert cluster.run(5_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5))
+    cluster.settle()
     leader.crash()
-    assert scene.run(5_000, lambda: scene.leader is not None)
+    assert cluster.run(5_000, lambda: cluster.leader is not None)
     leader.start()
-    scene.run(8_000)
-    assert 5 in voters_of(scene[5]), "and the next leader has nothing against it"
+    cluster.run(8_000)
+    assert 5 in voters_of(cluster[5]), "the next leader must keep the promotion"
 
 
-def test_a_removed_server_that_is_started_again_is_welcome() -> None:
-    scene = Scene(5, timing=QUICK)
-    leader = scene.elect(1)
-    scene.settle()
+def test_removed_server_is_promoted_again_after_a_restart() -> None:
+    cluster = CoreCluster(5, timing=QUICK)
+    leader = cluster.elect(1)
+    cluster.settle()
     leader.change_vote(7, 5, votes=False)
-    assert scene.run(5_000, lambda: 7 in leader.answers)
-    scene.run(5_000)
-    assert has_voters(scene, 1, 2, 3)
-    scene[5].restart()
-    assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 3, 4, 5)), "by the very same leader"
+    assert cluster.run(5_000, lambda: 7 in leader.responses)
+    cluster.run(5_000)
+    assert has_voters(cluster, 1, 2, 3)
+    cluster[5].restart()
+    assert cluster.run(5_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5)), (
+        "the same leader must promote the server"
+    )
 
 
-def test_who_lags_behind_its_own_removal_abstains_all_the_same() -> None:
-    """The word that it is removed comes before the sets that still name it."""
-    scene = grown(3, 2)
+def test_removed_server_abstains_even_if_its_log_lags() -> None:
+    """The removal notice arrives before the voter entries that still list the server."""
+    cluster = running_cluster(3, 2)
     lags = [True]
-    scene.lose = lambda source, to, message: lags[0] and to == 5 and isinstance(message, Append)
-    propose(scene, 1, 2, 3, 4, 5)
-    assert scene.run(2_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
-    scene[1].change_vote(7, 5, votes=False)
-    assert scene.run(5_000, lambda: 7 in scene[1].answers)
-    assert scene.run(1_000, lambda: scene[5].node.abstains)
+    cluster.lose = lambda source, to, message: lags[0] and to == 5 and isinstance(message, Append)
+    propose(cluster, 1, 2, 3, 4, 5)
+    assert cluster.run(2_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5))
+    cluster[1].change_vote(7, 5, votes=False)
+    assert cluster.run(5_000, lambda: 7 in cluster[1].responses)
+    assert cluster.run(1_000, lambda: cluster[5].node.abstains)
     lags[0] = False
-    scene.settle()
-    assert voters_of(scene[5]) == (1, 2, 3)
-    log = scene[5].node.log
-    assert any(5 in log.voters_at(index).ids for index in log.voter_indexes), "it was named"
-    assert scene[5].node.abstains
+    cluster.settle()
+    assert voters_of(cluster[5]) == (1, 2, 3)
+    log = cluster[5].node.log
+    assert any(5 in log.voters_at(index).ids for index in log.voter_indexes), (
+        "an earlier voter set listed the server"
+    )
+    assert cluster[5].node.abstains
 
 
 @pytest.mark.parametrize("votes", [True, False])
-def test_an_order_for_a_server_that_nobody_knows_is_refused(votes: bool) -> None:
-    scene = grown(3, 0)
-    scene[1].change_vote(7, 99, votes=votes)
-    assert scene[1].answers[7] == RequestAnswered(7, False, "not_yet")  # it may be on its way
-    scene.run(2_000)
-    scene[1].change_vote(8, 99, votes=votes)
-    assert scene[1].answers[8] == RequestAnswered(8, False, "unknown_server")
+def test_vote_change_for_an_unknown_server_is_rejected(votes: bool) -> None:
+    cluster = running_cluster(3, 0)
+    cluster[1].change_vote(7, 99, votes=votes)
+    assert cluster[1].responses[7] == RequestAnswered(
+        7, False, "not_yet"
+    )  # The server may still join.
+    cluster.run(2_000)
+    cluster[1].change_vote(8, 99, votes=votes)
+    assert cluster[1].responses[8] == RequestAnswered(8, False, "unknown_server")
 
 
-def test_there_are_no_more_voters_than_there_may_be() -> None:
-    scene = grown(5, 1)
-    scene[1].change_vote(7, 6, votes=True)
-    assert scene[1].answers[7] == RequestAnswered(7, False, "5 servers vote already")
+def test_promotion_beyond_voters_max_is_rejected() -> None:
+    cluster = running_cluster(5, 1)
+    cluster[1].change_vote(7, 6, votes=True)
+    assert cluster[1].responses[7] == RequestAnswered(
+        7, False, "the cluster already has the maximum of 5 voters"
+    )
 
 
-def test_a_leader_works_on_so_many_orders_at_a_time() -> None:
-    scene = Scene(3, timing=QUICK, limits=Limits(servers_max=1))
-    scene.elect(1)
-    scene.settle()
-    scene[3].crash()
-    scene[1].change_vote(7, 2, votes=False)
-    scene[1].change_vote(8, 3, votes=False)
-    assert scene[1].answers == {8: RequestAnswered(8, False, "overloaded")}
+def test_number_of_pending_vote_changes_is_bounded() -> None:
+    cluster = CoreCluster(3, timing=QUICK, limits=Limits(servers_max=1))
+    cluster.elect(1)
+    cluster.settle()
+    cluster[3].crash()
+    cluster[1].change_vote(7, 2, votes=False)
+    cluster[1].change_vote(8, 3, votes=False)
+    assert cluster[1].responses == {8: RequestAnswered(8, False, "overloaded")}
 
 
-def test_only_the_leader_dismisses() -> None:
-    scene = grown(3, 1)
-    index = scene[4].node.voters_index
-    scene[4].turn(events.Received(NodeId(2), Dismissed(False, index)))
-    assert not scene[4].node.abstains
-    scene[4].turn(events.Received(NodeId(1), Dismissed(False, index)))
-    assert scene[4].node.abstains
+def test_removal_notice_is_accepted_only_from_the_leader() -> None:
+    cluster = running_cluster(3, 1)
+    index = cluster[4].node.voters_index
+    cluster[4].turn(events.Received(NodeId(2), Dismissed(False, index)))
+    assert not cluster[4].node.abstains
+    cluster[4].turn(events.Received(NodeId(1), Dismissed(False, index)))
+    assert cluster[4].node.abstains
 
 
-def test_a_leader_that_was_voted_out_before_it_led_gives_way() -> None:
-    """It has the best log of those that campaign, and no vote by the last set in it."""
-    scene = grown(3, 1)
-    scene.cut((1, 4), (4, 1))
-    propose(scene, 2, 3, 4)
-    assert scene.run(2_000, lambda: scene[1].node.commit == scene[1].node.log.last_index)
-    scene.cuts.clear()
-    assert scene.run(5_000, lambda: scene.leader not in (None, scene[1]))
-    assert has_voters(scene, 2, 3, 4)
+def test_leader_that_is_not_in_the_voter_set_transfers_leadership() -> None:
+    """The server has the best log among the candidates, but the latest voter set in that log
+    excludes it.
+    """
+    cluster = running_cluster(3, 1)
+    cluster.cut((1, 4), (4, 1))
+    propose(cluster, 2, 3, 4)
+    assert cluster.run(2_000, lambda: cluster[1].node.commit == cluster[1].node.log.last_index)
+    cluster.cuts.clear()
+    assert cluster.run(5_000, lambda: cluster.leader not in (None, cluster[1]))
+    assert has_voters(cluster, 2, 3, 4)
 
 
-def test_who_was_never_heard_of_may_be_given_a_vote() -> None:
-    """By a set that another leader made: it is served like everybody else."""
-    scene = Scene(3, learners=2, timing=QUICK)
-    scene[4].crash()
-    scene[5].crash()
-    scene.elect(1)
-    scene.settle()
-    propose(scene, 1, 2, 3, 4, 5)
-    scene[4].start()
-    scene[5].start()
-    assert scene.run(8_000, lambda: scene[4].applied == scene[1].applied)
-    assert NodeId(4) in scene[1].node.role.peers  # type: ignore[union-attr]
+def test_leader_replicates_to_a_voter_that_it_has_never_seen() -> None:
+    """Such a voter can come from a set that another leader appended."""
+    cluster = CoreCluster(3, learners=2, timing=QUICK)
+    cluster[4].crash()
+    cluster[5].crash()
+    cluster.elect(1)
+    cluster.settle()
+    propose(cluster, 1, 2, 3, 4, 5)
+    cluster[4].start()
+    cluster[5].start()
+    assert cluster.run(8_000, lambda: cluster[4].applied == cluster[1].applied)
+    assert NodeId(4) in cluster[1].node.role.peers  # type: ignore[union-attr]
 
 
-def test_a_voter_that_is_silent_for_long_is_still_waited_for() -> None:
-    """Learners are forgotten after a while, voters are not."""
-    scene = grown(3, 0, Timing())
-    scene[3].crash()
-    scene.run(Timing().link_idle_us // MS + 2_000)
-    assert scene[1].node.role.peers == (2, 3)  # type: ignore[union-attr]
-    scene[3].start()
-    scene[1].submit(1)
-    scene.settle()
-    assert scene[3].applied == scene[1].applied
+def test_leader_keeps_tracking_a_long_silent_voter() -> None:
+    """Silent learners are dropped after a while, but silent voters are not."""
+    cluster = running_cluster(3, 0, Timing())
+    cluster[3].crash()
+    cluster.run(Timing().link_idle_us // MS + 2_000)
+    assert cluster[1].node.role.peers == (2, 3)  # type: ignore[union-attr]
+    cluster[3].start()
+    cluster[1].submit(1)
+    cluster.settle()
+    assert cluster[3].applied == cluster[1].applied
 
 
-def test_an_order_to_a_follower_is_refused() -> None:
-    scene = grown(3, 0)
-    scene[2].change_vote(7, 3, votes=False)
-    assert scene[2].answers[7] == RequestAnswered(7, False, "not_leader")
+def test_follower_rejects_a_vote_change() -> None:
+    cluster = running_cluster(3, 0)
+    cluster[2].change_vote(7, 3, votes=False)
+    assert cluster[2].responses[7] == RequestAnswered(7, False, "not_leader")
 
 
-def test_the_only_server_cannot_leave() -> None:
-    scene = grown(1, 0)
-    scene.run(2_000)
-    scene[1].change_vote(7, 1, votes=False)
-    answer = scene[1].answers[7]
+def test_only_server_of_a_cluster_cannot_leave() -> None:
+    cluster = running_cluster(1, 0)
+    cluster.run(2_000)
+    cluster[1].change_vote(7, 1, votes=False)
+    answer = cluster[1].responses[7]
     assert not answer.done
-    assert "nobody else could vote" in answer.detail
-    assert voters_of(scene[1]) == (1,)
+    assert "no other server could vote" in answer.detail
+    assert voters_of(cluster[1]) == (1,)
 
 
-def test_three_become_one_only_when_that_is_confirmed() -> None:
-    """Of the two that stay only one can vote, and then nothing may fail any more."""
-    scene = grown(3, 0)
-    scene.run(2_000)
-    scene[1].change_vote(7, 3, votes=False, confirmed=False)
-    answer = scene[1].answers[7]
+def test_shrinking_from_three_voters_to_one_requires_confirmation() -> None:
+    """Only one of the two remaining servers can vote, so the cluster would tolerate no failure."""
+    cluster = running_cluster(3, 0)
+    cluster.run(2_000)
+    cluster[1].change_vote(7, 3, votes=False, confirmed=False)
+    answer = cluster[1].responses[7]
     assert not answer.done
-    assert answer.detail.startswith("then only one server votes")
+    assert answer.detail.startswith("this would leave only one voter")
     assert "--yes" in answer.detail
-    scene.run(2_000)
-    assert has_voters(scene, 1, 2, 3)
-    scene[1].change_vote(8, 3, votes=False, confirmed=True)
-    assert scene.run(5_000, lambda: len(voters_of(scene[1])) == 1)
+    cluster.run(2_000)
+    assert has_voters(cluster, 1, 2, 3)
+    cluster[1].change_vote(8, 3, votes=False, confirmed=True)
+    assert cluster.run(5_000, lambda: len(voters_of(cluster[1])) == 1)
 
 
-def test_who_was_removed_before_is_nobodys_replacement() -> None:
-    """It follows, and looks like a replica that would step in; but it does not."""
-    scene = Scene(4, timing=QUICK)
-    scene.elect(1)
-    scene.settle()
-    scene.run(4_000)
-    (learner,) = {1, 2, 3, 4} - set(voters_of(scene[1]))
-    scene[1].change_vote(7, learner, votes=False, confirmed=False)
-    scene.run(2_000)
-    assert scene[1].answers[7].done, "it takes nobody's vote away"
-    scene[1].change_vote(8, 2 if learner != 2 else 3, votes=False, confirmed=False)
-    assert scene[1].answers[8].detail.startswith("then only one server votes")
+def test_removed_server_does_not_count_as_a_replacement() -> None:
+    """The removed server looks like any other learner, but will not be promoted."""
+    cluster = CoreCluster(4, timing=QUICK)
+    cluster.elect(1)
+    cluster.settle()
+    cluster.run(4_000)
+    (learner,) = {1, 2, 3, 4} - set(voters_of(cluster[1]))
+    cluster[1].change_vote(7, learner, votes=False, confirmed=False)
+    cluster.run(2_000)
+    assert cluster[1].responses[7].done, "removing a learner needs no confirmation"
+    cluster[1].change_vote(8, 2 if learner != 2 else 3, votes=False, confirmed=False)
+    assert cluster[1].responses[8].detail.startswith("this would leave only one voter")
 
 
-def test_with_a_replica_that_steps_in_nothing_has_to_be_confirmed() -> None:
-    scene = grown(3, 1)
-    scene.run(2_000)
-    scene[1].change_vote(7, 3, votes=False, confirmed=False)
-    assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 4))
-    assert scene.run(5_000, lambda: 7 in scene[1].answers)
-    assert scene[1].answers[7].done
+def test_removal_needs_no_confirmation_if_a_learner_can_replace_it() -> None:
+    cluster = running_cluster(3, 1)
+    cluster.run(2_000)
+    cluster[1].change_vote(7, 3, votes=False, confirmed=False)
+    assert cluster.run(5_000, lambda: has_voters(cluster, 1, 2, 4))
+    assert cluster.run(5_000, lambda: 7 in cluster[1].responses)
+    assert cluster[1].responses[7].done
 
 
-def test_a_new_leader_waits_for_replicas_before_it_asks_to_confirm() -> None:
-    """They have not found it yet, and may step in."""
-    scene = grown(3, 1)
-    scene[1].crash()
-    assert scene.run(5_000, lambda: scene.leader is not None)
-    leader = scene.leader
+def test_new_leader_waits_for_learners_before_requiring_confirmation() -> None:
+    """Learners that could replace the voter may not have discovered the new leader yet."""
+    cluster = running_cluster(3, 1)
+    cluster[1].crash()
+    assert cluster.run(5_000, lambda: cluster.leader is not None)
+    leader = cluster.leader
     assert leader is not None
     leader.change_vote(7, 1, votes=False, confirmed=False)
-    assert leader.answers[7] == RequestAnswered(7, False, "not_yet")
+    assert leader.responses[7] == RequestAnswered(7, False, "not_yet")
 
 
-def test_a_sole_voter_leaves_by_giving_votes_first() -> None:
-    """There is nobody to hand over to before some replica has a vote; nothing gets less."""
-    scene = grown(1, 2)
-    scene.run(2_000)
-    scene[1].change_vote(7, 1, votes=False, confirmed=False)
-    assert scene.run(5_000, lambda: scene.leader not in (None, scene[1]))
-    assert voters_of(scene[1]) == (1, 2, 3)
+def test_sole_voter_promotes_learners_before_leaving() -> None:
+    """A leadership transfer needs another voter. No confirmation is required, because the set does
+    not shrink.
+    """
+    cluster = running_cluster(1, 2)
+    cluster.run(2_000)
+    cluster[1].change_vote(7, 1, votes=False, confirmed=False)
+    assert cluster.run(5_000, lambda: cluster.leader not in (None, cluster[1]))
+    assert voters_of(cluster[1]) == (1, 2, 3)
 
 
-def test_of_two_servers_the_one_that_votes_may_leave() -> None:
-    """One seat, and two servers: it asked for ever, since nobody could come in beside it."""
-    scene = grown(1, 1)
-    scene.run(2_000)
-    scene[1].submit(1)
-    scene[1].change_vote(7, 1, votes=False)
-    assert scene.run(5_000, lambda: scene[2].serves)
-    assert voters_of(scene[2]) == (2,)
-    scene.announce()
-    scene.run(2_000)
-    scene[2].change_vote(8, 1, votes=False)
-    assert scene.run(5_000, lambda: 8 in scene[2].answers)
-    assert scene[2].answers[8].done
-    scene[1].crash()
-    scene[2].submit(2)
-    assert scene.run(2_000, lambda: scene.numbers() == [1, 2]), "and it may be switched off"
+def test_sole_voter_of_two_servers_can_leave() -> None:
+    """Two servers allow only one voter, so the learner cannot be promoted alongside the leader and
+    must replace it.
+    """
+    cluster = running_cluster(1, 1)
+    cluster.run(2_000)
+    cluster[1].submit(1)
+    cluster[1].change_vote(7, 1, votes=False)
+    assert cluster.run(5_000, lambda: cluster[2].serves)
+    assert voters_of(cluster[2]) == (2,)
+    cluster.announce()
+    cluster.run(2_000)
+    cluster[2].change_vote(8, 1, votes=False)
+    assert cluster.run(5_000, lambda: 8 in cluster[2].responses)
+    assert cluster[2].responses[8].done
+    cluster[1].crash()
+    cluster[2].submit(2)
+    assert cluster.run(2_000, lambda: cluster.numbers() == [1, 2]), (
+        "the old voter can be switched off"
+    )
 
 
-def test_a_sole_voter_that_leaves_gives_no_vote_back_to_who_was_removed() -> None:
-    """To give somebody a vote beside it, everybody's removal was forgotten, not only its own."""
-    scene = grown(1, 2)
-    scene.run(2_000)
-    scene[1].change_vote(7, 2, votes=False)
-    assert scene.run(2_000, lambda: 7 in scene[1].answers)
-    scene[1].change_vote(8, 1, votes=False)
-    assert scene.run(5_000, lambda: scene[3].serves)
-    assert has_voters(scene, 3)
-    assert scene[2].node.abstains
+def test_leaving_sole_voter_does_not_promote_a_removed_server() -> None:
+    """When choosing voters to promote, the leader must disregard only its own removal."""
+    cluster = running_cluster(1, 2)
+    cluster.run(2_000)
+    cluster[1].change_vote(7, 2, votes=False)
+    assert cluster.run(2_000, lambda: 7 in cluster[1].responses)
+    cluster[1].change_vote(8, 1, votes=False)
+    assert cluster.run(5_000, lambda: cluster[3].serves)
+    assert has_voters(cluster, 3)
+    assert cluster[2].node.abstains
 
 
-def test_a_sole_voter_that_was_removed_takes_no_vote_back() -> None:
-    """A leader is told of nobody's removal, its own included: its successor gave the vote back."""
-    scene = grown(1, 2)
-    scene.timing = QUICK
-    scene.run(2_000)
-    scene[1].change_vote(7, 2, votes=False)
-    assert scene.run(2_000, lambda: 7 in scene[1].answers)
-    scene[1].change_vote(8, 1, votes=False)
-    assert scene.run(5_000, lambda: scene[3].serves and 8 in scene[1].answers)
-    assert scene[1].answers[8].done
-    assert scene[1].node.abstains
-    scene.run(10_000)
-    assert has_voters(scene, 3)
+def test_removed_sole_voter_is_not_promoted_again() -> None:
+    """No server sends the leader a removal notice, so it must start abstaining on its own."""
+    cluster = running_cluster(1, 2)
+    cluster.timing = QUICK
+    cluster.run(2_000)
+    cluster[1].change_vote(7, 2, votes=False)
+    assert cluster.run(2_000, lambda: 7 in cluster[1].responses)
+    cluster[1].change_vote(8, 1, votes=False)
+    assert cluster.run(5_000, lambda: cluster[3].serves and 8 in cluster[1].responses)
+    assert cluster[1].responses[8].done
+    assert cluster[1].node.abstains
+    cluster.run(10_000)
+    assert has_voters(cluster, 3)
 
 
-def test_a_late_word_of_before_its_removal_counts_for_nothing() -> None:
-    """Heartbeats' answers may overtake each other: of a server that was removed, and knew it, an
-    older one said that it did not abstain, and it was given its vote back."""
-    scene = grown(5, 0)
-    held = scene.hold_between(
+def test_delayed_ack_from_before_a_removal_does_not_end_abstention() -> None:
+    """Acknowledgements can be reordered. An old acknowledgement without `abstains` must not get a
+    removed server promoted.
+    """
+    cluster = running_cluster(5, 0)
+    held = cluster.hold_between(
         lambda source, to, each: source == 5 and isinstance(each, HeartbeatAck)
     )
-    assert scene.run(500, lambda: bool(held))
+    assert cluster.run(500, lambda: bool(held))
     late = held[0]
     held.clear()
-    scene.release(held)
-    scene[1].change_vote(7, 5, votes=False)
-    assert scene.run(5_000, lambda: 7 in scene[1].answers)
-    assert scene[1].answers[7].done
-    role: Any = scene[1].node.role
+    cluster.release(held)
+    cluster[1].change_vote(7, 5, votes=False)
+    assert cluster.run(5_000, lambda: 7 in cluster[1].responses)
+    assert cluster[1].responses[7].done
+    role: Any = cluster[1].node.role
     progress = role.progress_of(NodeId(5))
     assert progress.abstains
-    scene.pass_on(late)
-    assert progress.abstains, "as it was when it was heard last"
+    cluster.pass_on(late)
+    assert progress.abstains, "the newer report must be kept"
     assert role.changes._abstains(NodeId(5))
 
 
-def test_a_vote_that_makes_an_even_number_is_refused_at_once() -> None:
-    scene = grown(1, 1)
-    scene[1].change_vote(7, 2, votes=True)
-    assert scene[1].answers[7] == RequestAnswered(7, False, "not_yet"), "others may be on their way"
-    scene.run(2_000)
-    scene[1].change_vote(8, 2, votes=True)
-    assert "it would be an even number: start another server" in scene[1].answers[8].detail
-    assert voters_of(scene[1]) == (1,)
+def test_promotion_to_an_even_number_of_voters_is_rejected() -> None:
+    cluster = running_cluster(1, 1)
+    cluster[1].change_vote(7, 2, votes=True)
+    assert cluster[1].responses[7] == RequestAnswered(7, False, "not_yet"), (
+        "more servers may still join"
+    )
+    cluster.run(2_000)
+    cluster[1].change_vote(8, 2, votes=True)
+    assert "would make an even number. Start another server" in cluster[1].responses[8].detail
+    assert voters_of(cluster[1]) == (1,)
 
 
-def test_a_commit_that_ends_a_change_is_counted_on() -> None:
-    """The command behind it was held by a majority of the new set, and nobody counted again."""
-    scene = grown(3, 2)
-    scene[3].crash()
-    late = scene.hold_between(
+def test_leader_recounts_acks_after_a_voter_change_commits() -> None:
+    """A majority of the new set already holds the next command, so it must commit without another
+    acknowledgement.
+    """
+    cluster = running_cluster(3, 2)
+    cluster[3].crash()
+    late = cluster.hold_between(
         lambda source, to, message: source == 2 and isinstance(message, AppendAck | HeartbeatAck)
     )
-    propose(scene, 1, 4, 5)
-    scene.run(100)
-    index = scene[1].node.voters_index
-    assert scene[2].node.durability.durable_index == index
-    scene.cut((1, 2))
-    scene[1].submit(1)
-    scene.run(100)
-    assert scene[1].node.commit < index, "of the old set only the leader is known to have it"
-    scene.cut((2, 1))
-    scene.release(late)
-    assert scene.run(500, lambda: scene.numbers() == [1])
+    propose(cluster, 1, 4, 5)
+    cluster.run(100)
+    index = cluster[1].node.voters_index
+    assert cluster[2].node.durability.durable_index == index
+    cluster.cut((1, 2))
+    cluster[1].submit(1)
+    cluster.run(100)
+    assert cluster[1].node.commit < index, (
+        "in the old set, only the leader is known to have the change"
+    )
+    cluster.cut((2, 1))
+    cluster.release(late)
+    assert cluster.run(500, lambda: cluster.numbers() == [1])
 
 
 # --- races ------------------------------------------------------------------------------------
 
 
-def test_a_sole_leader_crashes_with_its_change_unsynced() -> None:
-    """The two newcomers may hold the set of three; the one that wrote it never did."""
-    scene = grown(1, 2)
-    leader = scene[1]
+def test_sole_voter_crashes_before_its_voter_change_is_durable() -> None:
+    """The two new voters may hold the three-voter set, although the leader that appended it never
+    stored it.
+    """
+    cluster = running_cluster(1, 2)
+    leader = cluster[1]
     leader.stalled = True
-    propose(scene, 1, 2, 3)
-    assert scene.run(2_000, lambda: voters_of(scene[2]) == (1, 2, 3))
-    assert not has_voters(scene, 1, 2, 3), "not committed: the old set has its say"
+    propose(cluster, 1, 2, 3)
+    assert cluster.run(2_000, lambda: voters_of(cluster[2]) == (1, 2, 3))
+    assert not has_voters(cluster, 1, 2, 3), "the change cannot commit without the old set"
     leader.crash()
-    scene.run(10_000)
-    assert scene.leader is None, "neither of the two can know what the one has decided since"
+    cluster.run(10_000)
+    assert cluster.leader is None, (
+        "the new voters cannot know what the old voter has committed since"
+    )
     leader.stalled = False
     leader.start()
-    scene.settle().submit(1)
-    scene.settle()
-    assert scene.numbers() == [1]
+    cluster.settle().submit(1)
+    cluster.settle()
+    assert cluster.numbers() == [1]
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_swap_races_a_change_of_leader(seed: int) -> None:
+def test_voter_swap_racing_a_leader_change_converges(seed: int) -> None:
     """{1, 2, 3} becomes {1, 2, 4} in 1's log only, while 2 and 3 elect another leader."""
-    scene = Scene(3, learners=1, seed=seed, timing=QUICK)
-    scene.elect(1)
-    scene.settle()
-    scene.isolate(1)
-    propose(scene, 1, 2, 4)
-    assert scene.run(8_000, lambda: scene.leader not in (None, scene[1]))
-    leader = scene.leader
+    cluster = CoreCluster(3, learners=1, seed=seed, timing=QUICK)
+    cluster.elect(1)
+    cluster.settle()
+    cluster.isolate(1)
+    propose(cluster, 1, 2, 4)
+    assert cluster.run(8_000, lambda: cluster.leader not in (None, cluster[1]))
+    leader = cluster.leader
     assert leader is not None
     leader.submit(1)
-    scene.run(500)
-    scene.heal()
-    scene.settle()
-    assert scene.numbers() == [1]
-    assert len({voters_of(server) for server in scene.servers.values()}) == 1
-    for server in scene.servers.values():
-        assert server.node.elector.members == server.node.voters
+    cluster.run(500)
+    cluster.heal()
+    cluster.settle()
+    assert cluster.numbers() == [1]
+    assert len({voters_of(server) for server in cluster.servers.values()}) == 1
+    for server in cluster.servers.values():
+        assert server.node.election_adapter.members == server.node.voters
 
 
-def test_five_become_three_the_leavers_are_switched_off_and_the_leader_dies() -> None:
-    scene = grown(5, 0)
-    scene[1].change_vote(7, 5, votes=False)
-    assert scene.run(2_000, lambda: voters_of(scene[3]) == (1, 2, 3))
-    scene.lose = lambda source, target, message: target == 3 and isinstance(message, Heartbeat)
-    assert scene.run(5_000, lambda: 7 in scene[1].answers)
-    assert scene[1].answers[7].done
-    assert scene[3].node.commit < scene[3].node.voters_index, "nobody has told it"
+def test_shrunk_cluster_survives_losing_removed_servers_and_leader() -> None:
+    cluster = running_cluster(5, 0)
+    cluster[1].change_vote(7, 5, votes=False)
+    assert cluster.run(2_000, lambda: voters_of(cluster[3]) == (1, 2, 3))
+    cluster.lose = lambda source, target, message: target == 3 and isinstance(message, Heartbeat)
+    assert cluster.run(5_000, lambda: 7 in cluster[1].responses)
+    assert cluster[1].responses[7].done
+    assert cluster[3].node.commit < cluster[3].node.voters_index, (
+        "server 3 has not learned of the commit"
+    )
     for id in (4, 5, 1):
-        scene[id].crash()
-    scene.lose = lambda *_: False
-    assert scene.run(8_000, lambda: scene.leader is not None)
-    assert voters_of(scene[2]) == (1, 2, 3)
+        cluster[id].crash()
+    cluster.lose = lambda *_: False
+    assert cluster.run(8_000, lambda: cluster.leader is not None)
+    assert voters_of(cluster[2]) == (1, 2, 3)
 
 
-def test_a_promoted_server_does_not_know_it_yet_while_the_leader_dies() -> None:
-    """The change is committed by 1, 2 and 4; 3 and 5 have never seen it, and 2 must have them."""
-    scene = grown(3, 2)
+def test_failover_succeeds_with_a_voter_unaware_of_its_promotion() -> None:
+    """Servers 1, 2 and 4 commit the change. After 1 and 4 crash, server 2 needs 3 and 5, which have
+    never seen it.
+    """
+    cluster = running_cluster(3, 2)
     behind = [NodeId(3), NodeId(5)]
-    scene.lose = lambda source, target, message: target in behind and isinstance(message, Append)
-    propose(scene, 1, 2, 3, 4, 5)
-    assert scene.run(2_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
-    assert voters_of(scene[5]) == (1, 2, 3)
-    scene[1].crash()
-    scene[4].crash()
-    scene.lose = lambda *_: False
-    assert scene.run(10_000, lambda: scene.leader is not None), "2, 3 and 5 are three of five"
-    scene.settle()
-    assert voters_of(scene[5]) == (1, 2, 3, 4, 5)
+    cluster.lose = lambda source, target, message: target in behind and isinstance(message, Append)
+    propose(cluster, 1, 2, 3, 4, 5)
+    assert cluster.run(2_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5))
+    assert voters_of(cluster[5]) == (1, 2, 3)
+    cluster[1].crash()
+    cluster[4].crash()
+    cluster.lose = lambda *_: False
+    assert cluster.run(10_000, lambda: cluster.leader is not None), (
+        "servers 2, 3 and 5 are a majority of five"
+    )
+    cluster.settle()
+    assert voters_of(cluster[5]) == (1, 2, 3, 4, 5)
 
 
-def test_a_candidate_asks_voters_of_whom_only_a_promise_tells_it() -> None:
-    """3 campaigns with the old set; 2's promise names 4 and 5, of whom 3 has never heard."""
-    scene = grown(3, 2)
-    scene.lose = lambda source, target, message: target == 3 and isinstance(message, Append)
-    propose(scene, 1, 2, 3, 4, 5)
-    assert scene.run(2_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
-    assert voters_of(scene[3]) == (1, 2, 3)
-    scene[1].crash()
-    scene.lose = lambda *_: False
-    scene[3].node.become_candidate("the scene wants it", scene[3].node.leader_ballot)
-    scene[3].turn()
-    assert scene.run(3_000, lambda: scene[3].serves), scene[3].tells
+def test_candidate_contacts_voters_that_it_learns_of_from_a_promise() -> None:
+    """Server 3 campaigns with the old set. The promise of server 2 names servers 4 and 5, which 3
+    does not know.
+    """
+    cluster = running_cluster(3, 2)
+    cluster.lose = lambda source, target, message: target == 3 and isinstance(message, Append)
+    propose(cluster, 1, 2, 3, 4, 5)
+    assert cluster.run(2_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5))
+    assert voters_of(cluster[3]) == (1, 2, 3)
+    cluster[1].crash()
+    cluster.lose = lambda *_: False
+    cluster[3].node.become_candidate("requested by the test", cluster[3].node.leader_ballot)
+    cluster[3].turn()
+    assert cluster.run(3_000, lambda: cluster[3].serves), cluster[3].log_lines
 
 
-def test_a_removed_server_disrupts_nobody() -> None:
-    """It never hears that it was voted out, and campaigns on."""
-    scene = grown(3, 1)
-    scene.isolate(3)
-    propose(scene, 1, 2, 4)
-    assert scene.run(3_000, lambda: has_voters(scene, 1, 2, 4))
-    ballot = scene[1].node.leader_ballot
-    scene.heal()
-    scene.cut((1, 3), (2, 3), (4, 3))  # it is heard, and hears nobody
-    scene.run(20_000)
-    assert scene.leader is scene[1]
-    assert scene[1].node.leader_ballot == ballot
+def test_removed_server_does_not_disrupt_the_cluster() -> None:
+    """The server never learns of its removal, and keeps campaigning."""
+    cluster = running_cluster(3, 1)
+    cluster.isolate(3)
+    propose(cluster, 1, 2, 4)
+    assert cluster.run(3_000, lambda: has_voters(cluster, 1, 2, 4))
+    ballot = cluster[1].node.leader_ballot
+    cluster.heal()
+    cluster.cut((1, 3), (2, 3), (4, 3))  # Server 3 can send but not receive.
+    cluster.run(20_000)
+    assert cluster.leader is cluster[1]
+    assert cluster[1].node.leader_ballot == ballot
 
 
-def test_no_change_before_the_own_noop_nor_while_one_is_under_way() -> None:
-    scene = Scene(1, learners=4, timing=QUICK)
+def test_at_most_one_voter_change_is_uncommitted_at_a_time() -> None:
+    cluster = CoreCluster(1, learners=4, timing=QUICK)
     seen: list[int] = []
 
-    def look(server: Server) -> None:
+    def check(server: Server) -> None:
         node = server.node
         open_changes = [at for at in node.log.voter_indexes if at > node.commit]
         seen.append(len(open_changes))
         assert len(open_changes) <= 1
 
-    scene.on_step = look
-    scene.settle()
-    scene.run(8_000)
-    assert has_voters(scene, 1, 2, 3, 4, 5)
+    cluster.on_step = check
+    cluster.settle()
+    cluster.run(8_000)
+    assert has_voters(cluster, 1, 2, 3, 4, 5)
     assert 1 in seen
 
 
-def test_acknowledgements_of_a_learner_count_for_nothing() -> None:
-    scene = grown(3, 2)
-    scene.cut((2, 1), (3, 1))
-    scene[1].submit(1)
-    scene.run(300)
-    acknowledged = [*scene.messages(AppendAck, 4, 1), *scene.messages(HeartbeatAck, 4, 1)]
-    assert acknowledged[-1].verified == scene[1].node.log.last_index
-    assert scene.numbers() == []
+def test_learner_acks_do_not_count_towards_a_commit() -> None:
+    cluster = running_cluster(3, 2)
+    cluster.cut((2, 1), (3, 1))
+    cluster[1].submit(1)
+    cluster.run(300)
+    acknowledged = [*cluster.messages(AppendAck, 4, 1), *cluster.messages(HeartbeatAck, 4, 1)]
+    assert acknowledged[-1].verified == cluster[1].node.log.last_index
+    assert cluster.numbers() == []
 
 
-def test_who_cannot_get_a_vote_is_told_whose_it_could_have() -> None:
-    """One of three is down, and a fourth was started to take its place."""
-    scene = grown(3, 1)
-    scene.run(2_000)
-    leader = scene.leader
+def test_rejected_promotion_suggests_removing_a_failed_voter() -> None:
+    """One of three voters is down, and a fourth server was started to replace it."""
+    cluster = running_cluster(3, 1)
+    cluster.run(2_000)
+    leader = cluster.leader
     assert leader is not None
     leader.change_vote(1, 4, votes=True)
-    assert "even number" in leader.answers[1].detail
-    assert "or remove" not in leader.answers[1].detail
-    scene[3].crash()
-    scene.run(1_000)
+    assert "even number" in leader.responses[1].detail
+    assert "or remove" not in leader.responses[1].detail
+    cluster[3].crash()
+    cluster.run(1_000)
     leader.change_vote(2, 4, votes=True)
-    assert "or remove s3, which does not keep up" in leader.answers[2].detail
+    assert "or remove s3, which is not keeping up" in leader.responses[2].detail
     leader.change_vote(3, 3, votes=False)
-    assert scene.run(1_000, lambda: has_voters(scene, 1, 2, 4))
+    assert cluster.run(1_000, lambda: has_voters(cluster, 1, 2, 4))

@@ -1,10 +1,10 @@
-"""Whose clock may stamp the log?"""
+"""The rules for when a leader's clock may provide log timestamps."""
 
 from __future__ import annotations
 
 import pytest
-from scene import MS, Scene
-from scene_server import EPOCH_US
+from core_harness import MS, CoreCluster
+from core_harness_server import EPOCH_US
 
 from distinv.core.clocks import SETTLED_US, Clocks, LogTime, WallClock
 from distinv.entry import NodeId
@@ -24,37 +24,40 @@ def clocks(**offsets: int) -> Clocks:
     return found
 
 
-def test_a_clock_alone_is_not_trusted() -> None:
+def test_unconfirmed_clock_is_not_trusted() -> None:
     assert not clocks().trusted(SETS)
     assert not clocks().outvoted(SETS)
-    assert clocks().trusted([(A,)]), "unless it is all there is"
+    assert clocks().trusted([(A,)]), "a sole voter trusts its own clock"
     assert not clocks().trusted([])
 
 
-def test_a_majority_near_each_other_is_trusted() -> None:
+def test_clock_that_agrees_with_a_majority_is_trusted() -> None:
     found = clocks(b=SKEW)
     assert found.trusted(SETS)
     assert found.differing(SETS) == ()
 
 
-def test_one_that_differs_is_named_and_does_not_stop_the_stamps() -> None:
+def test_one_differing_clock_is_reported_but_does_not_prevent_trust() -> None:
     found = clocks(b=1, c=-SKEW - 1)
     assert found.trusted(SETS)
     assert found.differing(SETS) == (C,)
 
 
-def test_a_silent_one_is_no_reason_to_believe_the_own_clock() -> None:
-    """The third had not been heard yet: one promise that differed was "fewer than a majority", and
-    a new leader whose clock was ten years ahead stamped its first batch (schedule
-    clock-ten-years-ahead, seed 34)."""
+def test_silent_voter_is_no_reason_to_trust_the_local_clock() -> None:
+    """One follower disagrees and the other has not responded, which is not enough to trust the
+    clock.
+
+    In the schedule clock-ten-years-ahead with seed 34, a new leader otherwise stamped its first
+    batch ten years ahead.
+    """
     found = clocks(b=-2 * SKEW)
     assert not found.outvoted(SETS)
     assert not found.trusted(SETS)
     found.observe(C, EPOCH, 0)
-    assert found.trusted(SETS), "now two of three say so"
+    assert found.trusted(SETS), "two of three clocks now agree"
 
 
-def test_a_majority_that_differs_is_right() -> None:
+def test_majority_of_differing_clocks_outvotes_the_local_clock() -> None:
     found = clocks(b=SKEW + 1, c=SKEW + 2)
     assert found.outvoted(SETS)
     assert not found.trusted(SETS)
@@ -63,46 +66,47 @@ def test_a_majority_that_differs_is_right() -> None:
     assert not found.agree_with_majority(A, SETS)
 
 
-def test_a_clock_that_nobody_knows_agrees_with_nobody() -> None:
-    """Leadership is not left to it."""
+def test_unknown_clock_does_not_agree_with_the_majority() -> None:
+    """Leadership must not be transferred to a server whose clock is unknown."""
     assert not clocks(b=0).agree_with_majority(C, SETS)
 
 
-def test_three_clocks_of_three_minds_elect_nobody() -> None:
+def test_no_clock_has_a_majority_if_all_three_differ() -> None:
     found = clocks(b=-2 * SKEW, c=2 * SKEW)
     assert found.outvoted(SETS)
     assert not any(found.agree_with_majority(node, SETS) for node in (A, B, C))
 
 
-def test_a_majority_of_all_voters_and_not_of_those_who_spoke() -> None:
+def test_clock_majority_counts_all_voters_not_only_responders() -> None:
     five = [(A, B, C, D, NodeId(5))]
     assert not clocks(b=0).trusted(five)
     assert clocks(b=0, c=0).trusted(five)
-    assert not clocks(b=2 * SKEW, c=2 * SKEW).outvoted(five), "two of five"
+    assert not clocks(b=2 * SKEW, c=2 * SKEW).outvoted(five), "two of five are not a majority"
 
 
-def test_both_sets_of_a_change_must_trust() -> None:
+def test_clock_needs_a_majority_in_both_voter_sets() -> None:
     found = clocks(b=0)
     assert found.trusted([(A, B, C), (A, B, D)])
     assert not found.trusted([(A, B, C), (A, C, D)])
 
 
-def test_a_stranger_to_the_set_has_no_say() -> None:
+def test_clock_of_a_non_voter_is_ignored() -> None:
     assert clocks(b=0, d=3 * SKEW).differing(SETS) == ()
 
 
-def test_the_last_observation_counts() -> None:
+def test_latest_clock_reading_replaces_earlier_readings() -> None:
     found = clocks(b=2 * SKEW)
     found.observe(B, EPOCH + 1_000, 1_000)
     assert found.differing(SETS) == ()
 
 
-def test_a_clock_that_is_set_anew_takes_nobody_with_it() -> None:
-    """What was known of the others was known by the own clock: it was set an hour ahead, all the
-    others seemed to be with it, and the next batch took the log's time there."""
+def test_setting_the_local_clock_does_not_shift_the_peers_clocks() -> None:
+    """If readings were relative to the local clock, all peers would seem to jump with it, and so
+    would log time.
+    """
     found = clocks(b=0, c=0)
     found.read_own(EPOCH + HOUR, 0)
-    assert found.trusted(SETS), "the jump does not count yet"
+    assert found.trusted(SETS), "the jump is not accepted yet"
     found.read_own(EPOCH + HOUR, SETTLED_US)
     assert not found.trusted(SETS)
     assert found.outvoted(SETS)
@@ -110,101 +114,107 @@ def test_a_clock_that_is_set_anew_takes_nobody_with_it() -> None:
     assert found.agree_with_majority(B, SETS)
     found.read_own(EPOCH, SETTLED_US)
     found.read_own(EPOCH, 2 * SETTLED_US)
-    assert found.trusted(SETS), "and when it is set right, nothing has happened"
+    assert found.trusted(SETS), "the corrected clock must be trusted again"
 
 
-def test_a_campaign_knows_no_clock_of_before() -> None:
+def test_campaign_discards_earlier_clock_readings() -> None:
     found = clocks(b=0, c=0)
     found.begin()
     assert not found.trusted(SETS)
     assert found.own_offset_us == EPOCH
 
 
-def log_time_us(scene: Scene) -> int:
-    """Of the last committed entry, as it differs from the right time."""
-    return scene.committed[-1].time_us - EPOCH_US - scene.now
+def log_time_us(cluster: CoreCluster) -> int:
+    """Return the offset of the last committed entry's timestamp from the true time."""
+    return cluster.committed[-1].time_us - EPOCH_US - cluster.now
 
 
-def test_a_leader_whose_clock_jumps_stamps_nothing_by_it() -> None:
-    """All three are there, and a command comes before anybody can say that the clock is wrong."""
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
+def test_leader_does_not_stamp_entries_with_a_jumped_clock() -> None:
+    """All three servers are running, and a command arrives before any follower can contradict the
+    clock.
+    """
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
     leader.submit(1)
-    scene.run(200)
+    cluster.run(200)
     leader.skew_us = 24 * 3650 * HOUR
     leader.submit(2)
-    scene.run(300)
-    assert abs(log_time_us(scene)) < SKEW
+    cluster.run(300)
+    assert abs(log_time_us(cluster)) < SKEW
     leader.skew_us = 0
-    scene.run(60_000)
-    scene.settle().submit(3)
-    scene.run(500)
-    assert scene.numbers() == [1, 2, 3]
-    assert abs(log_time_us(scene)) < SKEW, "it goes on at once when the clock is right again"
+    cluster.run(60_000)
+    cluster.settle().submit(3)
+    cluster.run(500)
+    assert cluster.numbers() == [1, 2, 3]
+    assert abs(log_time_us(cluster)) < SKEW, "log time must follow the corrected clock immediately"
 
 
-def test_a_leader_whose_clock_jumps_is_not_believed_for_a_dead_servers_sake() -> None:
-    """The dead one had its time when it lived; the other says what is right."""
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene[3].crash()
-    scene.run(60_000)
+def test_crashed_voter_does_not_confirm_the_leaders_jumped_clock() -> None:
+    """The crashed voter agreed with the leader before the jump, and the remaining voter has the
+    correct time.
+    """
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[3].crash()
+    cluster.run(60_000)
     leader.submit(1)
-    scene.run(1_000)
-    assert abs(log_time_us(scene)) < SKEW, "two that agree go on"
+    cluster.run(1_000)
+    assert abs(log_time_us(cluster)) < SKEW, "two agreeing clocks are enough"
     leader.skew_us = HOUR
-    scene.run(100_000)
+    cluster.run(100_000)
     for number in (2, 3, 4):
-        scene.settle().submit(number)
-        scene.run(1_000)
-    assert scene.numbers() == [1, 2, 3, 4]
-    lost_us = -log_time_us(scene)
-    assert 1_000 * MS < lost_us < 10_000 * MS, "either may be wrong: time goes on without both"
+        cluster.settle().submit(number)
+        cluster.run(1_000)
+    assert cluster.numbers() == [1, 2, 3, 4]
+    lost_us = -log_time_us(cluster)
+    assert 1_000 * MS < lost_us < 10_000 * MS, (
+        "either clock may be wrong, so log time must follow neither"
+    )
 
 
-# --- a clock that jumps -----------------------------------------------------------------------
+# --- clock jumps ------------------------------------------------------------------------------
 
 
 def wall_clock() -> WallClock:
     found = WallClock(SKEW)
-    assert not found.read(EPOCH, 0), "the first reading is no jump"
+    assert not found.read(EPOCH, 0), "the first reading is not a jump"
     return found
 
 
-def test_a_jump_counts_when_it_has_lasted() -> None:
+def test_clock_jump_is_accepted_once_it_persists() -> None:
     found = wall_clock()
     assert found.read(EPOCH + HOUR, 1)
-    assert not found.read(EPOCH + HOUR, SETTLED_US), "it is told once"
+    assert not found.read(EPOCH + HOUR, SETTLED_US), "a jump is reported only once"
     assert (found.offset_us, found.shown_us) == (EPOCH, EPOCH + HOUR)
     found.read(EPOCH + HOUR, SETTLED_US + 1)
     assert found.offset_us == EPOCH + HOUR
 
 
-def test_a_jump_for_seconds_never_counts() -> None:
+def test_brief_clock_jump_is_never_accepted() -> None:
     found = wall_clock()
     found.read(EPOCH + HOUR, 1)
     assert not found.read(EPOCH, 5_000 * MS)
-    assert found.read(EPOCH + HOUR, SETTLED_US + 1), "another one: it begins anew"
+    assert found.read(EPOCH + HOUR, SETTLED_US + 1), "a second jump restarts the wait"
     assert found.offset_us == EPOCH
 
 
-def test_a_clock_that_goes_on_jumping_is_not_believed() -> None:
+def test_clock_that_keeps_jumping_is_not_accepted() -> None:
     found = wall_clock()
     for number in range(1, 10):
         assert found.read(EPOCH + number * HOUR, number * SETTLED_US)
     assert found.offset_us == EPOCH
 
 
-def test_a_clock_that_is_adjusted_by_little_counts_at_once() -> None:
+def test_small_clock_adjustment_is_accepted_immediately() -> None:
     found = wall_clock()
     for number in range(1, 10):
         assert not found.read(EPOCH + number * SKEW, number)
     assert found.offset_us == found.shown_us == EPOCH + 9 * SKEW
 
 
-def test_a_machine_that_has_slept_has_the_right_time() -> None:
+def test_suspension_of_the_machine_is_not_a_clock_jump() -> None:
     found = wall_clock()
     assert not found.read(EPOCH + HOUR, 1, HOUR)
     assert found.offset_us == EPOCH + HOUR
@@ -212,141 +222,143 @@ def test_a_machine_that_has_slept_has_the_right_time() -> None:
     assert found.read(EPOCH + HOUR, 3, 9 * HOUR)
 
 
-def test_a_machine_that_sleeps_while_its_clock_is_wrong() -> None:
+def test_suspension_does_not_restart_the_wait_for_a_clock_jump() -> None:
     found = wall_clock()
     found.read(EPOCH + HOUR, 1)
-    assert not found.read(EPOCH + 2 * HOUR, 2, HOUR), "the same jump still"
+    assert not found.read(EPOCH + 2 * HOUR, 2, HOUR), "this is still the same jump"
     assert found.offset_us == EPOCH + HOUR
     found.read(EPOCH + 2 * HOUR, SETTLED_US + 1, HOUR)
     assert found.offset_us == EPOCH + 2 * HOUR
 
 
-def test_the_logs_time_comes_when_it_says() -> None:
+def test_log_time_when_is_the_inverse_of_at() -> None:
     found = LogTime()
-    assert found.at(5) == 0, "it has not begun"
+    assert found.at(5) == 0, "the log has no timestamp yet"
     found.saw(EPOCH, 1_000)
     for due_us in range(EPOCH + 1, EPOCH + 100):
         at = found.when(due_us)
         assert found.at(at - 1) < due_us <= found.at(at)
     found.saw(EPOCH + 1, 11_000)
-    assert found.at(11_000) == EPOCH + 9_000, "an old entry sets nothing back"
+    assert found.at(11_000) == EPOCH + 9_000, "an old entry must not set log time back"
 
 
-# --- the log's time behind it -----------------------------------------------------------------
+# --- log time ---------------------------------------------------------------------------------
 
 DAY = 24 * HOUR
 
 
-def write(scene: Scene, number: int) -> int:
-    """A command from whoever leads; the time it got, as it differs from the right one."""
-    scene.settle().submit(number)
-    assert scene.run(1_000, lambda: number in scene.numbers())
-    return log_time_us(scene)
+def write(cluster: CoreCluster, number: int) -> int:
+    """Commit a command, and return the offset of its timestamp from the true time."""
+    cluster.settle().submit(number)
+    assert cluster.run(1_000, lambda: number in cluster.numbers())
+    return log_time_us(cluster)
 
 
 def test_time_us_of_leader_and_follower_advances_between_entries() -> None:
-    scene = Scene()
-    write(scene, 1)
-    scene.run(1_000)
-    for server in scene.servers.values():
-        assert 800 * MS < server.node.time_us - scene.committed[-1].time_us <= 1_001 * MS
+    cluster = CoreCluster()
+    write(cluster, 1)
+    cluster.run(1_000)
+    for server in cluster.servers.values():
+        assert 800 * MS < server.node.time_us - cluster.committed[-1].time_us <= 1_001 * MS
 
 
-def set_clocks(scene: Scene, skew_us: int) -> None:
-    for server in scene.servers.values():
+def set_clocks(cluster: CoreCluster, skew_us: int) -> None:
+    for server in cluster.servers.values():
         server.skew_us = skew_us
 
 
 @pytest.mark.parametrize("count", [1, 3])
-def test_clocks_that_are_a_day_ahead_for_seconds_leave_no_trace(count: int) -> None:
-    """They jumped together, or there was one only: each believed itself."""
-    scene = Scene(count)
-    write(scene, 1)
-    set_clocks(scene, DAY)
+def test_brief_jump_of_all_clocks_does_not_affect_log_time(count: int) -> None:
+    """The clocks jump together, or there is only one clock, so the majority rule does not help."""
+    cluster = CoreCluster(count)
+    write(cluster, 1)
+    set_clocks(cluster, DAY)
     for number in range(2, 7):
-        assert abs(write(scene, number)) < SKEW
-        scene.run(1_000)
-    set_clocks(scene, 0)
-    assert abs(write(scene, 7)) < SKEW
+        assert abs(write(cluster, number)) < SKEW
+        cluster.run(1_000)
+    set_clocks(cluster, 0)
+    assert abs(write(cluster, 7)) < SKEW
 
 
 @pytest.fixture
 def quick_settling(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Believe a jump after three seconds instead of sixty, which saves most of the heartbeats."""
+    """Accept a jump after three seconds instead of sixty, which saves most of the heartbeats."""
     monkeypatch.setattr("distinv.core.clocks.SETTLED_US", 3_000 * MS)
 
 
-def ahead(count: int) -> Scene:
-    """Clocks that were a day ahead for so long that they were believed, and are right again."""
-    scene = Scene(count)
-    write(scene, 1)
-    set_clocks(scene, DAY)
-    scene.run(5_000)
-    assert abs(write(scene, 2) - DAY) < SKEW, "legitimate jumps exist"
-    set_clocks(scene, 0)
-    scene.run(5_000)
-    return scene
+def ahead(count: int) -> CoreCluster:
+    """Return a cluster whose clocks were a day ahead for long enough to be accepted, and were then
+    corrected.
+    """
+    cluster = CoreCluster(count)
+    write(cluster, 1)
+    set_clocks(cluster, DAY)
+    cluster.run(5_000)
+    assert abs(write(cluster, 2) - DAY) < SKEW, "a persistent jump must be accepted"
+    set_clocks(cluster, 0)
+    cluster.run(5_000)
+    return cluster
 
 
-def goes_on(scene: Scene) -> None:
-    """Time passes by, a little slower than it is, until the clocks have come so far."""
-    before, began = scene.committed[-1].time_us, scene.now
-    scene.run(60_000)
-    write(scene, 100)
-    passed_us, took_us = scene.committed[-1].time_us - before, scene.now - began
+def assert_time_advances(cluster: CoreCluster) -> None:
+    """Assert that log time advances slightly slower than real time."""
+    before, began = cluster.committed[-1].time_us, cluster.now
+    cluster.run(60_000)
+    write(cluster, 100)
+    passed_us, took_us = cluster.committed[-1].time_us - before, cluster.now - began
     assert took_us * 8 // 10 < passed_us < took_us
 
 
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("quick_settling")
-def test_the_logs_time_goes_on_though_it_is_ahead(count: int) -> None:
-    """It stood still until the clocks had come so far: for a day nothing expired."""
-    scene = ahead(count)
-    write(scene, 3)
-    goes_on(scene)
+def test_log_time_advances_while_ahead_of_the_clocks(count: int) -> None:
+    """If log time waited for the clocks to catch up, nothing would expire for a day."""
+    cluster = ahead(count)
+    write(cluster, 3)
+    assert_time_advances(cluster)
 
 
 @pytest.mark.usefixtures("quick_settling")
-def test_it_goes_on_with_another_leader() -> None:
-    scene = ahead(3)
-    write(scene, 3)
-    scene.settle().crash()
-    goes_on(scene)
+def test_log_time_advances_after_a_leader_change() -> None:
+    cluster = ahead(3)
+    write(cluster, 3)
+    cluster.settle().crash()
+    assert_time_advances(cluster)
 
 
 @pytest.mark.parametrize("count", [1, 3])
 @pytest.mark.usefixtures("quick_settling")
-def test_it_goes_on_when_all_were_restarted(count: int) -> None:
-    scene = ahead(count)
-    for server in scene.servers.values():
+def test_log_time_advances_after_all_servers_restart(count: int) -> None:
+    cluster = ahead(count)
+    for server in cluster.servers.values():
         server.crash()
-    for server in scene.servers.values():
+    for server in cluster.servers.values():
         server.start()
-    write(scene, 3)
-    goes_on(scene)
+    write(cluster, 3)
+    assert_time_advances(cluster)
 
 
 @pytest.mark.usefixtures("quick_settling")
-def test_it_goes_on_from_a_snapshot() -> None:
-    scene = ahead(3)
-    leader = scene.settle()
-    late = scene[1 if leader.id != 1 else 2]
+def test_log_time_advances_after_a_snapshot() -> None:
+    cluster = ahead(3)
+    leader = cluster.settle()
+    late = cluster[1 if leader.id != 1 else 2]
     late.crash()
-    write(scene, 3)
+    write(cluster, 3)
     late.start()
     late.install(leader)
     leader.crash()
-    scene.elect(late.id)
-    goes_on(scene)
+    cluster.elect(late.id)
+    assert_time_advances(cluster)
 
 
 @pytest.mark.usefixtures("quick_settling")
-def test_they_meet_again() -> None:
-    scene = Scene()
-    write(scene, 1)
-    set_clocks(scene, 2 * SKEW)
-    scene.run(5_000)
-    write(scene, 2)
-    set_clocks(scene, 0)
-    scene.run(3_000 + 10 * 2 * SKEW // MS + 1_000)
-    assert abs(write(scene, 3)) < 100 * MS
+def test_clocks_eventually_catch_up_with_log_time() -> None:
+    cluster = CoreCluster()
+    write(cluster, 1)
+    set_clocks(cluster, 2 * SKEW)
+    cluster.run(5_000)
+    write(cluster, 2)
+    set_clocks(cluster, 0)
+    cluster.run(3_000 + 10 * 2 * SKEW // MS + 1_000)
+    assert abs(write(cluster, 3)) < 100 * MS

@@ -1,11 +1,11 @@
-"""Logs that have lost their beginning: who lacks it gets a snapshot, follower or candidate."""
+"""Log compaction: a follower or candidate that lacks compacted entries fetches a snapshot."""
 
 from __future__ import annotations
 
 from typing import Any
 
 import pytest
-from scene import MS, Scene, Server, voter_set
+from core_harness import MS, CoreCluster, Server, voter_set
 
 from distinv.config import Limits
 from distinv.core import events
@@ -22,190 +22,198 @@ SHORT = Limits(log_keep_entries=3, append_window_entries=2)
 
 
 def busy(leader: Server, count: int) -> None:
-    """So many entries, one by one."""
+    """Commit `count` entries, one at a time."""
     for number in range(1, count + 1):
         leader.submit(number)
-        assert leader.scene.run(500, lambda: leader.applied == leader.node.log.last_index)
+        assert leader.cluster.run(500, lambda: leader.applied == leader.node.log.last_index)
 
 
-def short() -> tuple[Scene, Server]:
-    """1 leads, 3 is cut off, and the others have lost the beginning of their logs."""
-    scene = Scene(limits=SHORT)
-    leader = scene.elect(1)
-    scene.settle()
-    scene.isolate(3)
+def short() -> tuple[CoreCluster, Server]:
+    """Return a cluster in which server 1 leads, server 3 is isolated, and servers 1 and 2 have
+    compacted their logs.
+    """
+    cluster = CoreCluster(limits=SHORT)
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster.isolate(3)
     busy(leader, 20)
-    for server in (leader, scene[2]):
-        server.shorten()
+    for server in (leader, cluster[2]):
+        server.compact()
         assert server.node.log.base.index > 3
-        scene.break_link(server.id, 3)  # what waited for the cut to end
-    scene.run(10)
-    return scene, leader
+        # Drop the messages that were waiting for the partition to heal.
+        cluster.break_link(server.id, 3)
+    cluster.run(10)
+    return cluster, leader
 
 
-# --- who lags gets a snapshot -----------------------------------------------------------------
+# --- lagging followers ------------------------------------------------------------------------
 
 
-def test_a_follower_behind_the_log_is_told_so_and_goes_on_from_a_snapshot() -> None:
-    scene, leader = short()
-    scene.heal()
-    assert scene.run(5_000, lambda: scene[3].fetches == [A])
-    assert scene.messages(Behind, 1, 3)
-    scene[3].install(leader)
+def test_follower_missing_compacted_entries_resumes_from_a_snapshot() -> None:
+    cluster, leader = short()
+    cluster.heal()
+    assert cluster.run(5_000, lambda: cluster[3].fetches == [A])
+    assert cluster.messages(Behind, 1, 3)
+    cluster[3].install(leader)
     leader.submit(99)
-    scene.settle()
-    assert scene[3].node.log.base.index >= leader.node.log.base.index
+    cluster.settle()
+    assert cluster[3].node.log.base.index >= leader.node.log.base.index
 
 
-def test_it_is_told_again_for_as_long_as_it_has_none() -> None:
-    scene, leader = short()
-    scene.heal()
-    assert scene.run(5_000, lambda: len(scene[3].fetches) > 2)
+def test_leader_repeats_behind_until_a_snapshot_is_installed() -> None:
+    cluster, leader = short()
+    cluster.heal()
+    assert cluster.run(5_000, lambda: len(cluster[3].fetches) > 2)
     assert leader.serves
 
 
-def test_who_knows_better_asks_for_no_snapshot() -> None:
-    """A `Behind` that was under way while its log caught up, and one of an earlier leader."""
-    scene = Scene()
-    leader = scene.elect(1)
+def test_follower_ignores_a_stale_behind_message() -> None:
+    """One `Behind` was in flight while the follower caught up, and the other is from an earlier
+    leader.
+    """
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
     leader.submit(1)
-    scene.settle()
+    cluster.settle()
     ballot = leader.node.leader_ballot
     for message in (Behind(ballot, 2), Behind(Ballot(0, A), 99)):
-        scene.post(leader, C, message)
-        scene.run(10)
-    assert scene[3].fetches == []
+        cluster.post(leader, C, message)
+        cluster.run(10)
+    assert cluster[3].fetches == []
 
 
-def test_a_learner_that_begins_behind_the_log_is_born_by_a_snapshot() -> None:
-    scene = Scene(1, learners=1, limits=SHORT)
-    scene[2].crash()
-    leader = scene.elect(1)
+def test_new_learner_is_initialized_from_a_snapshot() -> None:
+    cluster = CoreCluster(1, learners=1, limits=SHORT)
+    cluster[2].crash()
+    leader = cluster.elect(1)
     busy(leader, 20)
-    leader.shorten()
-    scene[2].start()
-    assert scene.run(10_000, lambda: scene[2].fetches != [])
-    assert scene[2].node.birth is not None
-    scene[2].install(leader)
-    assert scene[2].node.birth is None
-    assert scene[2].cluster_id == leader.cluster_id
+    leader.compact()
+    cluster[2].start()
+    assert cluster.run(10_000, lambda: cluster[2].fetches != [])
+    assert cluster[2].node.birth is not None
+    cluster[2].install(leader)
+    assert cluster[2].node.birth is None
+    assert cluster[2].cluster_id == leader.cluster_id
     leader.submit(99)
-    scene.settle()
+    cluster.settle()
 
 
-def test_who_holds_nothing_that_the_leader_still_has_gets_a_snapshot() -> None:
-    """What it verified before the leader lost sight of it is not in the leader's log any more."""
-    scene = Scene(limits=SHORT)
-    leader = scene.elect(1)
-    scene.settle()
-    lost = scene.hold_between(lambda _, to, message: to == 3 and isinstance(message, Append))
+def test_follower_whose_verified_index_was_compacted_gets_a_snapshot() -> None:
+    """The entries that the follower verified before it lost contact are no longer in the leader's
+    log.
+    """
+    cluster = CoreCluster(limits=SHORT)
+    leader = cluster.elect(1)
+    cluster.settle()
+    lost = cluster.hold_between(lambda _, to, message: to == 3 and isinstance(message, Append))
     busy(leader, 20)
-    leader.shorten()
-    scene.break_link(1, 3)
+    leader.compact()
+    cluster.break_link(1, 3)
     lost.clear()
-    scene.release(lost)
-    assert scene.run(5_000, lambda: scene[3].fetches != [])
+    cluster.release(lost)
+    assert cluster.run(5_000, lambda: cluster[3].fetches != [])
 
 
-def test_a_restarted_server_begins_where_its_store_is() -> None:
-    scene, leader = short()
+def test_restarted_server_resumes_at_the_index_of_its_store() -> None:
+    cluster, leader = short()
     base = leader.node.log.base
     leader.restart()
     assert leader.node.log.base == base
     assert leader.node.commit == leader.applied == leader.stored
-    assert scene.run(5_000, lambda: scene.leader is not None)
-    scene.leader.submit(99)  # type: ignore[union-attr]
-    assert scene.run(1_000, lambda: scene.numbers()[-1] == 99)
+    assert cluster.run(5_000, lambda: cluster.leader is not None)
+    cluster.leader.submit(99)  # type: ignore[union-attr]
+    assert cluster.run(1_000, lambda: cluster.numbers()[-1] == 99)
 
 
-def test_an_acknowledgement_from_before_the_logs_beginning_helps_nobody() -> None:
-    """It was under way while the link was lost, and the log was shortened."""
-    scene, leader = short()
+def test_ack_below_the_log_base_makes_the_leader_send_behind() -> None:
+    """The acknowledgement was in flight while the link was lost and the log was compacted."""
+    cluster, leader = short()
     role: Any = leader.node.role
     assert role.progress_of(C).mode is Mode.PROBE
     leader.turn(events.Received(C, AppendAck(role.ballot, 2, 2, 0, leader.node.clock_us)))
     base = leader.node.log.base.index
-    assert scene.messages(Behind, 1, 3)[-1] == Behind(role.ballot, base)
+    assert cluster.messages(Behind, 1, 3)[-1] == Behind(role.ballot, base)
     assert role.progress_of(C).mode is Mode.PROBE
 
 
-def test_a_log_without_entries_has_nothing_to_lose() -> None:
-    scene, leader = short()
-    follower = scene[3]
+def test_compacting_an_empty_log_changes_nothing() -> None:
+    cluster, leader = short()
+    follower = cluster[3]
     follower.install(leader)
     base = follower.node.log.base
-    follower.shorten()
+    follower.compact()
     assert (follower.node.log.base, follower.node.log.last) == (base, base)
 
 
-def test_who_crashed_before_its_log_knew_of_the_snapshot_promises_what_that_implies() -> None:
-    """Seed 50058: the store was exchanged, and the write that raises the promise was lost."""
-    scene, _ = short()
-    leader = scene.elect(2)
+def test_restart_raises_the_promise_to_the_ballot_of_the_snapshot() -> None:
+    """Seed 50058: the store was replaced, but the write that raises the promise was lost."""
+    cluster, _ = short()
+    leader = cluster.elect(2)
     busy(leader, 2)
     ballot, base = leader.node.leader_ballot, leader.node.log.base_at(leader.applied)
-    follower = scene[3]
+    follower = cluster[3]
     follower.crash()
     assert follower.durable_promise < base.position.ballot == ballot
     follower.storage.recover()
-    follower.storage.commit([base])  # as `runtime/reconcile.py` does when it finds that store
+    # `runtime/reconcile.py` does the same when it finds such a store.
+    follower.storage.commit([base])
     follower.storage.crash()
     follower.stored = base.position.index
-    scene.witness.on_installed(follower, leader.history[: follower.stored])
+    cluster.checker.on_installed(follower, leader.history[: follower.stored])
     follower.start()
     assert follower.node.promised == ballot
-    scene.run(10)
+    cluster.run(10)
     assert follower.durable_promise == ballot
-    scene.heal()
+    cluster.heal()
     leader.submit(99)
-    scene.settle()
+    cluster.settle()
 
 
-# --- a candidate ------------------------------------------------------------------------------
+# --- candidates -------------------------------------------------------------------------------
 
 
-def test_a_candidate_that_lacks_what_only_a_snapshot_holds_gives_up_and_fetches_it() -> None:
-    scene, leader = short()
+def test_candidate_missing_compacted_entries_fetches_a_snapshot() -> None:
+    cluster, leader = short()
     leader.crash()
-    scene.heal()
-    scene[3].node.become_candidate("the scene wants it", scene[3].node.leader_ballot)
-    scene[3].turn()
-    assert scene.run(2_000, lambda: scene[3].fetches == [B])
-    replies = scene.messages(PullReply, 2, 3)
-    assert (replies[-1].entries, replies[-1].base) == ((), scene[2].node.log.base.index)
-    assert not scene[3].campaigns
-    assert any("holds only a snapshot" in text for text in scene[3].tells)
-    scene[3].install(scene[2])
-    scene[3].node.become_candidate("the scene wants it", scene[3].node.leader_ballot)
-    scene[3].turn()
-    assert scene.run(2_000, lambda: scene.leader is not None)
+    cluster.heal()
+    cluster[3].node.become_candidate("requested by the test", cluster[3].node.leader_ballot)
+    cluster[3].turn()
+    assert cluster.run(2_000, lambda: cluster[3].fetches == [B])
+    replies = cluster.messages(PullReply, 2, 3)
+    assert (replies[-1].entries, replies[-1].base) == ((), cluster[2].node.log.base.index)
+    assert not cluster[3].campaigns
+    assert any("has compacted the missing entries" in text for text in cluster[3].log_lines)
+    cluster[3].install(cluster[2])
+    cluster[3].node.become_candidate("requested by the test", cluster[3].node.leader_ballot)
+    cluster[3].turn()
+    assert cluster.run(2_000, lambda: cluster.leader is not None)
 
 
-def test_a_candidacy_ends_when_a_snapshot_changes_its_log() -> None:
-    scene, leader = short()
-    scene[3].node.become_candidate("the scene wants it", Ballot(1, A))
-    scene[3].turn()
-    assert scene[3].campaigns
-    scene[3].install(leader)
-    assert not scene[3].campaigns
-    assert scene[3].node.log.base.index == leader.applied
-    scene.heal()
+def test_installing_a_snapshot_ends_a_campaign() -> None:
+    cluster, leader = short()
+    cluster[3].node.become_candidate("requested by the test", Ballot(1, A))
+    cluster[3].turn()
+    assert cluster[3].campaigns
+    cluster[3].install(leader)
+    assert not cluster[3].campaigns
+    assert cluster[3].node.log.base.index == leader.applied
+    cluster.heal()
     leader.submit(99)
-    assert scene.run(5_000, lambda: scene[3].node.commit > leader.node.log.base.index)
+    assert cluster.run(5_000, lambda: cluster[3].node.commit > leader.node.log.base.index)
 
 
-# --- what must not be -------------------------------------------------------------------------
+# --- invariants -------------------------------------------------------------------------------
 
 
-def test_a_snapshot_within_the_own_log_keeps_what_follows_it() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    follower = scene[3]
-    scene.cut((3, 1), (1, 2), (2, 1))
+def test_snapshot_that_matches_the_log_keeps_later_entries() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    follower = cluster[3]
+    cluster.cut((3, 1), (1, 2), (2, 1))
     for number in range(1, 5):
         leader.submit(number)
-        scene.run(10)
+        cluster.run(10)
     at = follower.node.commit + 1
     position = follower.node.log.position(at)
     assert position is not None
@@ -213,22 +221,22 @@ def test_a_snapshot_within_the_own_log_keeps_what_follows_it() -> None:
     follower.stored = follower.applied = follower._commit = at
     follower.turn(Installed(BaseRecord(position, 0, 1, NO_BALLOT, voter_set((1, 2, 3)))))
     assert follower.node.log.base == position
-    assert follower.node.log.last_index == last, "what the log holds behind it stays"
+    assert follower.node.log.last_index == last, "the entries after the snapshot must be kept"
 
 
-def test_a_snapshot_of_what_is_known_already_is_a_bug() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
+def test_snapshot_below_the_commit_index_breaks_an_invariant() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
     leader.submit(1)
-    scene.settle()
+    cluster.settle()
     position = leader.node.log.position(2)
     assert position is not None
     base = BaseRecord(position, 0, 1, NO_BALLOT, voter_set((1, 2, 3)))
-    with pytest.raises(InvariantBroken, match="a snapshot at 2"):
-        scene[2].step(Installed(base))
+    with pytest.raises(InvariantBroken, match="snapshot index 2 is not above"):
+        cluster[2].step(Installed(base))
 
 
-def test_a_store_below_the_logs_beginning_is_a_bug() -> None:
+def test_store_below_the_log_base_breaks_an_invariant() -> None:
     _, leader = short()
     leader.crash()
     leader.stored = leader.node.log.base.index - 1
@@ -236,7 +244,7 @@ def test_a_store_below_the_logs_beginning_is_a_bug() -> None:
         leader.start()
 
 
-def test_a_log_is_shortened_to_a_place_that_it_holds() -> None:
+def test_compaction_requires_a_position_that_the_log_holds() -> None:
     _, leader = short()
     log = leader.node.log
     base = log.base_at(log.last_index)
@@ -247,13 +255,13 @@ def test_a_log_is_shortened_to_a_place_that_it_holds() -> None:
         log.compact(BaseRecord(other, 0, 1, NO_BALLOT, voter_set((1, 2, 3))))
 
 
-def test_time_goes_on_from_the_snapshots() -> None:
+def test_log_takes_its_last_time_from_the_snapshot() -> None:
     position = Position(7, Ballot(2, A), NO_HASH)
     base = BaseRecord(position, 1_234, 1, NO_BALLOT, voter_set((1, 2, 3)))
     assert Log([], cache_bytes=1, base=base).last_time_us == 1_234
 
 
-def test_writes_under_way_vouch_for_no_less_than_the_snapshot() -> None:
+def test_pending_write_does_not_lower_durable_index_below_a_snapshot() -> None:
     durability = Durability(3, 10_000_000)
     durability.record(PromiseRecord(Ballot(1, A)))
     write = durability.take_write(3, 0)
@@ -263,11 +271,11 @@ def test_writes_under_way_vouch_for_no_less_than_the_snapshot() -> None:
     assert durability.durable_index == 9
 
 
-def test_no_second_snapshot_is_fetched_until_the_journal_knows_of_the_first() -> None:
-    scene = Scene()
-    scene.elect(1)
-    scene.settle()
-    node = scene[3].node
+def test_no_snapshot_is_fetched_until_the_previous_one_is_journaled() -> None:
+    cluster = CoreCluster()
+    cluster.elect(1)
+    cluster.settle()
+    node = cluster[3].node
     position = node.log.last._replace(index=node.commit + 10)
     assert node.may_fetch_snapshot
     node.step(Installed(BaseRecord(position, 0, 1, NO_BALLOT, voter_set((1, 2, 3)))), node.now)

@@ -1,4 +1,4 @@
-"""A cluster without client commands meets another of its name, and gives way to it."""
+"""A cluster without client commands dissolves when it meets another cluster with the same name."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from random import Random
 
 import pytest
 from attrs import evolve
-from scene import CLUSTER_ID, MS, Scene, Server, command, voter_set
-from test_changes import QUICK, grown
+from core_harness import CLUSTER_ID, MS, CoreCluster, Server, command, voter_set
+from test_changes import QUICK, running_cluster
 
 from distinv.config import Limits, Timing
 from distinv.core import events
-from distinv.core.birth import Birth
+from distinv.core.birth import Bootstrap
 from distinv.core.dissolution import gives_way_to, may_give_way
 from distinv.entry import (
     KIND_SINCE,
@@ -35,34 +35,34 @@ def meet(server: Server, cluster_id: int = HIGHER, *, has_client_data: bool = Tr
 
 
 def kinds(server: Server) -> list[int]:
-    """Of the entries in its log."""
+    """Return the kinds of the entries in the server's log."""
     log = server.node.log
     bodies = log.bodies(log.base.index + 1, log.last_index, 1 << 30)
     return [entry.kind for entry in bodies or ()]
 
 
-def is_over(scene: Scene, *ids: int) -> bool:
-    return all(gives_way_to(scene[id].node) is not None for id in ids)
+def is_over(cluster: CoreCluster, *ids: int) -> bool:
+    return all(gives_way_to(cluster[id].node) is not None for id in ids)
 
 
-def settled(count: int = 3) -> tuple[Scene, Server]:
-    scene = Scene(count)
-    leader = scene.elect(1)
-    scene.settle()
-    return scene, leader
+def settled(count: int = 3) -> tuple[CoreCluster, Server]:
+    cluster = CoreCluster(count)
+    leader = cluster.elect(1)
+    cluster.settle()
+    return cluster, leader
 
 
 # --- the decision -----------------------------------------------------------------------------
 
 
-def test_an_untouched_cluster_gives_way_to_a_touched_one() -> None:
-    scene, leader = settled()
+def test_unused_cluster_yields_to_a_cluster_with_client_data() -> None:
+    cluster, leader = settled()
     meet(leader, HIGHER, has_client_data=True)
-    assert scene.run(2_000, lambda: is_over(scene, 1, 2, 3))
-    for server in scene.servers.values():
+    assert cluster.run(2_000, lambda: is_over(cluster, 1, 2, 3))
+    for server in cluster.servers.values():
         assert kinds(server)[-1] == EntryKind.DISSOLVED
         assert gives_way_to(server.node) == Successor(HIGHER, "theirs")
-    assert any("dissolving this cluster" in text for text in leader.tells)
+    assert any("dissolving this cluster" in text for text in leader.log_lines)
 
 
 @pytest.mark.parametrize(
@@ -76,193 +76,200 @@ def test_an_untouched_cluster_gives_way_to_a_touched_one() -> None:
         (0, True, False),
     ],
 )
-def test_who_gives_way(other: int, has_client_data: bool, gives_way: bool) -> None:
-    scene, leader = settled()
+def test_dissolution_depends_on_cluster_id_and_client_data(
+    other: int, has_client_data: bool, gives_way: bool
+) -> None:
+    cluster, leader = settled()
     meet(leader, other, has_client_data=has_client_data)
-    scene.run(1_000)
-    assert is_over(scene, 1, 2, 3) is gives_way
+    cluster.run(1_000)
+    assert is_over(cluster, 1, 2, 3) is gives_way
 
 
-def test_only_a_leader_decides() -> None:
-    scene, _ = settled()
-    meet(scene[2])
-    scene.run(1_000)
-    assert EntryKind.DISSOLVED not in kinds(scene[2])
+def test_only_the_leader_starts_a_dissolution() -> None:
+    cluster, _ = settled()
+    meet(cluster[2])
+    cluster.run(1_000)
+    assert EntryKind.DISSOLVED not in kinds(cluster[2])
 
 
-def test_a_client_command_keeps_a_cluster() -> None:
-    scene, leader = settled()
+def test_client_command_prevents_dissolution() -> None:
+    cluster, leader = settled()
     leader.submit(1)
     meet(leader)
-    scene.settle()
+    cluster.settle()
     meet(leader)
-    scene.run(1_000)
+    cluster.run(1_000)
     assert EntryKind.DISSOLVED not in kinds(leader)
-    assert scene.numbers() == [1]
+    assert cluster.numbers() == [1]
 
 
-def test_a_command_that_was_dropped_again_keeps_its_server_from_deciding() -> None:
-    """What a server says of itself may have made another cluster give way: it goes on saying it."""
-    scene, leader = settled()
-    scene.isolate(1)
+def test_server_that_held_a_truncated_command_does_not_dissolve() -> None:
+    """A server that has reported client data must keep reporting it, because another cluster may
+    have dissolved as a result.
+    """
+    cluster, leader = settled()
+    cluster.isolate(1)
     leader.submit(1)
-    scene.elect(2)
-    scene.heal()
-    scene.settle()
-    assert scene.numbers() == []
-    assert [server.node.has_client_data for server in scene.servers.values()] == [
+    cluster.elect(2)
+    cluster.heal()
+    cluster.settle()
+    assert cluster.numbers() == []
+    assert [server.node.has_client_data for server in cluster.servers.values()] == [
         True,
         False,
         False,
     ]
-    leader = scene.elect(1)
+    leader = cluster.elect(1)
     meet(leader)
     assert not may_give_way(leader.node)
     assert EntryKind.DISSOLVED not in kinds(leader)
 
 
-def test_nothing_else_may_be_under_way() -> None:
-    scene, leader = settled()
+def test_transfer_or_voter_change_in_progress_prevents_dissolution() -> None:
+    cluster, leader = settled()
     leader.turn(events.TransferLeadership(NodeId(2)))
     meet(leader)
     assert EntryKind.DISSOLVED not in kinds(leader)
-    assert scene.run(2_000, lambda: scene[2].serves)
-    scene.run(2_000)
-    scene[1].stalled = scene[3].stalled = True
-    scene[2].change_vote(7, 3, votes=False)
-    assert scene.run(100, lambda: kinds(scene[2])[-1] == EntryKind.VOTERS)
-    meet(scene[2])
-    assert kinds(scene[2])[-1] == EntryKind.VOTERS
+    assert cluster.run(2_000, lambda: cluster[2].serves)
+    cluster.run(2_000)
+    cluster[1].stalled = cluster[3].stalled = True
+    cluster[2].change_vote(7, 3, votes=False)
+    assert cluster.run(100, lambda: kinds(cluster[2])[-1] == EntryKind.VOTERS)
+    meet(cluster[2])
+    assert kinds(cluster[2])[-1] == EntryKind.VOTERS
 
 
-def test_a_queued_command_keeps_it() -> None:
-    scene = Scene(1)
-    leader = scene.elect(1)
-    scene.settle()
+def test_queued_command_prevents_dissolution() -> None:
+    cluster = CoreCluster(1)
+    leader = cluster.elect(1)
+    cluster.settle()
     leader.step(events.Submit((command(5),)))
     leader.step(events.OtherClusterMet(HIGHER, "theirs", True))
     leader.turn()
-    scene.settle()
-    assert scene.numbers() == [5]
+    cluster.settle()
+    assert cluster.numbers() == [5]
     assert EntryKind.DISSOLVED not in kinds(leader)
 
 
-def test_it_waits_for_servers_of_an_earlier_release(monkeypatch: pytest.MonkeyPatch) -> None:
-    scene, leader = settled()
+def test_dissolution_waits_for_servers_of_an_older_release(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster, leader = settled()
     monkeypatch.setitem(KIND_SINCE, EntryKind.DISSOLVED, SPEAKS[1] + 1)
     meet(leader)
-    scene.run(1_000)
+    cluster.run(1_000)
     assert EntryKind.DISSOLVED not in kinds(leader)
 
 
-# --- from then on -----------------------------------------------------------------------------
+# --- after the dissolution entry --------------------------------------------------------------
 
 
-def test_nothing_is_taken_behind_it() -> None:
-    scene, leader = settled()
-    held = scene.hold(lambda message: isinstance(message, (AppendAck, HeartbeatAck)))
+def test_nothing_is_appended_after_the_dissolution_entry() -> None:
+    cluster, leader = settled()
+    held = cluster.hold(lambda message: isinstance(message, (AppendAck, HeartbeatAck)))
     meet(leader)
     leader.submit(1, 2)
     leader.change_vote(7, 2, votes=False)
     assert len(leader.not_appended) == 2
-    assert leader.answers[7].detail == "no_leader"
+    assert leader.responses[7].detail == "no_leader"
     meet(leader, LOWER)
     assert kinds(leader).count(EntryKind.DISSOLVED) == 1
-    scene.release(held)
-    assert scene.run(2_000, lambda: is_over(scene, 1, 2, 3))
+    cluster.release(held)
+    assert cluster.run(2_000, lambda: is_over(cluster, 1, 2, 3))
 
 
-def test_nobody_is_promoted_meanwhile() -> None:
-    scene = grown(3, 2)
-    leader = scene[1]
-    scene[2].stalled = scene[3].stalled = True
+def test_no_learner_is_promoted_during_dissolution() -> None:
+    cluster = running_cluster(3, 2)
+    leader = cluster[1]
+    cluster[2].stalled = cluster[3].stalled = True
     meet(leader)
     leader.node.timing = evolve(QUICK, promote_after_us=0)
-    scene.run(QUICK.disk_stall_us // MS - 100)
+    cluster.run(QUICK.disk_stall_us // MS - 100)
     assert leader.serves
     assert kinds(leader)[-1] == EntryKind.DISSOLVED
-    assert not is_over(scene, 1)
+    assert not is_over(cluster, 1)
 
 
-def test_an_entry_of_a_leader_that_was_cut_off_is_undone() -> None:
-    scene, leader = settled()
-    scene.isolate(1)
+def test_dissolution_entry_of_an_isolated_leader_is_truncated() -> None:
+    cluster, leader = settled()
+    cluster.isolate(1)
     meet(leader)
     assert leader.node.log.dissolved is not None
-    other = scene.elect(2)
+    other = cluster.elect(2)
     other.submit(1)
-    scene.heal()
-    scene.settle()
+    cluster.heal()
+    cluster.settle()
     assert leader.node.log.dissolved is None
     assert gives_way_to(leader.node) is None
-    assert scene.numbers() == [1]
+    assert cluster.numbers() == [1]
 
 
-def test_a_new_leader_that_finds_it_goes_on_with_it() -> None:
-    scene, leader = settled()
-    scene.lose = lambda source, to, message: to == 1  # the others have it, and nobody learns so
+def test_new_leader_completes_a_dissolution() -> None:
+    cluster, leader = settled()
+    # The followers get the entry, but their acks are lost.
+    cluster.lose = lambda source, to, message: to == 1
     meet(leader)
-    scene.run(50)
+    cluster.run(50)
     leader.crash()
-    scene.heal()
-    assert scene[2].node.log.dissolved is not None
-    assert gives_way_to(scene[2].node) is None
-    held = scene.hold(lambda message: isinstance(message, (AppendAck, HeartbeatAck)))
-    scene[2].node.become_candidate("the scene wants it", scene[2].node.leader_ballot)
-    scene[2].turn()
-    assert scene.run(1_000, lambda: scene[2].leads)
-    scene[2].submit(1)
-    assert len(scene[2].not_appended) == 1
-    scene.release(held)
-    assert scene.run(2_000, lambda: is_over(scene, 2, 3))
-    assert scene.numbers() == []
+    cluster.heal()
+    assert cluster[2].node.log.dissolved is not None
+    assert gives_way_to(cluster[2].node) is None
+    held = cluster.hold(lambda message: isinstance(message, (AppendAck, HeartbeatAck)))
+    cluster[2].node.become_candidate("requested by the test", cluster[2].node.leader_ballot)
+    cluster[2].turn()
+    assert cluster.run(1_000, lambda: cluster[2].leads)
+    cluster[2].submit(1)
+    assert len(cluster[2].not_appended) == 1
+    cluster.release(held)
+    assert cluster.run(2_000, lambda: is_over(cluster, 2, 3))
+    assert cluster.numbers() == []
 
 
-def test_the_leader_goes_last_of_those_it_reaches() -> None:
-    scene, leader = settled()
-    held = scene.hold_between(
+def test_leader_leaves_a_dissolved_cluster_after_its_followers() -> None:
+    cluster, leader = settled()
+    held = cluster.hold_between(
         lambda source, to, message: to == 3 and isinstance(message, Heartbeat)
     )
     meet(leader)
-    assert scene.run(200, lambda: is_over(scene, 2))
-    assert scene[3].node.log.dissolved is not None
-    assert not is_over(scene, 3)
-    assert not is_over(scene, 1), "3 is there, and could learn it from nobody else"
-    scene.release(held)
-    assert scene.run(200, lambda: is_over(scene, 1, 3))
+    assert cluster.run(200, lambda: is_over(cluster, 2))
+    assert cluster[3].node.log.dissolved is not None
+    assert not is_over(cluster, 3)
+    assert not is_over(cluster, 1), (
+        "server 3 is reachable, and can learn of the commit only from the leader"
+    )
+    cluster.release(held)
+    assert cluster.run(200, lambda: is_over(cluster, 1, 3))
 
 
-def test_the_leader_does_not_wait_for_who_is_not_there() -> None:
-    scene, leader = settled()
-    scene[3].crash()
-    scene.run(2_000)
+def test_dissolving_leader_does_not_wait_for_unreachable_followers() -> None:
+    cluster, leader = settled()
+    cluster[3].crash()
+    cluster.run(2_000)
     meet(leader)
-    assert scene.run(1_000, lambda: is_over(scene, 1, 2))
+    assert cluster.run(1_000, lambda: is_over(cluster, 1, 2))
 
 
-# --- what is known of the log -----------------------------------------------------------------
+# --- snapshots and payloads -------------------------------------------------------------------
 
 
-def test_a_snapshot_may_bring_client_data() -> None:
-    scene, leader = settled()
+def test_snapshot_can_set_has_client_data() -> None:
+    cluster, leader = settled()
     for has_client_data in (False, True):
         position = Position(leader.node.commit + 10, leader.node.leader_ballot, NO_HASH)
         base = BaseRecord(position, 1, 1, NO_BALLOT, voter_set([1, 2, 3]))
-        leader.node.step(events.Installed(base, has_client_data), scene.now)
+        leader.node.step(events.Installed(base, has_client_data), cluster.now)
         assert leader.node.has_client_data is has_client_data
 
 
-def test_a_successor_that_cannot_be_read_names_none() -> None:
+def test_malformed_successor_decodes_as_empty() -> None:
     for payload in (b"", b"\xff", b"\x92\x01", b"\x92\x80\xa0"):
         assert decode_successor(payload) == Successor(0, "")
 
 
-# --- who was to be born with a cluster that is no more ----------------------------------------
+# --- uninitialized servers waiting for a dissolved cluster ------------------------------------
 
 
-def blank(*, joins: int = 0, accepted: int = 0) -> Birth:
+def blank(*, joins: int = 0, accepted: int = 0) -> Bootstrap:
     record = BirthRecord(voter_set([1, 2, 3], accepted) if accepted else None, ())
-    return Birth(
+    return Bootstrap(
         NodeId(1),
         "s1",
         "shop",
@@ -276,15 +283,15 @@ def blank(*, joins: int = 0, accepted: int = 0) -> Birth:
     )
 
 
-def heard(birth: Birth, now: int) -> None:
-    """Two others like it: all that are expected."""
+def heard(birth: Bootstrap, now: int) -> None:
+    """Deliver beacons from the two other expected servers."""
     for node in (2, 3):
         birth.on_beacon(
             NodeId(node), Beacon("shop", 0, f"s{node}", 0, None, NO_BALLOT, 0, 3, ()), now
         )
 
 
-def test_who_knows_whom_to_join_proposes_nothing() -> None:
+def test_server_with_a_cluster_to_join_does_not_propose() -> None:
     birth = blank(joins=HIGHER)
     assert birth.cluster_id == HIGHER
     heard(birth, 0)
@@ -293,37 +300,37 @@ def test_who_knows_whom_to_join_proposes_nothing() -> None:
     assert birth.accepted is None
 
 
-def test_a_cluster_that_is_gone_is_not_waited_for() -> None:
+def test_server_stops_waiting_for_a_dissolved_cluster() -> None:
     birth = blank(joins=HIGHER)
-    assert birth.on_gone(LOWER, 0) == []
-    assert birth.on_gone(HIGHER, 0) != []
+    assert birth.on_dissolved(LOWER, 0) == []
+    assert birth.on_dissolved(HIGHER, 0) != []
     assert birth.cluster_id == 0
-    assert birth.on_gone(HIGHER, 0) == []
+    assert birth.on_dissolved(HIGHER, 0) == []
     heard(birth, 0)
     for now in range(0, 5_000 * MS, 50 * MS):
         birth.on_deadline(now)
     assert birth.accepted is not None
 
 
-def test_an_acceptance_of_a_cluster_that_is_gone_is_given_up() -> None:
+def test_accepted_proposal_of_a_dissolved_cluster_is_abandoned() -> None:
     birth = blank(accepted=HIGHER, joins=LOWER)
     assert birth.cluster_id == HIGHER
-    assert birth.on_gone(LOWER, 0) == []
-    assert birth.on_gone(HIGHER, 0) != []
+    assert birth.on_dissolved(LOWER, 0) == []
+    assert birth.on_dissolved(HIGHER, 0) != []
     assert birth.accepted is None
     assert birth.record().refused == (HIGHER,)
 
 
-def test_a_blank_server_is_told_and_another_does_not_mind() -> None:
-    scene = Scene(3, born=False, expect=3)
-    scene.isolate(1)
-    scene[1].turn(
+def test_cluster_gone_affects_only_uninitialized_servers() -> None:
+    cluster = CoreCluster(3, bootstrapped=False, expect=3)
+    cluster.isolate(1)
+    cluster[1].turn(
         events.BeaconSeen(NodeId(9), Beacon("shop", 5, "x", 0, None, NO_BALLOT, 1, 0, ()))
     )
-    scene[1].turn(events.ClusterGone(5))
-    assert any("is dissolved: looking for another" in text for text in scene[1].tells)
-    scene.heal()
-    scene.settle()
-    commit = scene[1].node.commit
-    scene[1].turn(events.ClusterGone(scene[1].cluster_id))
-    assert scene[1].node.commit == commit
+    cluster[1].turn(events.ClusterGone(5))
+    assert any("was dissolved; looking for another" in text for text in cluster[1].log_lines)
+    cluster.heal()
+    cluster.settle()
+    commit = cluster[1].node.commit
+    cluster[1].turn(events.ClusterGone(cluster[1].cluster_id))
+    assert cluster[1].node.commit == commit

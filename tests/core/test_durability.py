@@ -1,12 +1,12 @@
-"""Tickets, held effects and the durable index, against a disk that is written for real."""
+"""Write ids, held effects and the durable index, checked against a model of the disk."""
 
 from __future__ import annotations
 
 from typing import Any
 
+from core_harness import log_of
 from hypothesis import given
 from hypothesis import strategies as st
-from scene import log_of
 
 from distinv.core.durability import Durability
 from distinv.core.events import Tell, Write
@@ -21,7 +21,7 @@ def an_effect(number: int) -> Tell:
 
 
 class Bench:
-    """A log in memory, `Durability`, and what a disk would hold."""
+    """An in-memory log, its `Durability`, and a model of the disk's contents."""
 
     def __init__(self) -> None:
         self.log = log_of([1])
@@ -29,7 +29,7 @@ class Bench:
         self.durability = Durability(1, 10_000_000)
         self.writes: list[Write] = []
         self.recorded = self.on_disk = 0
-        """How many records were made, and how many are durable."""
+        """Number of records created, and number of records that are durable."""
         self.held: list[tuple[int, Tell]] = []
         self.term = 0
 
@@ -40,9 +40,13 @@ class Bench:
             if mine != theirs:
                 break
             common += 1
-        assert self.durability.durable_index <= common, "says durable what is not"
+        assert self.durability.durable_index <= common, (
+            "the durable index includes an entry that is not on disk"
+        )
         if not self.writes and self.recorded == self.on_disk:
-            assert self.durability.durable_index == len(self.log), "all is durable, and known"
+            assert self.durability.durable_index == len(self.log), (
+                "the durable index must cover a fully synced log"
+            )
 
     def _record(self, record: Record) -> None:
         self.recorded += 1
@@ -77,7 +81,7 @@ class Bench:
             self.writes.append(write)
 
     def sync(self, number: int) -> None:
-        """The disk ends some writes, together."""
+        """Complete several writes with one sync."""
         done = self.writes[: number + 1]
         if not done:
             return
@@ -99,7 +103,7 @@ kinds = st.sampled_from(["append", "promise", "truncate", "hold", "write", "writ
 
 
 @given(st.lists(st.tuples(kinds, st.integers(0, 3)), max_size=60))
-def test_nothing_is_called_durable_or_released_before_the_disk_has_it(
+def test_nothing_is_reported_durable_or_released_before_the_sync(
     script: list[tuple[str, int]],
 ) -> None:
     bench = Bench()
@@ -111,7 +115,7 @@ def test_nothing_is_called_durable_or_released_before_the_disk_has_it(
     assert not bench.held
 
 
-def test_a_late_sync_does_not_vouch_for_what_replaced_its_entry() -> None:
+def test_late_sync_does_not_cover_entries_replaced_by_truncation() -> None:
     durability = Durability(1, 10_000_000)
     durability.record(A_PROMISE)
     first = durability.take_write(5, now=0)
@@ -126,8 +130,8 @@ def test_a_late_sync_does_not_vouch_for_what_replaced_its_entry() -> None:
     assert durability.durable_index == 5
 
 
-def test_the_disk_is_as_late_as_the_write_it_is_at() -> None:
-    """A write that waited behind another was not under way yet: a slow disk is not a dead one."""
+def test_write_duration_excludes_time_spent_in_the_queue() -> None:
+    """Counting the wait for earlier writes would make a slow disk look dead."""
     durability = Durability(0, 10_000_000)
     assert durability.oldest_write_us(1_000) == 0
     tickets: list[Any] = []
@@ -138,9 +142,11 @@ def test_the_disk_is_as_late_as_the_write_it_is_at() -> None:
     assert durability.oldest_write_us(5_000) == 4_000
     durability.persisted(tickets[0].ticket, now=4_500)
     assert durability.oldest_write_us(5_000) == 500
-    durability.excuse(300, 5_000)
-    assert durability.oldest_write_us(5_000) == 200, "this process slept, not the disk"
-    durability.excuse(300, 5_000)
+    durability.discount_pause(300, 5_000)
+    assert durability.oldest_write_us(5_000) == 200, (
+        "a pause of the process does not count against the disk"
+    )
+    durability.discount_pause(300, 5_000)
     assert durability.oldest_write_us(5_000) == 0
     durability.persisted(tickets[1].ticket, now=5_000)
     assert durability.oldest_write_us(6_000) == 0

@@ -1,7 +1,7 @@
-"""A server's disk is put back to an earlier state: what it promised and acknowledged is gone.
+"""A server's disk is rolled back to an earlier state, losing its promises and acknowledgements.
 
-Were it to go on as the same voter, a majority that counts it could be none: an acknowledged sale
-would be lost, or two leaders would decide.
+If the server continued as the same voter, a majority that includes it might not be a real majority.
+An acknowledged sale could be lost, or two leaders could both commit.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from copy import deepcopy
 from typing import Any
 
 import pytest
-from scene import MS, Scene, Server, Witness
+from core_harness import MS, CoreCluster, InvariantChecker, Server
 
 from distinv.config import Timing
 from distinv.core import events
@@ -23,183 +23,196 @@ QUICK = Timing(autopilot_us=100 * MS)
 
 
 def copy_of(server: Server) -> MemoryStorage:
-    """What a backup of its files holds."""
+    """Return a backup of the server's storage."""
     storage = deepcopy(server.storage)
     storage.crash()
     return storage
 
 
-def put_back(server: Server, copy: MemoryStorage) -> None:
+def roll_back(server: Server, copy: MemoryStorage) -> None:
     if server.alive:
         server.crash()
     server.storage, server.stored = copy, 0
     server.start()
 
 
-def test_who_forgot_what_it_acknowledged_takes_part_in_nothing() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
+def test_server_that_lost_acknowledged_entries_stops_participating() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
     leader.submit(1)
-    scene.settle()
-    night = copy_of(scene[3])
+    cluster.settle()
+    backup = copy_of(cluster[3])
     leader.submit(2)
-    scene.settle()
-    put_back(scene[3], night)
-    since = len(scene.sent)
-    assert scene.run(500, lambda: scene[3].node.outdated)
-    scene.run(5_000)
-    said = [type(message) for source, _, message in scene.sent[since:] if source == 3]
-    assert not {AppendAck, HeartbeatAck, Promise, Prepare} & set(said)
+    cluster.settle()
+    roll_back(cluster[3], backup)
+    since = len(cluster.sent)
+    assert cluster.run(500, lambda: cluster[3].node.outdated)
+    cluster.run(5_000)
+    sent = [type(message) for source, _, message in cluster.sent[since:] if source == 3]
+    assert not {AppendAck, HeartbeatAck, Promise, Prepare} & set(sent)
     leader.submit(3)
-    assert scene.run(100, lambda: scene.numbers() == [1, 2, 3])
+    assert cluster.run(100, lambda: cluster.numbers() == [1, 2, 3])
 
 
-def test_who_forgot_only_its_promise_takes_part_in_nothing() -> None:
-    """Its log is as it was. But the old leader, which stood still, could decide with its help what
-    the new one decides otherwise."""
-    scene = Scene()
-    scene.elect(1)
-    scene.settle()
-    before = copy_of(scene[3])
-    scene.hold_between(
+def test_server_that_lost_only_its_promise_stops_participating() -> None:
+    """The log is intact, but the server could help a paused old leader to commit entries that
+    conflict with the new leader's.
+    """
+    cluster = CoreCluster()
+    cluster.elect(1)
+    cluster.settle()
+    before = copy_of(cluster[3])
+    cluster.hold_between(
         lambda source, to, message: (
             (source, to) == (2, 3) and isinstance(message, (Append, Heartbeat))
         )
     )
-    scene.elect(2)
-    scene[3].crash()
-    scene._holds.clear()
-    put_back(scene[3], before)
-    assert scene.run(500, lambda: scene[3].node.outdated)
+    cluster.elect(2)
+    cluster[3].crash()
+    cluster._holds.clear()
+    roll_back(cluster[3], before)
+    assert cluster.run(500, lambda: cluster[3].node.outdated)
 
 
-def test_an_answer_that_waits_for_its_sync_is_not_given_any_more() -> None:
-    scene = Scene()
-    birth = copy_of(scene[3])
-    leader = scene.elect(1)
-    scene.settle()
-    scene.isolate(3)
-    put_back(scene[3], birth)
-    scene[3].stalled = True
-    said = len(scene.messages(HeartbeatAck, 3))
+def test_outdated_server_drops_acks_that_were_waiting_for_a_sync() -> None:
+    cluster = CoreCluster()
+    birth = copy_of(cluster[3])
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster.isolate(3)
+    roll_back(cluster[3], birth)
+    cluster[3].stalled = True
+    sent = len(cluster.messages(HeartbeatAck, 3))
     for acknowledged in (None, leader.node.log.last_index):
         beat = Heartbeat(leader.node.promised, 1, 1, 0, acknowledged)
-        scene[3].turn(Received(leader.id, beat))
-    assert scene[3].writes_under_way == 1
-    scene[3].sync()
-    assert scene[3].node.outdated
-    assert len(scene.messages(HeartbeatAck, 3)) == said
+        cluster[3].turn(Received(leader.id, beat))
+    assert cluster[3].pending_writes == 1
+    cluster[3].sync()
+    assert cluster[3].node.outdated
+    assert len(cluster.messages(HeartbeatAck, 3)) == sent
 
 
-def test_restarts_show_nothing() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
+def test_ordinary_restart_is_not_mistaken_for_a_rollback() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
     for number in range(5):
         leader.submit(number)
-        scene[3].restart()
-        scene.run(700)
-    scene.settle()
-    assert not any(each.node.outdated for each in scene.servers.values())
+        cluster[3].restart()
+        cluster.run(700)
+    cluster.settle()
+    assert not any(each.node.outdated for each in cluster.servers.values())
 
 
-def test_what_a_leader_of_before_was_told_shows_nothing() -> None:
-    """It may have been dropped since, for what a later leader has there."""
-    scene = Scene()
-    old = scene.elect(1)
-    scene.settle()
-    said = Heartbeat(old.node.promised, 1, 99, 0, 99)
-    scene.elect(2)
-    scene.settle()
-    scene[3].turn(events.Received(old.id, said))
-    assert not scene[3].node.outdated
+def test_heartbeat_of_an_earlier_leader_does_not_prove_a_rollback() -> None:
+    """Entries acknowledged to an earlier leader may have been replaced by a later leader's
+    entries.
+    """
+    cluster = CoreCluster()
+    old = cluster.elect(1)
+    cluster.settle()
+    sent = Heartbeat(old.node.promised, 1, 99, 0, 99)
+    cluster.elect(2)
+    cluster.settle()
+    cluster[3].turn(events.Received(old.id, sent))
+    assert not cluster[3].node.outdated
 
 
-# --- the old id is exchanged for the new one -----------------------------------------------------
+# --- replacing the old id with the new id --------------------------------------------------------
 
 
-def put_back_after_a_sale() -> Scene:
-    """Sale 1 is on the disks of 1 and 3 only when the disk of 3 is put back; it returns as 4."""
-    scene = Scene(3, learners=1, timing=QUICK)
-    scene[4].crash()
-    leader = scene.elect(1)
-    scene.settle()
-    night = copy_of(scene[3])
-    scene.cut((1, 2), (2, 1), (3, 2), (2, 3))
+def roll_back_after_a_sale() -> CoreCluster:
+    """Roll back server 3 while sale 1 is only on servers 1 and 3. Server 3 then returns with id
+    4.
+    """
+    cluster = CoreCluster(3, learners=1, timing=QUICK)
+    cluster[4].crash()
+    leader = cluster.elect(1)
+    cluster.settle()
+    backup = copy_of(cluster[3])
+    cluster.cut((1, 2), (2, 1), (3, 2), (2, 3))
     leader.submit(1)
-    assert scene.run(100, lambda: scene.numbers() == [1])
-    scene[3].crash()
-    scene.heal()
-    scene.lose = lambda source, to, message: to == 2 and isinstance(message, Append)
-    put_back(scene[3], night)
-    assert scene.run(500, lambda: scene[3].node.outdated)
-    scene[3].crash()
-    scene[4].start()
-    scene[4].node.server_name = "s3"
-    return scene
+    assert cluster.run(100, lambda: cluster.numbers() == [1])
+    cluster[3].crash()
+    cluster.heal()
+    cluster.lose = lambda source, to, message: to == 2 and isinstance(message, Append)
+    roll_back(cluster[3], backup)
+    assert cluster.run(500, lambda: cluster[3].node.outdated)
+    cluster[3].crash()
+    cluster[4].start()
+    cluster[4].node.server_name = "s3"
+    return cluster
 
 
-def test_the_exchange_waits_until_another_majority_has_the_sale() -> None:
-    """Without it the new voter and the one that lacks the sale would be a majority."""
-    scene = put_back_after_a_sale()
-    scene.run(5_000)
-    assert [*scene[1].node.sets] == [(1, 2, 3), (1, 2, 4)], "a majority of each has to hold it"
-    scene.heal()
-    assert scene.run(5_000, lambda: [*scene[2].node.sets] == [(1, 2, 4)])
-    scene.settle()
-    scene[1].crash()
-    assert scene.run(5_000, lambda: scene.leader is not None)
-    assert scene.leader is not None
-    scene.leader.submit(2)
-    assert scene.run(500, lambda: scene.numbers() == [1, 2])
+def test_voter_swap_waits_until_another_majority_has_the_sale() -> None:
+    """Otherwise the new voter and the voter that lacks the sale would form a majority."""
+    cluster = roll_back_after_a_sale()
+    cluster.run(5_000)
+    assert [*cluster[1].node.sets] == [(1, 2, 3), (1, 2, 4)], (
+        "the change needs a majority of each set"
+    )
+    cluster.heal()
+    assert cluster.run(5_000, lambda: [*cluster[2].node.sets] == [(1, 2, 4)])
+    cluster.settle()
+    cluster[1].crash()
+    assert cluster.run(5_000, lambda: cluster.leader is not None)
+    assert cluster.leader is not None
+    cluster.leader.submit(2)
+    assert cluster.run(500, lambda: cluster.numbers() == [1, 2])
 
 
 @pytest.mark.parametrize("knows", [2, 4])
-def test_the_leader_dies_with_the_exchange_undecided(knows: int) -> None:
-    """Only one of the others has seen it. They are a majority of the new set alone: nobody is
-    elected without the sale before the leader is back."""
-    scene = put_back_after_a_sale()
-    scene.heal()
-    scene.lose = lambda source, to, message: to not in (1, knows) and isinstance(message, Append)
-    scene.run(3_000, lambda: scene[1].node.voters_index > 1)
-    scene[1].crash()
-    scene.heal()
-    scene.run(5_000)
-    scene[1].start()
-    leader = scene.settle()
+def test_sale_survives_a_leader_crash_during_the_voter_swap(knows: int) -> None:
+    """Only one of the other servers has seen the swap.
+
+    They are a majority of the new set only, so no leader that lacks the sale can be elected before
+    the old leader returns.
+    """
+    cluster = roll_back_after_a_sale()
+    cluster.heal()
+    cluster.lose = lambda source, to, message: to not in (1, knows) and isinstance(message, Append)
+    cluster.run(3_000, lambda: cluster[1].node.voters_index > 1)
+    cluster[1].crash()
+    cluster.heal()
+    cluster.run(5_000)
+    cluster[1].start()
+    leader = cluster.settle()
     leader.submit(2)
-    assert scene.run(500, lambda: scene.numbers() == [1, 2])
-    # To a leader that comes later the new id is one that was there before.
-    assert scene.run(35_000, lambda: scene.leader and scene.leader.node.voters == (1, 2, 4))
+    assert cluster.run(500, lambda: cluster.numbers() == [1, 2])
+    # A later leader cannot tell that the new id is a recent replacement, so it waits longer.
+    assert cluster.run(35_000, lambda: cluster.leader and cluster.leader.node.voters == (1, 2, 4))
 
 
 @pytest.mark.parametrize("apart_ms", [0, 300, 2_000])
-def test_two_of_three_never_give_their_votes_up_together(apart_ms: int) -> None:
-    """Both disks had answered a sync too early when the power went. Without their votes nobody
-    could give these to anybody, and the leader, which has everything, would never sell again."""
-    scene = Scene()
-    leader = scene.elect(1)
+def test_two_rolled_back_voters_of_three_do_not_both_give_up_votes(apart_ms: int) -> None:
+    """Both disks had reported a sync too early when the power failed.
+
+    If both servers gave up their votes, no quorum could reassign them, and the leader could never
+    commit again although it has every entry.
+    """
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
     leader.submit(1)
-    scene.settle()
-    early = {number: copy_of(scene[number]) for number in (2, 3)}
+    cluster.settle()
+    early = {number: copy_of(cluster[number]) for number in (2, 3)}
     leader.submit(2)
-    scene.settle()
+    cluster.settle()
     for number in early:
-        scene[number].crash()
+        cluster[number].crash()
     for number, copy in early.items():
-        put_back(scene[number], copy)
-        scene.run(apart_ms)
-    scene.run(5_000)
-    assert sum(scene[number].node.outdated for number in early) < 2
-    assert scene.leader is not None
-    scene.leader.submit(3)
-    assert scene.run(5_000, lambda: scene.numbers() == [1, 2, 3])
+        roll_back(cluster[number], copy)
+        cluster.run(apart_ms)
+    cluster.run(5_000)
+    assert sum(cluster[number].node.outdated for number in early) < 2
+    assert cluster.leader is not None
+    cluster.leader.submit(3)
+    assert cluster.run(5_000, lambda: cluster.numbers() == [1, 2, 3])
 
 
-# --- when nobody could notice --------------------------------------------------------------------
+# --- undetectable rollbacks ----------------------------------------------------------------------
 
 
-class Blind(Witness):
-    """What was acknowledged is lost already: the story is about what comes then."""
+class NoChecks(InvariantChecker):
+    """A witness that checks nothing, for scenarios in which acknowledged data is already lost."""
 
     def on_send(self, server: Server, message: Any) -> None: ...
     def on_step(self, server: Server) -> None: ...
@@ -209,34 +222,42 @@ class Blind(Witness):
 
 @pytest.mark.parametrize("first", [1, 3])
 @pytest.mark.parametrize("seed", range(3))
-def test_who_alone_has_another_history_does_not_keep_the_others_from_going_on(
+def test_server_with_a_conflicting_history_does_not_block_the_majority(
     first: int, seed: int
 ) -> None:
-    """3 is put back while 1 is down, and so 2 and 3 know nothing of the last sales. When 1 came
-    back, it followed for ever without a word, or nobody could lead any more."""
-    scene = Scene(3, seed=seed)
-    night = copy_of(scene[3])
-    scene.isolate(2)
-    leader = scene.elect(first)
+    """Server 3 is rolled back while server 1 is down, so servers 2 and 3 lack the latest sales.
+
+    When server 1 returns, the conflict must be logged and must not prevent the others from having a
+    leader.
+    """
+    cluster = CoreCluster(3, seed=seed)
+    backup = copy_of(cluster[3])
+    cluster.isolate(2)
+    leader = cluster.elect(first)
     for number in range(3):
         leader.submit(number)
-        scene.run(20)
-    assert scene.numbers() == [0, 1, 2]
-    scene[1].stored = scene[1].applied
-    scene[1].crash()
-    scene.heal()
-    scene.witness = Blind()
-    put_back(scene[3], night)
-    assert scene.run(8_000, lambda: scene.leader is not None)
+        cluster.run(20)
+    assert cluster.numbers() == [0, 1, 2]
+    cluster[1].stored = cluster[1].applied
+    cluster[1].crash()
+    cluster.heal()
+    cluster.checker = NoChecks()
+    roll_back(cluster[3], backup)
+    assert cluster.run(8_000, lambda: cluster.leader is not None)
     for number in range(6):
-        assert scene.leader is not None
-        scene.leader.submit(number)
-        scene.run(50)
-    scene[1].start()
-    scene.run(10_000)
-    assert scene.leader in (scene[2], scene[3])
-    before = scene.leader.applied
-    scene.leader.submit(7)
-    assert scene.run(1_000, lambda: min(scene[2].applied, scene[3].applied) > before)
-    told = [line for each in scene.servers.values() for line in each.tells if "contradicts" in line]
-    assert told
+        assert cluster.leader is not None
+        cluster.leader.submit(number)
+        cluster.run(50)
+    cluster[1].start()
+    cluster.run(10_000)
+    assert cluster.leader in (cluster[2], cluster[3])
+    before = cluster.leader.applied
+    cluster.leader.submit(7)
+    assert cluster.run(1_000, lambda: min(cluster[2].applied, cluster[3].applied) > before)
+    logged = [
+        line
+        for each in cluster.servers.values()
+        for line in each.log_lines
+        if "contradicts" in line
+    ]
+    assert logged

@@ -1,8 +1,8 @@
-"""Is the leader gone, or am I slow?"""
+"""The failure detector distinguishes a failed leader from a slow local process."""
 
 from __future__ import annotations
 
-from scene import MS, Scene
+from core_harness import MS, CoreCluster
 
 from distinv.config import Timing
 from distinv.core import events
@@ -24,33 +24,33 @@ def hear_every(each: FailureDetector, interval_us: int, times: int = 100) -> int
     return (times - 1) * interval_us
 
 
-def test_nobody_was_heard_yet() -> None:
+def test_detector_has_no_deadline_before_the_first_heartbeat() -> None:
     each, _ = detector()
     assert not each.hears(0)
     assert each.deadline() is None
 
 
-def test_a_steady_leader_is_missed_after_the_floor() -> None:
+def test_steady_leader_is_suspected_after_the_minimum_timeout() -> None:
     each, _ = detector()
     last = hear_every(each, TIMING.heartbeat_us)
     assert each.hears(last + FLOOR - 1)
     assert not each.hears(last + FLOOR)
 
 
-def test_patience_follows_how_often_the_leader_is_heard() -> None:
+def test_timeout_adapts_to_the_heartbeat_interval() -> None:
     each, _ = detector()
     last = hear_every(each, 200 * MS)
     assert each.hears(last + 500 * MS)
     assert not each.hears(last + 3 * 200 * MS)
 
 
-def test_patience_ends_at_the_ceiling() -> None:
+def test_timeout_is_capped_at_the_ceiling() -> None:
     each, _ = detector()
     last = hear_every(each, 10 * CEILING)
     assert each.deadline() == last + CEILING
 
 
-def test_a_new_leader_begins_with_a_clean_slate() -> None:
+def test_reset_restores_the_minimum_timeout() -> None:
     each, _ = detector()
     hear_every(each, CEILING)
     each.reset()
@@ -58,7 +58,7 @@ def test_a_new_leader_begins_with_a_clean_slate() -> None:
     assert each.deadline() == FLOOR
 
 
-def test_a_refused_connection_counts_until_the_next_heartbeat() -> None:
+def test_refused_connection_counts_until_the_next_heartbeat() -> None:
     each, _ = detector()
     each.heard(0)
     each.refused_at = 10 * MS
@@ -67,18 +67,18 @@ def test_a_refused_connection_counts_until_the_next_heartbeat() -> None:
     assert each.hears(12 * MS)
 
 
-def test_only_the_leaders_own_end_is_the_leaders_end() -> None:
-    scene = Scene()
-    scene.elect(1)
-    scene.settle()
-    follower = scene[3]
+def test_refused_connection_matters_only_for_the_leader() -> None:
+    cluster = CoreCluster()
+    cluster.elect(1)
+    cluster.settle()
+    follower = cluster[3]
     follower.turn(events.PeerRefused(NodeId(2)))
     assert follower.node.hears_leader()
     follower.turn(events.PeerRefused(NodeId(1)))
     assert not follower.node.hears_leader()
 
 
-def test_own_lateness_widens_the_patience_and_wears_off() -> None:
+def test_local_lateness_lengthens_the_timeout_temporarily() -> None:
     each, health = detector()
     last = hear_every(each, TIMING.heartbeat_us)
     now = last
@@ -92,23 +92,23 @@ def test_own_lateness_widens_the_patience_and_wears_off() -> None:
     assert each.deadline() == last + FLOOR
 
 
-def test_being_a_little_late_is_no_reason() -> None:
+def test_slight_local_lateness_is_ignored() -> None:
     _, health = detector()
     assert health.observe(0, TIMING.heartbeat_us) == 0
     assert health.score == 0
 
 
-def test_own_sleep_is_no_silence_of_the_leader() -> None:
+def test_local_pause_does_not_count_as_leader_silence() -> None:
     each, _ = detector()
     each.heard(0)
     slept = 5_000 * MS
-    each.excuse(slept, slept + 100 * MS)
+    each.discount_pause(slept, slept + 100 * MS)
     assert each.hears(slept + 100 * MS)
     assert not each.hears(slept + FLOOR)
 
 
-def test_an_excuse_reaches_to_the_present_only() -> None:
+def test_excuse_does_not_move_last_heard_into_the_future() -> None:
     each, _ = detector()
     each.heard(100 * MS)
-    each.excuse(5_000 * MS, 200 * MS)
+    each.discount_pause(5_000 * MS, 200 * MS)
     assert each.last_heard == 200 * MS

@@ -1,14 +1,14 @@
-"""A cluster is upgraded one server after the other: nothing is written that some cannot read."""
+"""The version gate: during a rolling upgrade, no entry is appended that some server cannot read."""
 
 from __future__ import annotations
 
 import pytest
 from attrs import evolve
-from scene import MS, Scene, Server, log_of
-from test_changes import QUICK, grown, has_voters
+from core_harness import MS, CoreCluster, Server, log_of
+from test_changes import QUICK, has_voters, running_cluster
 
 from distinv.core import events
-from distinv.core.protocols import Holdout, Protocols, Spoken
+from distinv.core.protocols import Holdout, Protocols, ReportedVersion
 from distinv.entry import KIND_SINCE, Ballot, Entry, EntryKind, NodeId, make_entry
 from distinv.errors import UpgradeNeeded
 from distinv.wire.frame import SPEAKS
@@ -16,9 +16,9 @@ from distinv.wire.messages import Append, HeartbeatAck, Pull, PullReply
 
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 NEXT = SPEAKS[1] + 1
-"""The protocol of the next release."""
+"""The protocol version of the next release."""
 LATER = 250
-"""A kind of entry that no release knows."""
+"""An entry kind that no release knows."""
 
 
 @pytest.fixture
@@ -31,21 +31,21 @@ def upgrade(server: Server, protocol: int = NEXT) -> None:
     server.restart()
 
 
-def upgraded(scene: Scene, *but: int) -> Server:
-    """Everybody but some runs the later release, and 1 leads."""
-    for server in scene.servers.values():
+def upgraded(cluster: CoreCluster, *but: int) -> Server:
+    """Upgrade all servers except those in `but`, and elect server 1."""
+    for server in cluster.servers.values():
         if server.id not in but:
             upgrade(server)
-    leader = scene.elect(1)
-    scene.settle()
+    leader = cluster.elect(1)
+    cluster.settle()
     return leader
 
 
 def withheld(server: Server) -> list[str]:
-    return [text for text in server.tells if "entries have to wait" in text]
+    return [text for text in server.log_lines if "entries yet, because these servers" in text]
 
 
-def test_every_kind_says_since_when_it_exists() -> None:
+def test_every_entry_kind_has_a_protocol_version() -> None:
     assert list(KIND_SINCE) == list(EntryKind)
 
 
@@ -53,104 +53,103 @@ def test_every_kind_says_since_when_it_exists() -> None:
 
 
 @pytest.mark.usefixtures("commands_are_new")
-def test_a_new_kind_waits_until_every_voter_speaks_it() -> None:
-    scene = Scene()
-    leader = upgraded(scene, 3)
+def test_new_entry_kind_waits_until_every_voter_supports_it() -> None:
+    cluster = CoreCluster()
+    leader = upgraded(cluster, 3)
     last = leader.node.log.last_index
     leader.submit(1)
     leader.submit(2)
-    scene.run(5_000)
+    cluster.run(5_000)
     assert leader.node.log.last_index == last
     assert withheld(leader) == [
-        "COMMANDS entries have to wait for servers that are not known to speak protocol "
-        f"{NEXT}: s3. "
-        "Upgrade or remove them"
-    ], "told once, and by name"
-    upgrade(scene[3])
-    scene.settle()
-    assert scene.leader is leader
-    assert scene.numbers() == [1, 2], "in the order in which they came"
+        "cannot append COMMANDS entries yet, because these servers are not known to support "
+        f"protocol {NEXT}: s3. Upgrade or remove them"
+    ], "the warning must be logged once, with the server's name"
+    upgrade(cluster[3])
+    cluster.settle()
+    assert cluster.leader is leader
+    assert cluster.numbers() == [1, 2], "the commands must keep their order"
 
 
 @pytest.mark.usefixtures("commands_are_new")
-def test_a_voter_that_is_away_may_come_back_with_the_old_release() -> None:
-    scene = Scene()
-    scene[3].crash()
-    leader = upgraded(scene, 3)
+def test_absent_voter_blocks_a_new_entry_kind() -> None:
+    cluster = CoreCluster()
+    cluster[3].crash()
+    leader = upgraded(cluster, 3)
     leader.submit(1)
-    scene.run(5_000)
-    assert scene.numbers() == []
+    cluster.run(5_000)
+    assert cluster.numbers() == []
     assert len(withheld(leader)) == 1
-    upgrade(scene[3])
-    scene.settle()
-    assert scene.numbers() == [1]
+    upgrade(cluster[3])
+    cluster.settle()
+    assert cluster.numbers() == [1]
 
 
 @pytest.mark.usefixtures("commands_are_new")
-def test_a_server_that_is_put_back_holds_up_what_it_cannot_read() -> None:
-    scene = Scene()
-    leader = upgraded(scene)
+def test_downgraded_server_blocks_a_new_entry_kind() -> None:
+    cluster = CoreCluster()
+    leader = upgraded(cluster)
     leader.submit(1)
-    scene.settle()
+    cluster.settle()
     last = leader.node.log.last_index
-    upgrade(scene[3], 1)
-    scene.run(1_000)
+    upgrade(cluster[3], 1)
+    cluster.run(1_000)
     leader.submit(2)
-    scene.run(2_000)
+    cluster.run(2_000)
     assert leader.node.log.last_index == last
 
 
 @pytest.mark.usefixtures("commands_are_new")
-def test_a_learner_holds_it_up_for_as_long_as_it_is_served() -> None:
+def test_old_learner_blocks_a_new_entry_kind_until_it_is_dropped() -> None:
     timing = evolve(QUICK, promote_after_us=3_600_000 * MS)
-    scene = Scene(3, learners=1, timing=timing)
-    leader = upgraded(scene, 4)
-    assert scene.run(10_000, lambda: scene[4].node.log.last_index > 0)
+    cluster = CoreCluster(3, learners=1, timing=timing)
+    leader = upgraded(cluster, 4)
+    assert cluster.run(10_000, lambda: cluster[4].node.log.last_index > 0)
     leader.submit(1)
-    scene.run(3_000)
-    assert scene.numbers() == []
+    cluster.run(3_000)
+    assert cluster.numbers() == []
     assert "s4" in withheld(leader)[0]
-    scene[4].crash()
-    assert scene.run(timing.link_idle_us // MS + 1_000, lambda: scene.numbers() == [1])
+    cluster[4].crash()
+    assert cluster.run(timing.link_idle_us // MS + 1_000, lambda: cluster.numbers() == [1])
 
 
 @pytest.mark.usefixtures("commands_are_new")
-def test_a_learner_of_the_old_release_holds_it_up_from_the_moment_it_joins() -> None:
-    scene = Scene(3, learners=1, timing=evolve(QUICK, promote_after_us=3_600_000 * MS))
-    scene[4].crash()
-    leader = upgraded(scene, 4)
+def test_old_learner_blocks_a_new_entry_kind_as_soon_as_it_joins() -> None:
+    cluster = CoreCluster(3, learners=1, timing=evolve(QUICK, promote_after_us=3_600_000 * MS))
+    cluster[4].crash()
+    leader = upgraded(cluster, 4)
     leader.submit(1)
-    assert scene.run(2_000, lambda: scene.numbers() == [1])
-    scene.lose = lambda source, to, message: isinstance(message, HeartbeatAck) and source == 4
-    scene[4].start()
-    assert scene.run(10_000, lambda: NodeId(4) in leader.node.role.peers)  # type: ignore[union-attr]
+    assert cluster.run(2_000, lambda: cluster.numbers() == [1])
+    cluster.lose = lambda source, to, message: isinstance(message, HeartbeatAck) and source == 4
+    cluster[4].start()
+    assert cluster.run(10_000, lambda: NodeId(4) in leader.node.role.peers)  # type: ignore[union-attr]
     leader.submit(2)
-    scene.run(1_000)
-    assert scene.numbers() == [1], "it has not said what it speaks"
+    cluster.run(1_000)
+    assert cluster.numbers() == [1], "the learner has not reported its version"
 
 
-def test_a_change_of_voters_waits_likewise(monkeypatch: pytest.MonkeyPatch) -> None:
-    scene = grown(3, 2)
+def test_version_gate_also_blocks_voter_changes(monkeypatch: pytest.MonkeyPatch) -> None:
+    cluster = running_cluster(3, 2)
     monkeypatch.setitem(KIND_SINCE, EntryKind.VOTERS, NEXT)
     for id in (2, 3, 4, 5):
-        upgrade(scene[id])
-    leader = scene[1]
-    scene.run(1_000)
+        upgrade(cluster[id])
+    leader = cluster[1]
+    cluster.run(1_000)
     leader.change_vote(7, 4, votes=True)
     leader.change_vote(8, 5, votes=True)
-    scene.run(3_000)
-    assert has_voters(scene, 1, 2, 3)
-    (told,) = withheld(leader)
-    assert f"protocol {NEXT}: s1. " in told, "it does not speak it itself"
+    cluster.run(3_000)
+    assert has_voters(cluster, 1, 2, 3)
+    (logged,) = withheld(leader)
+    assert f"protocol {NEXT}: s1. " in logged, "the leader itself does not support the version"
     upgrade(leader)
-    leader = scene.settle()
-    scene.run(1_000)
+    leader = cluster.settle()
+    cluster.run(1_000)
     leader.change_vote(7, 4, votes=True)
     leader.change_vote(8, 5, votes=True)
-    assert scene.run(5_000, lambda: has_voters(scene, 1, 2, 3, 4, 5))
+    assert cluster.run(5_000, lambda: has_voters(cluster, 1, 2, 3, 4, 5))
 
 
-# --- who meets what it does not know ----------------------------------------------------------
+# --- unknown entry kinds ----------------------------------------------------------------------
 
 
 def entry_of_later_release(after: Server, ballot: Ballot) -> Entry:
@@ -159,103 +158,105 @@ def entry_of_later_release(after: Server, ballot: Ballot) -> Entry:
 
 
 def expect_stop(server: Server, index: int, event: events.Event) -> None:
-    """The step ends in the one sentence, and nothing of it leaves the server."""
-    sent, durable = len(server.scene.sent), list(server.durable)
+    """Assert that the step raises `UpgradeNeeded`, and that the server sends and writes nothing."""
+    sent, durable = len(server.cluster.sent), list(server.durable)
     with pytest.raises(UpgradeNeeded) as caught:
         server.step(event)
     assert str(caught.value) == (
-        f"entry {index} is of a kind that this release does not know: the cluster runs a later "
-        "one; upgrade this server"
+        f"entry {index} has a kind that this release does not know. The cluster runs a newer "
+        "release; upgrade this server"
     )
-    assert [each for each in server.scene.sent[sent:] if each[0] == server.id] == []
-    assert server.writes_under_way == 0
+    assert [each for each in server.cluster.sent[sent:] if each[0] == server.id] == []
+    assert server.pending_writes == 0
     server.crash()
     assert list(server.durable) == durable
 
 
-def test_a_follower_stops_at_an_entry_of_a_later_release() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
+def test_follower_stops_at_an_entry_of_a_newer_release() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
     leader.submit(1)
-    scene.settle()
+    cluster.settle()
     node = leader.node
-    entry = entry_of_later_release(scene[2], node.leader_ballot)
+    entry = entry_of_later_release(cluster[2], node.leader_ballot)
     message = Append(node.leader_ballot, node.log.last, (entry,), entry.index, 0)
-    expect_stop(scene[2], entry.index, events.Received(A, message))
-    scene[2].start()
+    expect_stop(cluster[2], entry.index, events.Received(A, message))
+    cluster[2].start()
     leader.submit(2)
-    scene.settle()
-    assert scene[2].applied == leader.node.log.last_index, "and has lost nothing"
+    cluster.settle()
+    assert cluster[2].applied == leader.node.log.last_index, "the server must have lost nothing"
 
 
-def test_a_candidate_stops_at_an_entry_of_a_later_release() -> None:
-    scene = Scene()
-    scene.elect(1)
-    scene.settle()
-    scene[1].crash()
-    later = entry_of_later_release(scene[3], scene[3].node.leader_ballot)
-    scene[3].node.append(make_entry(scene[3].node.log.last, later.ballot, later.time_us, 0, b""))
-    scene[3].turn()
-    held = scene.hold(lambda message: isinstance(message, Pull))
-    scene[2].node.become_candidate("the scene wants it", scene[2].node.leader_ballot)
-    scene[2].turn()
-    assert scene.run(2_000, lambda: bool(held)), "3 has more than 2"
+def test_candidate_stops_at_an_entry_of_a_newer_release() -> None:
+    cluster = CoreCluster()
+    cluster.elect(1)
+    cluster.settle()
+    cluster[1].crash()
+    later = entry_of_later_release(cluster[3], cluster[3].node.leader_ballot)
+    cluster[3].node.append(
+        make_entry(cluster[3].node.log.last, later.ballot, later.time_us, 0, b"")
+    )
+    cluster[3].turn()
+    held = cluster.hold(lambda message: isinstance(message, Pull))
+    cluster[2].node.become_candidate("requested by the test", cluster[2].node.leader_ballot)
+    cluster[2].turn()
+    assert cluster.run(2_000, lambda: bool(held)), "server 3 has a longer log than server 2"
     pull = held[0].message
     reply = PullReply(pull.ballot, pull.after, (later,), True, 0, 0)
-    expect_stop(scene[2], later.index, events.Received(C, reply))
+    expect_stop(cluster[2], later.index, events.Received(C, reply))
 
 
-def test_a_server_does_not_start_on_a_log_of_a_later_release() -> None:
+def test_server_does_not_start_on_a_log_of_a_newer_release() -> None:
     entries = log_of([A, B, C], (1, A))
     last = entries[-1]
     entries.append(make_entry(last.position, last.ballot, last.time_us, LATER, b""))
-    with pytest.raises(UpgradeNeeded, match=f"entry {last.index + 1} is of a kind that this"):
-        Scene(logs={1: entries})
+    with pytest.raises(UpgradeNeeded, match=f"entry {last.index + 1} has a kind that this"):
+        CoreCluster(logs={1: entries})
 
 
 # --- what a new leader knows ------------------------------------------------------------------
 
 
-def test_a_new_leader_knows_the_protocol_of_a_voter_that_is_down() -> None:
-    scene = Scene()
-    scene[1].step(events.ProtocolHeard(C, SPEAKS[1]))
-    assert scene[1].node.holdouts() == (), "only a leader has any"
-    scene[3].crash()
-    leader = scene.elect(1)
-    scene.run(2_000)
+def test_new_leader_knows_the_protocol_of_a_voter_that_is_down() -> None:
+    cluster = CoreCluster()
+    cluster[1].step(events.ProtocolHeard(C, SPEAKS[1]))
+    assert cluster[1].node.holdouts() == (), "only a leader reports holdouts"
+    cluster[3].crash()
+    leader = cluster.elect(1)
+    cluster.run(2_000)
     assert leader.node.cluster_protocol == SPEAKS[1]
     assert leader.node.holdouts() == ()
     assert not leader.node.protocol_confirmed
 
 
-def test_holdouts_tell_an_unknown_protocol_from_an_old_one() -> None:
-    scene = Scene()
-    scene[3].crash()
-    leader = scene.elect(1)
-    scene.run(2_000)
+def test_holdouts_distinguish_unknown_from_old_protocols() -> None:
+    cluster = CoreCluster()
+    cluster[3].crash()
+    leader = cluster.elect(1)
+    cluster.run(2_000)
     assert leader.node.holdouts() == (Holdout("s3", 0, reached=False),)
     leader.step(events.ProtocolHeard(C, 2))
     assert leader.node.holdouts() == (Holdout("s3", 2, reached=False),)
     assert leader.node.cluster_protocol == 2
 
 
-def test_the_protocol_of_a_client_is_ignored() -> None:
-    scene = Scene()
-    scene[1].step(events.ProtocolHeard(NodeId(99), 1))
-    leader = scene.elect(1)
-    scene.settle()
+def test_protocol_of_a_client_is_ignored() -> None:
+    cluster = CoreCluster()
+    cluster[1].step(events.ProtocolHeard(NodeId(99), 1))
+    leader = cluster.elect(1)
+    cluster.settle()
     assert leader.node.cluster_protocol == SPEAKS[1]
 
 
-def test_protocols_forgets_the_longest_silent_server_that_does_not_vote() -> None:
+def test_protocols_evicts_the_longest_silent_non_voter() -> None:
     protocols = Protocols(2)
     for server in (A, B, C):
-        protocols.note(server, Spoken(3, "name", at=server), voters=(A,))
+        protocols.note(server, ReportedVersion(3, "name", at=server), voters=(A,))
     assert list(protocols.heard) == [A, C]
 
 
-def test_a_beacon_without_a_handshake_can_only_lower_a_protocol() -> None:
-    server = Scene()[1]
+def test_beacon_without_a_handshake_can_only_lower_a_protocol() -> None:
+    server = CoreCluster()[1]
     server.step(events.ProtocolHeard(C, 2))
     for stated, remembered in ((3, 2), (1, 1)):
         server.step(events.ProtocolHeard(C, stated, "s3", proved=False))

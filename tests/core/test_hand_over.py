@@ -1,9 +1,9 @@
-"""A leader gives its office away: on request, to a higher id, to a better clock; or keeps it."""
+"""Leadership transfer: on request, to a higher id, or to a server with a better clock."""
 
 from __future__ import annotations
 
 import pytest
-from scene import MS, Scene
+from core_harness import MS, CoreCluster
 
 from distinv.config import Limits, Timing
 from distinv.core import events
@@ -15,277 +15,284 @@ from distinv.wire.messages import Append, Prepare, PrepareRefused, PreVote, Tran
 A, B, C = NodeId(1), NodeId(2), NodeId(3)
 
 
-def test_a_hand_over_is_quick_and_loses_nothing() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    asked = len(scene.messages(PreVote))
+def test_transfer_is_quick_and_loses_no_command() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    asked = len(cluster.messages(PreVote))
     leader.submit(1)
     leader.turn(events.TransferLeadership(C))
     leader.submit(2)
-    assert scene.run(50, lambda: scene[3].serves)
-    scene.settle()
-    assert len(scene.messages(PreVote)) == asked, "the order stands in for it"
+    assert cluster.run(50, lambda: cluster[3].serves)
+    cluster.settle()
+    assert len(cluster.messages(PreVote)) == asked, "a transfer must skip the pre-vote"
     undone = [each.number for each in leader.not_appended]  # type: ignore[union-attr]
-    assert sorted(scene.numbers() + undone) == [1, 2]
+    assert sorted(cluster.numbers() + undone) == [1, 2]
 
 
-def test_without_a_target_the_one_that_has_most_is_chosen() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene[2].stalled = True
+def test_transfer_without_a_target_picks_the_longest_log() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[2].stalled = True
     leader.submit(1)
-    scene.run(50)
+    cluster.run(50)
     leader.turn(events.TransferLeadership(None))
-    assert scene.run(50, lambda: scene[3].serves)
+    assert cluster.run(50, lambda: cluster[3].serves)
 
 
-def test_without_a_target_nobody_is_chosen_who_is_not_heard() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene[3].crash()
-    scene.run(1_500)
+def test_transfer_without_a_target_skips_unreachable_servers() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[3].crash()
+    cluster.run(1_500)
     leader.turn(events.TransferLeadership(None))
-    assert scene.run(50, lambda: scene[2].serves)
+    assert cluster.run(50, lambda: cluster[2].serves)
 
 
-def test_who_orders_a_hand_over_is_answered_when_somebody_else_leads() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
+def test_transfer_request_completes_when_the_successor_takes_over() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
     leader.transfer(7, 1)
-    assert leader.answers[7] == RequestAnswered(7, True, ""), "so it is already"
+    assert leader.responses[7] == RequestAnswered(7, True, ""), "the target is already the leader"
     leader.transfer(8, 9)
-    assert "has no vote, and cannot lead: promote it first" in leader.answers[8].detail
-    scene[2].transfer(9, 1)
-    assert scene[2].answers[9] == RequestAnswered(9, False, "not_leader")
+    assert "has no vote and cannot lead: promote it first" in leader.responses[8].detail
+    cluster[2].transfer(9, 1)
+    assert cluster[2].responses[9] == RequestAnswered(9, False, "not_leader")
     leader.transfer(10, 3)
-    assert 10 not in leader.answers
-    assert scene.run(500, lambda: scene[3].serves)
-    assert leader.answers[10] == RequestAnswered(10, True, "")
+    assert 10 not in leader.responses
+    assert cluster.run(500, lambda: cluster[3].serves)
+    assert leader.responses[10] == RequestAnswered(10, True, "")
 
 
-def test_an_order_for_another_successor_waits_until_the_first_has_had_its_time() -> None:
-    """Both were told that it was done, and one of them led."""
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
+def test_transfer_to_a_second_target_is_rejected_with_not_yet() -> None:
+    """Only one target can become the leader, so only one request may succeed."""
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
     leader.transfer(7, 2)
     leader.transfer(8, 3)
-    assert leader.answers[8] == RequestAnswered(8, False, "not_yet")
-    assert scene.run(500, lambda: scene[2].serves)
-    assert leader.answers[7] == RequestAnswered(7, True, "")
+    assert leader.responses[8] == RequestAnswered(8, False, "not_yet")
+    assert cluster.run(500, lambda: cluster[2].serves)
+    assert leader.responses[7] == RequestAnswered(7, True, "")
 
 
-def test_a_leader_that_is_cut_off_before_it_orders_has_handed_nothing_over() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene[3].stalled = True
+def test_transfer_fails_if_the_leader_is_isolated_before_catch_up() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[3].stalled = True
     leader.submit(1)
     leader.transfer(7, 3)
-    scene.isolate(1)
-    assert scene.run(5_000, lambda: 7 in leader.answers)
-    assert leader.answers[7] in (
+    cluster.isolate(1)
+    assert cluster.run(5_000, lambda: 7 in leader.responses)
+    assert leader.responses[7] in (
         RequestAnswered(7, False, "not_yet"),
         RequestAnswered(7, False, "no_leader"),
     )
-    assert not scene[3].serves
+    assert not cluster[3].serves
 
 
-def test_an_order_that_did_not_reach_the_successor_has_handed_nothing_over() -> None:
-    """It was said to be done as soon as the order was sent, whatever then ended the office."""
-    scene = Scene(timing=Timing(transfer_us=5_000 * MS))
-    leader = scene.elect(1)
-    scene.settle()
-    lost = scene.hold(lambda message: isinstance(message, TransferOrder))
+def test_transfer_fails_if_the_successor_is_never_told() -> None:
+    """Sending `TransferOrder` is not success, even if the leadership then ends for another
+    reason.
+    """
+    cluster = CoreCluster(timing=Timing(transfer_us=5_000 * MS))
+    leader = cluster.elect(1)
+    cluster.settle()
+    lost = cluster.hold(lambda message: isinstance(message, TransferOrder))
     leader.transfer(7, 3)
     assert lost
-    scene.isolate(1)
-    assert scene.run(5_000, lambda: 7 in leader.answers)
-    assert leader.answers[7] == RequestAnswered(7, False, "not_yet")
+    cluster.isolate(1)
+    assert cluster.run(5_000, lambda: 7 in leader.responses)
+    assert leader.responses[7] == RequestAnswered(7, False, "not_yet")
 
 
-def test_a_sole_voter_has_nobody_to_hand_over_to() -> None:
-    scene = Scene(1)
-    leader = scene.elect(1)
-    scene.settle()
+def test_sole_voter_rejects_a_transfer() -> None:
+    cluster = CoreCluster(1)
+    leader = cluster.elect(1)
+    cluster.settle()
     leader.transfer(7, None)
-    assert leader.answers[7].detail.startswith("no other server that votes is there to take over")
+    assert leader.responses[7].detail.startswith("no other voter is available to take over")
 
 
-def test_an_ordered_hand_over_that_is_called_off_may_come_later() -> None:
-    scene = Scene(limits=Limits(servers_max=2))
-    leader = scene.elect(1)
-    scene.settle()
-    scene[3].crash()
+def test_aborted_transfer_reports_not_yet_to_all_requests() -> None:
+    cluster = CoreCluster(limits=Limits(servers_max=2))
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[3].crash()
     for ticket in (7, 8, 9):
         leader.transfer(ticket, 3)
-    assert leader.answers == {9: RequestAnswered(9, False, "overloaded")}
-    scene.run(700)
+    assert leader.responses == {9: RequestAnswered(9, False, "overloaded")}
+    cluster.run(700)
     assert leader.serves
-    assert leader.answers[7] == RequestAnswered(7, False, "not_yet")
-    assert leader.answers[8] == RequestAnswered(8, False, "not_yet")
+    assert leader.responses[7] == RequestAnswered(7, False, "not_yet")
+    assert leader.responses[8] == RequestAnswered(8, False, "not_yet")
 
 
-def test_a_hand_over_to_the_dead_is_called_off() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene[3].crash()
+def test_transfer_to_a_crashed_server_is_aborted() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[3].crash()
     leader.turn(events.TransferLeadership(C))
-    scene.run(400)
+    cluster.run(400)
     assert leader.node.role.handing_over  # type: ignore[union-attr]
-    scene.run(200)
+    cluster.run(200)
     assert leader.serves
     assert not leader.node.role.handing_over  # type: ignore[union-attr]
     leader.submit(1)
-    assert scene.run(50, lambda: scene.numbers() == [1])
+    assert cluster.run(50, lambda: cluster.numbers() == [1])
 
 
-def test_nobody_is_ordered_before_it_has_everything() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene[3].stalled = True
+def test_successor_is_not_told_to_campaign_until_it_has_caught_up() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[3].stalled = True
     leader.submit(1)
     leader.turn(events.TransferLeadership(C))
-    scene.run(300)
-    assert scene.messages(TransferOrder) == []
-    scene[3].stalled = False
-    scene[3].sync()
-    assert scene.run(50, lambda: scene[3].serves)
+    cluster.run(300)
+    assert cluster.messages(TransferOrder) == []
+    cluster[3].stalled = False
+    cluster[3].sync()
+    assert cluster.run(50, lambda: cluster[3].serves)
 
 
-def test_only_a_leader_can_hand_over() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene[2].turn(events.TransferLeadership(C))
-    scene.run(1_000)
-    assert scene.messages(TransferOrder) == []
+def test_follower_ignores_a_transfer_request() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[2].turn(events.TransferLeadership(C))
+    cluster.run(1_000)
+    assert cluster.messages(TransferOrder) == []
     assert leader.serves
 
 
 @pytest.mark.parametrize("target", [None, NodeId(77), A])
-def test_a_leader_without_a_successor_leads_on(target: NodeId | None) -> None:
-    scene = Scene(1)
-    leader = scene.elect(1)
+def test_leader_without_a_successor_remains_leader(target: NodeId | None) -> None:
+    cluster = CoreCluster(1)
+    leader = cluster.elect(1)
     leader.turn(events.TransferLeadership(target))
-    assert "nobody to hand leadership over to" in leader.tells
+    assert "no server is available to transfer leadership to" in leader.log_lines
     leader.submit(1)
-    scene.settle()
-    assert scene.numbers() == [1]
+    cluster.settle()
+    assert cluster.numbers() == [1]
 
 
-def test_a_hand_over_under_way_is_not_given_to_another() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
+def test_transfer_in_progress_keeps_its_target() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
     leader.turn(events.TransferLeadership(C), events.TransferLeadership(B))
-    assert scene.run(50, lambda: scene[3].serves)
-    assert {to for _, to, message in scene.sent if isinstance(message, TransferOrder)} == {C}
+    assert cluster.run(50, lambda: cluster[3].serves)
+    assert {to for _, to, message in cluster.sent if isinstance(message, TransferOrder)} == {C}
 
 
-def test_with_preempt_a_higher_id_takes_over_in_order() -> None:
-    scene = Scene(preempt=True)
-    leader = scene.elect(1)
-    asked = len(scene.messages(PreVote))
-    scene.run(scene.timing.suspect_ceiling_us // MS - 100)
-    assert leader.serves, "not before the new leadership has settled"
-    assert scene.run(500, lambda: scene[3].serves)
-    assert [to for _, to, message in scene.sent if isinstance(message, TransferOrder)] == [3]
-    assert len(scene.messages(PreVote)) == asked, "nobody was without a leader"
-    scene.run(10_000)
-    assert scene.leader is scene[3]
+def test_preempt_transfers_leadership_to_a_higher_id() -> None:
+    cluster = CoreCluster(preempt=True)
+    leader = cluster.elect(1)
+    asked = len(cluster.messages(PreVote))
+    cluster.run(cluster.timing.suspect_ceiling_us // MS - 100)
+    assert leader.serves, "the new leadership must settle first"
+    assert cluster.run(500, lambda: cluster[3].serves)
+    assert [to for _, to, message in cluster.sent if isinstance(message, TransferOrder)] == [3]
+    assert len(cluster.messages(PreVote)) == asked, "the transfer must not need an election"
+    cluster.run(10_000)
+    assert cluster.leader is cluster[3]
 
 
-def test_with_preempt_a_higher_id_that_is_gone_is_not_waited_for() -> None:
-    scene = Scene(preempt=True)
-    leader = scene.elect(2)
-    scene.settle()
-    scene[3].crash()
-    scene.run(10_000)
+def test_preempt_does_not_transfer_to_a_crashed_server() -> None:
+    cluster = CoreCluster(preempt=True)
+    leader = cluster.elect(2)
+    cluster.settle()
+    cluster[3].crash()
+    cluster.run(10_000)
     assert leader.serves
-    assert scene.messages(TransferOrder) == []
-    scene[3].start()
-    assert scene.run(5_000, lambda: scene[3].serves)
+    assert cluster.messages(TransferOrder) == []
+    cluster[3].start()
+    assert cluster.run(5_000, lambda: cluster[3].serves)
 
 
-def test_only_its_own_leader_may_order_a_follower() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene[3].turn(events.Received(B, TransferOrder(leader.node.leader_ballot)))
-    scene[3].turn(events.Received(A, TransferOrder(Ballot(0, A))))
-    assert not scene[3].campaigns
-    scene[3].turn(events.Received(A, TransferOrder(leader.node.leader_ballot)))
-    assert scene[3].campaigns
+def test_follower_accepts_a_transfer_only_from_its_current_leader() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[3].turn(events.Received(B, TransferOrder(leader.node.leader_ballot)))
+    cluster[3].turn(events.Received(A, TransferOrder(Ballot(0, A))))
+    assert not cluster[3].campaigns
+    cluster[3].turn(events.Received(A, TransferOrder(leader.node.leader_ballot)))
+    assert cluster[3].campaigns
 
 
-def test_an_order_of_an_older_leadership_does_not_break_stickiness() -> None:
-    scene = Scene()
-    first = scene.elect(1).node.leader_ballot
-    scene.settle()
-    scene.elect(2)
-    scene.settle()
-    promised = scene[3].node.promised
-    scene[3].turn(events.Received(A, Prepare(Ballot(promised.term + 1, A), first, 1)))
-    assert scene[3].node.promised == promised
-    assert scene.messages(PrepareRefused, 3)
+def test_transfer_from_an_older_leader_does_not_bypass_stickiness() -> None:
+    cluster = CoreCluster()
+    first = cluster.elect(1).node.leader_ballot
+    cluster.settle()
+    cluster.elect(2)
+    cluster.settle()
+    promised = cluster[3].node.promised
+    cluster[3].turn(events.Received(A, Prepare(Ballot(promised.term + 1, A), first, 1)))
+    assert cluster[3].node.promised == promised
+    assert cluster.messages(PrepareRefused, 3)
 
 
-def test_a_leader_with_nobody_whose_clock_is_better_leads_on() -> None:
-    """Three clocks of three minds: another leader would stamp no better."""
-    scene = Scene()
-    scene[2].skew_us, scene[3].skew_us = 60_000 * MS, -60_000 * MS
-    scene[2].restart()
-    scene[3].restart()
-    leader = scene.elect(1)
-    scene.run(200)
+def test_leader_stays_if_no_voter_has_a_better_clock() -> None:
+    """All three clocks disagree, so another leader's timestamps would be no better."""
+    cluster = CoreCluster()
+    cluster[2].skew_us, cluster[3].skew_us = 60_000 * MS, -60_000 * MS
+    cluster[2].restart()
+    cluster[3].restart()
+    leader = cluster.elect(1)
+    cluster.run(200)
     leader.submit(1)
-    scene.run(1_000)
-    assert any("clock differs" in line for line in leader.tells)
-    assert scene.messages(TransferOrder) == []
+    cluster.run(1_000)
+    assert any("clock differs" in line for line in leader.log_lines)
+    assert cluster.messages(TransferOrder) == []
     assert leader.serves
-    assert scene.numbers() == [1]
-    assert scene.committed[-1].time_us == 0, "no clock of these is believed"
+    assert cluster.numbers() == [1]
+    assert cluster.committed[-1].time_us == 0, "none of these clocks may be trusted"
 
 
-def test_a_leader_whose_clock_is_outvoted_hands_over() -> None:
-    scene = Scene()
-    scene[1].skew_us = 60_000 * MS
-    scene[1].restart()
-    leader = scene.elect(1)
-    scene.run(200)
+def test_leader_with_an_outvoted_clock_transfers_leadership() -> None:
+    cluster = CoreCluster()
+    cluster[1].skew_us = 60_000 * MS
+    cluster[1].restart()
+    leader = cluster.elect(1)
+    cluster.run(200)
     leader.submit(1)
-    assert scene.run(500, lambda: scene.leader is not None and scene.leader is not leader)
-    assert any("clock differs" in line for line in leader.tells)
+    assert cluster.run(500, lambda: cluster.leader is not None and cluster.leader is not leader)
+    assert any("clock differs" in line for line in leader.log_lines)
 
 
-def test_a_better_clock_that_lags_is_no_successor() -> None:
-    """It was offered the office again and again, and nobody sold meanwhile, though another one
-    had everything."""
-    scene = Scene()
-    scene[3].skew_us = 60_000 * MS
-    scene[3].restart()
-    scene.lose = lambda source, to, message: to == 1 and isinstance(message, Append)
-    leader = scene.elect(3)
-    scene.run(200)
+def test_lagging_server_is_not_chosen_for_its_better_clock() -> None:
+    """Repeated transfers to the lagging server would block all clients, although another server has
+    caught up.
+    """
+    cluster = CoreCluster()
+    cluster[3].skew_us = 60_000 * MS
+    cluster[3].restart()
+    cluster.lose = lambda source, to, message: to == 1 and isinstance(message, Append)
+    leader = cluster.elect(3)
+    cluster.run(200)
     leader.submit(1)
-    assert scene.run(200, lambda: scene[2].serves)
+    assert cluster.run(200, lambda: cluster[2].serves)
 
 
-def test_who_cannot_take_over_is_not_offered_it_again_and_again() -> None:
-    """It reaches the leader only: with the leader's promise it is two of five, and then nobody
-    leads before the next election. That went on for ever."""
-    scene = Scene(5, preempt=True, election=Bully)
+def test_failed_transfers_to_the_same_server_back_off() -> None:
+    """The successor can reach only the leader, so it gets two promises out of five.
+
+    Each attempt leaves the cluster without a leader until the next election.
+    """
+    cluster = CoreCluster(5, preempt=True, election=Bully)
     for other in (1, 2, 3):
-        scene.cut((5, other), (other, 5))
-    scene.elect(4)
-    scene.run(120_000)
-    offers = [line for server in scene.servers.values() for line in server.tells if "to s5" in line]
-    assert 2 <= len(offers) <= 7, "each time after twice as long"
-    scene.heal()
-    assert scene.run(100_000, lambda: scene[5].serves), "and in the end it does"
+        cluster.cut((5, other), (other, 5))
+    cluster.elect(4)
+    cluster.run(120_000)
+    offers = [
+        line for server in cluster.servers.values() for line in server.log_lines if "to s5" in line
+    ]
+    assert 2 <= len(offers) <= 7, "the delay must double each time"
+    cluster.heal()
+    assert cluster.run(100_000, lambda: cluster[5].serves), "the server must take over eventually"

@@ -1,10 +1,10 @@
-"""A snapshot takes the place of the store: what the log and the promise are then."""
+"""The state of the log and the promise after a snapshot has replaced the store."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from scene import Scene, voter_set
+from core_harness import CoreCluster, voter_set
 
 from distinv.core.events import Installed
 from distinv.entry import Ballot, NodeId, Position
@@ -16,27 +16,27 @@ def snapshot_at(index: int, ballot: Ballot) -> Installed:
     return Installed(BaseRecord(position, 1, 1, Ballot(0, 0), voter_set((1, 2, 3))))
 
 
-def behind(scene: Scene) -> Any:
-    """A follower with entries that nobody committed."""
-    leader = scene.elect(1)
-    scene.settle()
-    scene.isolate(3)
+def behind(cluster: CoreCluster) -> Any:
+    """Return a follower that is isolated while the leader appends more entries."""
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster.isolate(3)
     for number in range(1, 4):
         leader.submit(number)
-    scene.run(1_000)
-    return scene[3]
+    cluster.run(1_000)
+    return cluster[3]
 
 
-def test_a_log_that_went_another_way_is_dropped_with_what_was_durable_of_it() -> None:
-    """Seed 9154 of the simulator: the disk vouched for entries that were no more."""
-    scene = Scene(3)
-    follower = behind(scene)
-    leader = scene[1]
-    scene.isolate(1)
+def test_snapshot_discards_a_diverged_log_and_its_durable_index() -> None:
+    """Simulator seed 9154: the durable index included entries that no longer existed."""
+    cluster = CoreCluster(3)
+    follower = behind(cluster)
+    leader = cluster[1]
+    cluster.isolate(1)
     for number in range(4, 9):
         leader.submit(number)
         leader.turn()
-    scene.run(100)
+    cluster.run(100)
     last = leader.node.log.last_index
     index = leader.node.commit + 1
     assert index < last
@@ -48,10 +48,12 @@ def test_a_log_that_went_another_way_is_dropped_with_what_was_durable_of_it() ->
     assert follower.node.log.last_index <= last
 
 
-def test_a_snapshot_of_a_later_ballot_raises_the_promise() -> None:
-    """Seed 4855: an entry above the promise. Whoever has it takes part in nothing below."""
-    scene = Scene(3)
-    follower = behind(scene)
+def test_snapshot_of_a_later_ballot_raises_the_promise() -> None:
+    """Seed 4855: the log ended above the promise. A server must reject ballots below that of its
+    last entry.
+    """
+    cluster = CoreCluster(3)
+    follower = behind(cluster)
     ballot = Ballot(follower.node.promised.term + 3, NodeId(2))
     follower.turn(snapshot_at(follower.node.log.last_index + 5, ballot))
     assert follower.node.promised == ballot

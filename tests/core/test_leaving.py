@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from scene import MS, Scene, Server
+from core_harness import MS, CoreCluster, Server
 from sweeps import sweep
-from test_changes import grown, voters_of
-from test_changes_under_load import again_and_again, write_as_clients_do
+from test_changes import running_cluster, voters_of
+from test_changes_under_load import repeat_every, write_as_clients_do
 
 from distinv.config import Timing
 from distinv.core import events
@@ -17,275 +17,289 @@ from distinv.server.leaving import Leaving
 from distinv.wire.messages import Dismissed
 
 
-def leave(scene: Scene, id: int, after_ms: int = 0) -> None:
-    """The server wants to leave, and asks whoever leads until it has no vote."""
-    server = scene[id]
-    leaving = Leaving(server.node, scene.timing)
+def leave(cluster: CoreCluster, id: int, after_ms: int = 0) -> None:
+    """Make the server ask the current leader to remove it, retrying until it has no vote."""
+    server = cluster[id]
+    leaving = Leaving(server.node, cluster.timing)
     waits_for: list[tuple[Server, int]] = []
 
-    def look() -> None:
+    def check() -> None:
         for leader, ticket in waits_for:
-            answer = leader.answers.get(ticket)
+            answer = leader.responses.get(ticket)
             if answer is not None and not answer.done:
                 leaving.on_refused(answer.detail, answer.detail)
-        waits_for[:] = [each for each in waits_for if each[1] not in each[0].answers]
-        if leaving.on_deadline(scene.now) is not None and server.alive:
-            leader, ticket = scene[server.node.leader], scene.now * 10 + id
+        waits_for[:] = [each for each in waits_for if each[1] not in each[0].responses]
+        if leaving.on_deadline(cluster.now) is not None and server.alive:
+            leader, ticket = cluster[server.node.leader], cluster.now * 10 + id
             waits_for.append((leader, ticket))
             order = events.VoteChange(ticket, server.id, votes=False, stop=True)
-            scene.after(0 if leader is server else scene.latency_us, leader.turn, order)
-        scene.after(10 * MS, look)
+            cluster.after(0 if leader is server else cluster.latency_us, leader.turn, order)
+        cluster.after(10 * MS, check)
 
     def begin() -> None:
-        leaving.begin(scene.now)
-        look()
+        leaving.begin(cluster.now)
+        check()
 
-    scene.after(after_ms * MS, begin)
-
-
-def may_stop(scene: Scene, id: int) -> bool:
-    return any(each.stop for each in scene.messages(Dismissed, to=id))
+    cluster.after(after_ms * MS, begin)
 
 
-def terms(scene: Scene) -> int:
-    return max([server.node.promised.term for server in scene.servers.values()])
+def may_stop(cluster: CoreCluster, id: int) -> bool:
+    return any(each.stop for each in cluster.messages(Dismissed, to=id))
+
+
+def terms(cluster: CoreCluster) -> int:
+    return max([server.node.promised.term for server in cluster.servers.values()])
 
 
 @pytest.mark.parametrize("apart_ms", sweep([17, 0, 3, 10, 25, 33, 40, 49], default=1))
 @pytest.mark.parametrize("leaving", [(1, 3), (3, 1), (1, 2, 3)])
-def test_servers_that_leave_together_do_not_lead_in_turns(
+def test_servers_leaving_together_do_not_pass_leadership_around(
     leaving: tuple[int, ...], apart_ms: int
 ) -> None:
-    scene = grown(3, 3, Timing())
-    scene[2].sync_us = 30 * MS
-    write_as_clients_do(scene)
-    scene.run(3_000)
+    cluster = running_cluster(3, 3, Timing())
+    cluster[2].sync_us = 30 * MS
+    write_as_clients_do(cluster)
+    cluster.run(3_000)
     for number, id in enumerate(leaving):
-        leave(scene, id, number * apart_ms)
+        leave(cluster, id, number * apart_ms)
 
     def done() -> bool:
-        return scene.leader is not None and not {*leaving} & {*voters_of(scene.leader)}
+        return cluster.leader is not None and not {*leaving} & {*voters_of(cluster.leader)}
 
-    assert scene.run(20_000, done)
+    assert cluster.run(20_000, done)
 
 
 @pytest.mark.parametrize("at_ms", sweep([3_000, 3_200, 3_600, 3_800], default=1))
-def test_no_vote_for_who_has_just_stopped_writing(at_ms: int) -> None:
-    scene = Scene(1, learners=2)
-    leader = scene.settle()
-    write_as_clients_do(scene)
-    scene.run(at_ms)
+def test_learner_whose_disk_just_stalled_is_not_promoted(at_ms: int) -> None:
+    cluster = CoreCluster(1, learners=2)
+    leader = cluster.settle()
+    write_as_clients_do(cluster)
+    cluster.run(at_ms)
     assert voters_of(leader) == (1,)
     for id in (2, 3):
-        scene[id].stalled = True
-    scene.run(10_000)
-    assert scene.leader is leader
+        cluster[id].stalled = True
+    cluster.run(10_000)
+    assert cluster.leader is leader
 
 
-def test_no_vote_for_a_dead_disk_while_nobody_writes() -> None:
-    scene = Scene(1, learners=2)
-    leader = scene.settle()
-    scene.run(1_000)
+def test_learner_with_a_dead_disk_is_not_promoted_in_an_idle_cluster() -> None:
+    cluster = CoreCluster(1, learners=2)
+    leader = cluster.settle()
+    cluster.run(1_000)
     for id in (2, 3):
-        scene[id].stalled = True
-    scene.run(10_000)
-    assert scene.leader is leader
+        cluster[id].stalled = True
+    cluster.run(10_000)
+    assert cluster.leader is leader
 
 
-def test_without_a_confirmation_three_do_not_become_one() -> None:
-    """The replica that was to take the vote had just died."""
-    scene = grown(3, 1, Timing())
-    scene.run(3_000)
-    scene[4].crash()
-    scene[1].change_vote(7, 3, votes=False, confirmed=False)
-    scene.run(3_000)
-    assert voters_of(scene[1]) == (1, 2, 3)
-    scene[1].change_vote(8, 3, votes=False, confirmed=False)
-    assert scene[1].answers[8].detail.startswith("then only one server votes")
+def test_unconfirmed_removal_does_not_shrink_three_voters_to_one() -> None:
+    """The learner that was to replace the voter has just crashed."""
+    cluster = running_cluster(3, 1, Timing())
+    cluster.run(3_000)
+    cluster[4].crash()
+    cluster[1].change_vote(7, 3, votes=False, confirmed=False)
+    cluster.run(3_000)
+    assert voters_of(cluster[1]) == (1, 2, 3)
+    cluster[1].change_vote(8, 3, votes=False, confirmed=False)
+    assert cluster[1].responses[8].detail.startswith("this would leave only one voter")
 
 
 @pytest.mark.parametrize("slow_ms", [10, 30, 100])
-def test_a_hand_over_does_not_wait_for_what_expires(slow_ms: int) -> None:
-    scene = grown(3, 0, Timing())
-    scene[2].sync_us = slow_ms * MS
+def test_expiry_ticks_do_not_delay_a_leadership_transfer(slow_ms: int) -> None:
+    cluster = running_cluster(3, 0, Timing())
+    cluster[2].sync_us = slow_ms * MS
 
     def expire(number: int) -> None:
-        if scene.leader is not None:
-            scene.leader.turn(events.Tick(scene.leader.node.log.last_time_us + 1))
+        if cluster.leader is not None:
+            cluster.leader.turn(events.Tick(cluster.leader.node.log.last_time_us + 1))
 
-    again_and_again(scene, 20, expire)
-    scene.run(3_000)
-    scene[1].transfer(5, 2)
-    assert scene.run(3_000, lambda: scene.leader is scene[2])
+    repeat_every(cluster, 20, expire)
+    cluster.run(3_000)
+    cluster[1].transfer(5, 2)
+    assert cluster.run(3_000, lambda: cluster.leader is cluster[2])
 
 
-def test_a_dead_voter_keeps_no_seat_that_a_replica_could_have() -> None:
-    scene = grown(5, 1, Timing())
-    write_as_clients_do(scene)
-    scene.run(3_000)
-    scene[3].crash()
-    scene.run(1_000)
-    scene[1].change_vote(7, 4, votes=False)
-    scene[1].change_vote(8, 5, votes=False)
-    scene.run(4_000)
-    assert voters_of(scene[1]) == (1, 2, 6)
+def test_learner_replaces_a_crashed_voter_when_the_set_shrinks() -> None:
+    cluster = running_cluster(5, 1, Timing())
+    write_as_clients_do(cluster)
+    cluster.run(3_000)
+    cluster[3].crash()
+    cluster.run(1_000)
+    cluster[1].change_vote(7, 4, votes=False)
+    cluster[1].change_vote(8, 5, votes=False)
+    cluster.run(4_000)
+    assert voters_of(cluster[1]) == (1, 2, 6)
 
 
 @pytest.mark.parametrize("away", [(2, 1), (3, 1)])
 @pytest.mark.parametrize("after_ms", [100, 300, 900])
-def test_who_leaves_is_not_the_only_voter(away: tuple[int, int], after_ms: int) -> None:
-    """For a second: when it died then, the one that stays had no vote, and there was no cluster."""
-    scene = grown(3, 0, Timing())
-    scene.run(3_000)
+def test_leaving_leader_never_becomes_the_only_voter(away: tuple[int, int], after_ms: int) -> None:
+    """If the leader were the only voter even briefly, its crash would leave the remaining server
+    without a cluster.
+    """
+    cluster = running_cluster(3, 0, Timing())
+    cluster.run(3_000)
     for id in away:
-        scene[1].change_vote(id, id, votes=False)
-    scene.run(after_ms)
-    scene[1].crash()
-    assert scene.run(15_000, lambda: scene.leader is not None)
+        cluster[1].change_vote(id, id, votes=False)
+    cluster.run(after_ms)
+    cluster[1].crash()
+    assert cluster.run(15_000, lambda: cluster.leader is not None)
 
 
 @pytest.mark.parametrize("sync_ms", sweep([450, 700, 430, 490, 500, 900], default=2))
-def test_a_slow_first_write_costs_no_vote(sync_ms: int) -> None:
-    """Idle servers: below half a second the removal never ended, above it one voter was left."""
-    scene = grown(3, 1, Timing())
-    scene[4].sync_us = sync_ms * MS
-    scene.run(3_000)
-    leave(scene, 3)
+def test_slow_test_write_of_a_replacement_does_not_shrink_the_set(sync_ms: int) -> None:
+    """In an idle cluster the removal must finish and keep three voters, with syncs below or above
+    half a second.
+    """
+    cluster = running_cluster(3, 1, Timing())
+    cluster[4].sync_us = sync_ms * MS
+    cluster.run(3_000)
+    leave(cluster, 3)
     seen = set()
-    scene.run(10_000, lambda: bool(seen.add(voters_of(scene[1]))))
+    cluster.run(10_000, lambda: bool(seen.add(voters_of(cluster[1]))))
     assert seen == {(1, 2, 3), (1, 2, 4)}
 
 
-def test_a_pause_of_a_disk_costs_no_vote() -> None:
-    scene = grown(3, 1, Timing())
-    write_as_clients_do(scene)
-    scene.run(3_000)
-    scene[4].stalled = True
-    scene.after(700 * MS, scene[4].resume)
-    leave(scene, 3, 100)
+def test_brief_disk_stall_of_a_replacement_does_not_shrink_the_set() -> None:
+    cluster = running_cluster(3, 1, Timing())
+    write_as_clients_do(cluster)
+    cluster.run(3_000)
+    cluster[4].stalled = True
+    cluster.after(700 * MS, cluster[4].resume)
+    leave(cluster, 3, 100)
     seen = set()
-    scene.run(5_000, lambda: bool(seen.add(voters_of(scene[1]))))
+    cluster.run(5_000, lambda: bool(seen.add(voters_of(cluster[1]))))
     assert seen == {(1, 2, 3), (1, 2, 4)}
 
 
 @pytest.mark.parametrize("apart_ms", sweep([17, 5, 34, 49], default=1))
-def test_two_that_leave_do_not_hand_over_to_each_other(apart_ms: int) -> None:
-    """Each asked itself first, 50 ms after it last had, and before the other had asked it."""
-    scene = Scene(3, learners=1, preempt=True, timing=Timing())
-    scene.elect(3)
-    scene.settle()
-    write_as_clients_do(scene)
-    scene.run(3_000)
-    leave(scene, 3)
-    leave(scene, 2, apart_ms)
+def test_two_leaving_servers_do_not_transfer_leadership_to_each_other(apart_ms: int) -> None:
+    """Each new leader receives its own leave request before that of the other server."""
+    cluster = CoreCluster(3, learners=1, preempt=True, timing=Timing())
+    cluster.elect(3)
+    cluster.settle()
+    write_as_clients_do(cluster)
+    cluster.run(3_000)
+    leave(cluster, 3)
+    leave(cluster, 2, apart_ms)
 
     def done() -> bool:
-        return scene.leader is not None and not {2, 3} & {*voters_of(scene.leader)}
+        return cluster.leader is not None and not {2, 3} & {*voters_of(cluster.leader)}
 
-    assert scene.run(10_000, done)
-    assert scene.leader.node.promised.term < 5
+    assert cluster.run(10_000, done)
+    assert cluster.leader.node.promised.term < 5
 
 
-def test_nobody_hands_over_to_who_is_losing_its_vote() -> None:
-    """It led without a vote; or it died, and the leader that had dropped it by then failed."""
-    scene = grown(5, 0, Timing())
-    for server in scene.servers.values():
+def test_leadership_is_not_transferred_to_a_server_being_removed() -> None:
+    """That server would lead without a vote. If it crashed instead, the leader would fail after
+    dropping it.
+    """
+    cluster = running_cluster(5, 0, Timing())
+    for server in cluster.servers.values():
         server.sync_us = 100 * MS
     for number in range(20):
-        scene[1].submit(number)
-        scene.run(300)
-    scene[5].sync_us = 400 * MS
-    scene[1].change_vote(7, 5, votes=False, confirmed=True)
-    changes = scene[1].node.role.changes
-    assert scene.run(3_000, lambda: changes.under_way)
-    scene[1].transfer(8, 5)
-    assert "has no vote, and cannot lead" in scene[1].answers[8].detail
-    scene[1].transfer(9, None)
-    assert scene.run(3_000, lambda: scene.leader is not None and scene.leader is not scene[1])
-    assert scene.leader is not scene[5]
+        cluster[1].submit(number)
+        cluster.run(300)
+    cluster[5].sync_us = 400 * MS
+    cluster[1].change_vote(7, 5, votes=False, confirmed=True)
+    changes = cluster[1].node.role.changes
+    assert cluster.run(3_000, lambda: changes.in_progress)
+    cluster[1].transfer(8, 5)
+    assert "has no vote and cannot lead" in cluster[1].responses[8].detail
+    cluster[1].transfer(9, None)
+    assert cluster.run(
+        3_000, lambda: cluster.leader is not None and cluster.leader is not cluster[1]
+    )
+    assert cluster.leader is not cluster[5]
 
 
 @pytest.mark.parametrize("sync_ms", sweep([100, 300, 0, 30, 200], default=2))
-def test_who_should_lead_leaves_while_disks_are_slow(sync_ms: int) -> None:
-    """It asked its successor before that one served, and led again before it asked anew."""
-    scene = Scene(3, preempt=True, timing=Timing())
-    for server in scene.servers.values():
+def test_preferred_leader_can_leave_with_slow_disks(sync_ms: int) -> None:
+    """Its leave request can reach the successor before that serves. It must not regain leadership
+    before it retries.
+    """
+    cluster = CoreCluster(3, preempt=True, timing=Timing())
+    for server in cluster.servers.values():
         server.sync_us = sync_ms * MS
-    scene.elect(1)
-    scene.settle()
-    write_as_clients_do(scene)
-    scene.run(6_000)
-    leave(scene, 3)
-    assert scene.run(10_000, lambda: scene.leader is not None and 3 not in voters_of(scene.leader))
+    cluster.elect(1)
+    cluster.settle()
+    write_as_clients_do(cluster)
+    cluster.run(6_000)
+    leave(cluster, 3)
+    assert cluster.run(
+        10_000, lambda: cluster.leader is not None and 3 not in voters_of(cluster.leader)
+    )
 
 
-# --- when nobody is left who knows ----------------------------------------------------------------
+# --- restarts after the old voters have left ------------------------------------------------------
 
 
-def test_the_copy_that_got_the_vote_restarts_after_the_other_has_left() -> None:
-    """That the change was committed was only in memory: it asked the one that had left for ever."""
-    scene = grown(1, 1, Timing())
-    write_as_clients_do(scene)
-    scene.run(3_000)
-    scene[2].shorten()
-    leave(scene, 1)
-    assert scene.run(5_000, lambda: scene.leader is scene[2] and may_stop(scene, 1))
-    scene[1].crash()
-    scene[2].restart()
-    assert scene.run(20_000, lambda: scene.leader is scene[2])
+def test_promoted_learner_can_restart_after_the_old_voter_has_left() -> None:
+    """The log itself must prove that the change is committed, or the server would wait for the old
+    voter forever.
+    """
+    cluster = running_cluster(1, 1, Timing())
+    write_as_clients_do(cluster)
+    cluster.run(3_000)
+    cluster[2].compact()
+    leave(cluster, 1)
+    assert cluster.run(5_000, lambda: cluster.leader is cluster[2] and may_stop(cluster, 1))
+    cluster[1].crash()
+    cluster[2].restart()
+    assert cluster.run(20_000, lambda: cluster.leader is cluster[2])
 
 
-def test_three_new_servers_lose_power_after_the_old_ones_have_left() -> None:
-    scene = grown(3, 3, Timing())
-    scene.run(3_000)
+def test_new_voters_survive_a_power_cut_after_the_old_voters_leave() -> None:
+    cluster = running_cluster(3, 3, Timing())
+    cluster.run(3_000)
     for id in (4, 5, 6):
-        scene[id].shorten()
+        cluster[id].compact()
     for id in (1, 2, 3):
-        leave(scene, id)
-    assert scene.run(10_000, lambda: all(may_stop(scene, id) for id in (1, 2, 3)))
-    for server in scene.servers.values():
+        leave(cluster, id)
+    assert cluster.run(10_000, lambda: all(may_stop(cluster, id) for id in (1, 2, 3)))
+    for server in cluster.servers.values():
         server.crash()
     for id in (4, 5, 6):
-        scene[id].start()
-    assert scene.run(20_000, lambda: scene.leader is not None)
+        cluster[id].start()
+    assert cluster.run(20_000, lambda: cluster.leader is not None)
 
 
-# --- who may go is told ---------------------------------------------------------------------------
+# --- permission to stop ---------------------------------------------------------------------------
 
 
-def test_of_two_servers_the_leader_leaves_and_is_told() -> None:
-    scene = grown(1, 1, Timing())
-    scene.run(3_000)
-    leave(scene, 1)
-    assert scene.run(10_000, lambda: scene.leader is scene[2] and may_stop(scene, 1))
+def test_leaving_leader_of_two_servers_is_allowed_to_stop() -> None:
+    cluster = running_cluster(1, 1, Timing())
+    cluster.run(3_000)
+    leave(cluster, 1)
+    assert cluster.run(10_000, lambda: cluster.leader is cluster[2] and may_stop(cluster, 1))
 
 
-def test_who_was_removed_before_is_told_when_it_leaves() -> None:
-    scene = grown(5, 0, Timing())
-    scene.run(3_000)
-    scene[1].change_vote(7, 5, votes=False)
-    assert scene.run(3_000, lambda: 7 in scene[1].answers)
-    leave(scene, 5)
-    assert scene.run(10_000, lambda: may_stop(scene, 5))
+def test_already_removed_server_is_allowed_to_stop_when_it_leaves() -> None:
+    cluster = running_cluster(5, 0, Timing())
+    cluster.run(3_000)
+    cluster[1].change_vote(7, 5, votes=False)
+    assert cluster.run(3_000, lambda: 7 in cluster[1].responses)
+    leave(cluster, 5)
+    assert cluster.run(10_000, lambda: may_stop(cluster, 5))
 
 
-def test_a_leader_that_has_no_vote_any_more_may_still_ask_to_leave() -> None:
-    """It was told that it was not known, and gave up."""
-    scene = grown(1, 1, Timing())
-    for server in scene.servers.values():
+def test_leader_without_a_vote_can_still_leave() -> None:
+    """Its request must not be rejected as coming from an unknown server."""
+    cluster = running_cluster(1, 1, Timing())
+    for server in cluster.servers.values():
         server.sync_us = 300 * MS
-    write_as_clients_do(scene)
-    scene.run(3_000)
-    leave(scene, 1)
-    assert scene.run(10_000, lambda: may_stop(scene, 1))
+    write_as_clients_do(cluster)
+    cluster.run(3_000)
+    leave(cluster, 1)
+    assert cluster.run(10_000, lambda: may_stop(cluster, 1))
 
 
-def test_a_confirmation_is_not_taken_back_by_asking_again_without_one() -> None:
-    scene = grown(3, 1, Timing())
-    scene.run(3_000)
-    changes: Any = scene[1].node.role.changes
-    scene[1].change_vote(7, 3, votes=False, confirmed=True)
-    scene[1].change_vote(8, 3, votes=False, confirmed=False)
+def test_unconfirmed_repeat_does_not_revoke_a_confirmed_removal() -> None:
+    cluster = running_cluster(3, 1, Timing())
+    cluster.run(3_000)
+    changes: Any = cluster[1].node.role.changes
+    cluster[1].change_vote(7, 3, votes=False, confirmed=True)
+    cluster[1].change_vote(8, 3, votes=False, confirmed=False)
     assert NodeId(3) not in changes._unconfirmed
 
 
@@ -293,48 +307,50 @@ def test_a_confirmation_is_not_taken_back_by_asking_again_without_one() -> None:
 
 
 @pytest.mark.parametrize(("learners", "latency_ms"), [(0, 1), (1, 15)])
-def test_all_voters_ask_a_new_leader_to_let_them_go(learners: int, latency_ms: int) -> None:
-    scene = Scene(3, learners=learners, latency_us=latency_ms * MS)
+def test_leadership_is_stable_when_all_voters_ask_to_leave(learners: int, latency_ms: int) -> None:
+    cluster = CoreCluster(3, learners=learners, latency_us=latency_ms * MS)
     if not learners:
-        scene.announce()
-    write_as_clients_do(scene)
-    scene.elect(1)
+        cluster.announce()
+    write_as_clients_do(cluster)
+    cluster.elect(1)
     for id in (1, 2, 3):
-        leave(scene, id)
-    scene.run(12_000)
-    assert terms(scene) < 7
+        leave(cluster, id)
+    cluster.run(12_000)
+    assert terms(cluster) < 7
 
 
-def test_a_leader_leaves_beside_a_wrong_clock() -> None:
-    scene = Scene(3)
-    scene.announce()
-    scene[2].skew_us = 20_000 * MS
-    scene[2].restart()
-    scene.elect(3)
-    write_as_clients_do(scene)
-    scene.run(3_000)
-    leave(scene, 3)
-    scene.run(10_000)
-    assert terms(scene) < 6
-    assert 3 not in voters_of(scene.leader)
+def test_leader_can_leave_although_a_voter_has_a_wrong_clock() -> None:
+    cluster = CoreCluster(3)
+    cluster.announce()
+    cluster[2].skew_us = 20_000 * MS
+    cluster[2].restart()
+    cluster.elect(3)
+    write_as_clients_do(cluster)
+    cluster.run(3_000)
+    leave(cluster, 3)
+    cluster.run(10_000)
+    assert terms(cluster) < 6
+    assert 3 not in voters_of(cluster.leader)
 
 
-def test_the_highest_id_does_not_take_over_with_a_wrong_clock() -> None:
-    scene = Scene(3, preempt=True)
-    scene[3].skew_us = 20_000 * MS
-    scene[3].restart()
-    scene.elect(2)
-    write_as_clients_do(scene)
-    scene.run(30_000)
-    assert terms(scene) < 6
+def test_preempt_skips_the_highest_id_if_its_clock_is_wrong() -> None:
+    cluster = CoreCluster(3, preempt=True)
+    cluster[3].skew_us = 20_000 * MS
+    cluster[3].restart()
+    cluster.elect(2)
+    write_as_clients_do(cluster)
+    cluster.run(30_000)
+    assert terms(cluster) < 6
 
 
-def test_the_only_one_that_stays_may_be_slow() -> None:
-    """By the leader's quick disk it never took over in time."""
-    scene = grown(3, 0, Timing())
-    scene[3].sync_us = 490 * MS
-    write_as_clients_do(scene)
-    scene.run(3_000)
-    leave(scene, 1)
-    leave(scene, 2)
-    assert scene.run(30_000, lambda: scene.leader is scene[3] and voters_of(scene[3]) == (3,))
+def test_transfer_to_the_last_remaining_server_allows_for_a_slow_disk() -> None:
+    """A timeout based only on the leader's fast disk would always be too short."""
+    cluster = running_cluster(3, 0, Timing())
+    cluster[3].sync_us = 490 * MS
+    write_as_clients_do(cluster)
+    cluster.run(3_000)
+    leave(cluster, 1)
+    leave(cluster, 2)
+    assert cluster.run(
+        30_000, lambda: cluster.leader is cluster[3] and voters_of(cluster[3]) == (3,)
+    )

@@ -1,11 +1,11 @@
-"""The log of one server against a plain list, and how two logs find where they agree."""
+"""`Log` compared with a plain list, and the search for the point where two logs diverge."""
 
 from __future__ import annotations
 
 import pytest
+from core_harness import bootstrap_entry, log_of
 from hypothesis import given
 from hypothesis import strategies as st
-from scene import birth_entry, log_of
 
 from distinv.config import Limits
 from distinv.core.events import InvariantBroken
@@ -33,7 +33,7 @@ steps = st.lists(
 
 
 @given(steps)
-def test_a_log_is_a_list_that_only_its_end_changes(script: list[tuple[str, int]]) -> None:
+def test_log_behaves_like_a_list_under_append_and_truncate(script: list[tuple[str, int]]) -> None:
     log, model, term = log_from([]), list[Entry](), 1
     for step, (kind, number) in enumerate(script):
         if kind == "append":
@@ -55,7 +55,7 @@ def test_a_log_is_a_list_that_only_its_end_changes(script: list[tuple[str, int]]
         assert all(log.holds(entry.position) for entry in model)
 
 
-def test_what_does_not_follow_is_a_bug_and_not_an_entry() -> None:
+def test_invalid_append_or_truncate_breaks_an_invariant() -> None:
     log = log_from(log_of([1], (2, 1)))
     with pytest.raises(InvariantBroken, match="does not follow"):
         log.append(entry_after(Position(5, NO_BALLOT, b""), Ballot(3, NodeId(1)), b""))
@@ -65,25 +65,25 @@ def test_what_does_not_follow_is_a_bug_and_not_an_entry() -> None:
         log.truncate(3)
 
 
-def test_bodies_of_applied_entries_leave_the_cache_but_those_of_voters() -> None:
-    entries = [birth_entry([1])]
+def test_applied_bodies_are_evicted_except_for_voter_entries() -> None:
+    entries = [bootstrap_entry([1])]
     for _ in range(10):
         entries.append(entry_after(entries[-1].position, Ballot(1, NodeId(1)), bytes(100)))
     log = log_from(entries, cache_bytes=300)
     log.evict_bodies(0)
     assert log.body(2) is not None, "not applied yet"
     log.evict_bodies(11)
-    assert log.body(1) is not None, "a voter set"
+    assert log.body(1) is not None, "voter entries are never evicted"
     assert log.body(2) is None
     assert log.body(11) is not None
-    assert log.bodies(2, 11, 10_000) is None, "has to be read from storage"
+    assert log.bodies(2, 11, 10_000) is None, "evicted entries must be read from storage"
     assert log.bodies(10, 11, 10_000) == entries[9:]
     log.truncate(9)
     log.append(entry_after(log.last, Ballot(2, NodeId(1)), b"other"))
     assert log.body(10) is not None
 
 
-def test_a_range_stops_at_its_size_but_has_one_entry() -> None:
+def test_bodies_respects_the_size_limit_but_returns_at_least_one() -> None:
     log = log_from(log_of([1], *[(1, 1)] * 5))
     assert log.bodies(2, 6, 0) == [log.body(2)]
     assert log.bodies(5, 4, 100) == []
@@ -92,10 +92,12 @@ def test_a_range_stops_at_its_size_but_has_one_entry() -> None:
 @pytest.mark.parametrize(
     ("payload_bytes", "keep_entries", "kept"), [(100, 10, 10), (10_000, 1_000, 4), (0, 12, 12)]
 )
-def test_the_log_is_bounded_in_entries_and_in_bytes(
+def test_log_is_bounded_in_entries_and_in_bytes(
     payload_bytes: int, keep_entries: int, kept: int
 ) -> None:
-    """The story: with batches of a megabyte it grew to gigabytes, since only entries counted."""
+    """With megabyte batches, a limit on the number of entries alone would let the log grow to
+    gigabytes.
+    """
     limits = Limits(log_keep_entries=keep_entries, log_keep_bytes=40_000)
     log, longest, compacted = log_from(log_of([1])), 0, 0
     for _ in range(200):
@@ -117,7 +119,7 @@ logs = st.lists(st.integers(0, 3), max_size=12).map(
 
 
 @given(logs, st.integers(0, 15), st.integers(0, 20))
-def test_a_guess_is_the_last_place_that_may_agree(
+def test_guess_match_returns_the_last_index_that_may_match(
     entries: list[Entry], index: int, term: int
 ) -> None:
     log, ballot = log_from(entries), Ballot(term, NodeId(1))
@@ -131,8 +133,10 @@ def agreement(one: list[Entry], other: list[Entry]) -> int:
 
 
 @given(logs, logs)
-def test_probing_finds_where_two_logs_part(mine: list[Entry], theirs: list[Entry]) -> None:
-    """As a leader probes a follower: each answer is a guess, never beyond the truth for long."""
+def test_probing_finds_a_common_prefix_of_two_logs(mine: list[Entry], theirs: list[Entry]) -> None:
+    """Simulate a leader that probes a follower, going back to the follower's guess after each
+    mismatch.
+    """
     leader, follower = log_from(mine), log_from(theirs)
     at, probes = leader.last_index, 0
     while True:
@@ -142,13 +146,13 @@ def test_probing_finds_where_two_logs_part(mine: list[Entry], theirs: list[Entry
             break
         conflict = follower.position(at) is not None
         guess = follower.guess_match(at - conflict, probe.ballot)
-        assert guess < at, "every answer leads further back"
+        assert guess < at, "every response must lead further back"
         at, probes = guess, probes + 1
     assert at <= agreement(mine, theirs)
     assert probes <= len(mine)
 
 
-def test_up_to_date_is_the_last_entry_and_not_the_length() -> None:
+def test_more_up_to_date_ranks_the_last_ballot_above_the_length() -> None:
     low, high = Ballot(1, NodeId(9)), Ballot(2, NodeId(1))
     longer, newer = Position(50, low, b""), Position(3, high, b"")
     assert more_up_to_date(newer, longer)

@@ -1,6 +1,6 @@
-"""The known traps about who votes, one scene each: who joins, who returns, who is stale.
+"""Known pitfalls that concern voters: joining, returning and stale servers.
 
-Changes of the voter set are not built; their traps are listed in tests/test_traps.py.
+The pitfalls of reconfiguration are listed in tests/test_traps.py.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import pytest
-from scene import Scene, log_of, voter_set
+from core_harness import CoreCluster, log_of, voter_set
 
 from distinv.config import Limits
 from distinv.election.api import ElectionContext
@@ -21,97 +21,106 @@ from distinv.wire.messages import NominateHint, Promise, Pull, VotersInPlay
 from distinv.wire.seal import KeySeal
 
 
-def test_a_joining_server_stops_the_cluster() -> None:
-    """It is a learner first: its slow disk and its silence count for nothing."""
-    scene = Scene(1, learners=3)
-    leader = scene.settle()
-    for number, server in enumerate(scene.servers.values()):
+def test_joining_server_does_not_stall_the_cluster() -> None:
+    """A new server starts as a learner, so its slow disk and its silence do not matter."""
+    cluster = CoreCluster(1, learners=3)
+    leader = cluster.settle()
+    for number, server in enumerate(cluster.servers.values()):
         if server is not leader:
             server.stalled = True
             leader.submit(number)
-            scene.run(20)
-            assert number in scene.numbers()
-    scene.run(5_000)
-    assert scene.leader is leader
+            cluster.run(20)
+            assert number in cluster.numbers()
+    cluster.run(5_000)
+    assert cluster.leader is leader
 
 
-def test_two_voters_one_dies() -> None:
-    """There is no safe answer for two voters, so there are none: one votes, one learns."""
-    scene = Scene(2, born=False, expect=2)
-    voter = scene.settle()
+def test_two_servers_form_one_voter_and_one_learner() -> None:
+    """Two voters cannot safely tolerate a failure, so the cluster never has exactly two."""
+    cluster = CoreCluster(2, bootstrapped=False, expect=2)
+    voter = cluster.settle()
     assert voter.node.voters == (voter.id,)
-    learner = next(server for server in scene.servers.values() if server is not voter)
+    learner = next(server for server in cluster.servers.values() if server is not voter)
     voter.submit(1)
-    scene.settle()
+    cluster.settle()
     learner.crash()
     voter.submit(2)
-    assert scene.run(100, lambda: scene.numbers() == [1, 2]), "the replica's death costs nothing"
+    assert cluster.run(100, lambda: cluster.numbers() == [1, 2]), (
+        "losing the learner must not matter"
+    )
     learner.start()
-    scene.settle()
+    cluster.settle()
     voter.crash()
-    scene.run(20_000)
-    assert scene.leader is None, "nobody makes up a quorum of one"
+    cluster.run(20_000)
+    assert cluster.leader is None, "the learner must not form a quorum alone"
     assert not learner.campaigns
     voter.start()
-    assert scene.settle() is voter
-    assert scene.numbers() == [1, 2]
+    assert cluster.settle() is voter
+    assert cluster.numbers() == [1, 2]
 
 
-def test_a_server_returns_with_an_empty_disk_under_its_old_id() -> None:
-    """An id is used once: what comes back is somebody else (4), a learner, and its new disk
-    vouches for nothing. One voter that remembers is needed besides the one that is left."""
-    scene = Scene(3, learners=1)
-    for server in (scene[2], scene[3]):
+def test_server_with_an_empty_disk_cannot_use_its_old_vote() -> None:
+    """An id is never reused, so the server returns as learner 4, whose empty disk counts for
+    nothing.
+
+    The remaining voter needs another voter that still has its data.
+    """
+    cluster = CoreCluster(3, learners=1)
+    for server in (cluster[2], cluster[3]):
         server.crash()
-    scene.run(5_000)
-    assert scene.leader is None, "1 and the blank 4 are no quorum"
-    scene[2].start()
-    leader = scene.settle()
+    cluster.run(5_000)
+    assert cluster.leader is None, "voter 1 and uninitialized server 4 are not a quorum"
+    cluster[2].start()
+    leader = cluster.settle()
     assert leader.id in (1, 2)
     assert leader.node.voters == (1, 2, 3)
     leader.submit(1)
-    scene.settle()
-    assert scene[4].applied == leader.applied, "but it gets the log"
+    cluster.settle()
+    assert cluster[4].applied == leader.applied, "the learner must still receive the log"
 
 
 @pytest.mark.parametrize("forfeit_entries", [5, 10_000])
 @pytest.mark.parametrize("missing", [1, 30])
-def test_the_nominees_log_is_stale(missing: int, forfeit_entries: int) -> None:
-    """It pulls a small gap, and leaves the office to the fresher one when the gap is large."""
-    scene = Scene(limits=Limits(forfeit_entries=forfeit_entries))
-    leader = scene.elect(1)
-    scene.settle()
-    scene.isolate(3)
+def test_nominee_with_a_stale_log_pulls_or_forfeits(missing: int, forfeit_entries: int) -> None:
+    """The nominee pulls a small gap, but forfeits to the more up-to-date server if the gap is
+    large.
+    """
+    cluster = CoreCluster(limits=Limits(forfeit_entries=forfeit_entries))
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster.isolate(3)
     for number in range(missing):
         leader.submit(number)
-        scene.run(5)
-    scene.run(400)
+        cluster.run(5)
+    cluster.run(400)
     leader.crash()
-    scene.heal()
-    scene.run(50)
-    scene[3].node.become_candidate("the scene wants it", scene[3].node.leader_ballot)
-    scene[3].turn()
-    assert scene.run(5_000, lambda: scene.leader is not None)
-    assert scene.leader is not None
+    cluster.heal()
+    cluster.run(50)
+    cluster[3].node.become_candidate("requested by the test", cluster[3].node.leader_ballot)
+    cluster[3].turn()
+    assert cluster.run(5_000, lambda: cluster.leader is not None)
+    assert cluster.leader is not None
     forfeits = missing > forfeit_entries
-    assert scene.leader.id == (2 if forfeits else 3)
-    assert bool(scene.messages(NominateHint, 3, 2)) == forfeits
-    assert bool(scene.messages(Pull, 3)) == (not forfeits)
-    scene.settle()
-    assert scene.numbers() == [*range(missing)]
+    assert cluster.leader.id == (2 if forfeits else 3)
+    assert bool(cluster.messages(NominateHint, 3, 2)) == forfeits
+    assert bool(cluster.messages(Pull, 3)) == (not forfeits)
+    cluster.settle()
+    assert cluster.numbers() == [*range(missing)]
 
 
-def test_a_promise_too_large_for_a_datagram() -> None:
-    """It says positions: however long the logs are, and though an old set and a new one of the
-    most voters there may be were both in play, it fits the smallest datagram there may be."""
-    scene = Scene(5)
-    leader = scene.elect(5)
+def test_largest_promise_fits_in_one_datagram() -> None:
+    """A promise carries positions and not entries, so its size does not depend on the log.
+
+    It fits in the smallest datagram even if two voter sets of the maximum size are in play.
+    """
+    cluster = CoreCluster(5)
+    leader = cluster.elect(5)
     for number in range(200):
         leader.submit(number)
-        scene.run(2)
-    scene.settle()
-    scene.elect(1)
-    promise = scene.messages(Promise, to=1)[-1]
+        cluster.run(2)
+    cluster.settle()
+    cluster.elect(1)
+    promise = cluster.messages(Promise, to=1)[-1]
     assert promise.last.index > 200
     high = (1 << 63) - 1
     ballot = Ballot(high, high)
@@ -122,7 +131,7 @@ def test_a_promise_too_large_for_a_datagram() -> None:
 
 
 class Listening(Silent):
-    """An election that only listens."""
+    """An election that only records the voters."""
 
     def __init__(self, context: ElectionContext) -> None:
         super().__init__(context)
@@ -133,8 +142,10 @@ class Listening(Silent):
         return ()
 
 
-def test_an_election_goes_on_with_voters_that_were_truncated() -> None:
-    """It was told of a voter set when it was appended, and not when it was dropped again."""
+def test_election_is_notified_when_a_voter_set_is_truncated() -> None:
+    """The election learns of a voter set when it is appended, and must also learn when it is
+    dropped.
+    """
     elections: list[Listening] = []
 
     def listening(context: ElectionContext) -> Listening:
@@ -145,13 +156,13 @@ def test_an_election_goes_on_with_voters_that_were_truncated() -> None:
     log = log_of(ids)
     voters = encode_voters(voter_set([*ids, NodeId(8), NodeId(9)]))
     change = make_entry(log[-1].position, Ballot(1, ids[2]), 0, EntryKind.VOTERS, voters)
-    scene = Scene(election=listening, logs={3: [*log, change]})
-    scene[3].crash()
-    scene.elect(1)
-    scene[1].submit(1)
-    scene.settle()
-    scene[3].start()
+    cluster = CoreCluster(election=listening, logs={3: [*log, change]})
+    cluster[3].crash()
+    cluster.elect(1)
+    cluster[1].submit(1)
+    cluster.settle()
+    cluster[3].start()
     late = elections[-1]
     assert late.voters == [1, 2, 3, 8, 9]
-    scene.settle()
+    cluster.settle()
     assert late.voters == [1, 2, 3]

@@ -1,4 +1,4 @@
-"""Counting votes: the arithmetic against brute force over all subsets."""
+"""Quorum arithmetic, checked by brute force over all subsets."""
 
 from __future__ import annotations
 
@@ -23,35 +23,35 @@ def subsets(nodes: list[NodeId]) -> list[tuple[NodeId, ...]]:
     return list(chain.from_iterable(combinations(nodes, size) for size in sizes))
 
 
-def more_than_half(voters: list[NodeId], who: object) -> bool:
-    return 2 * len(set(voters) & set(who)) > len(voters)  # type: ignore[call-overload]
+def more_than_half(voters: list[NodeId], servers: object) -> bool:
+    return 2 * len(set(voters) & set(servers)) > len(voters)  # type: ignore[call-overload]
 
 
 @given(voter_sets, some_nodes)
-def test_a_quorum_is_more_than_half_of_every_set(
-    sets: list[list[NodeId]], who: list[NodeId]
+def test_quorum_is_more_than_half_of_every_set(
+    sets: list[list[NodeId]], servers: list[NodeId]
 ) -> None:
-    assert is_quorum(sets, who) == all(more_than_half(voters, who) for voters in sets)
+    assert is_quorum(sets, servers) == all(more_than_half(voters, servers) for voters in sets)
 
 
 @given(voter_sets)
-def test_any_two_quorums_meet_in_every_set(sets: list[list[NodeId]]) -> None:
-    quorums = [set(who) for who in subsets(NODES) if is_quorum(sets, who)]
+def test_any_two_quorums_intersect_in_every_set(sets: list[list[NodeId]]) -> None:
+    quorums = [set(servers) for servers in subsets(NODES) if is_quorum(sets, servers)]
     for one in quorums:
         for other in quorums:
             assert all(one & other & set(voters) for voters in sets)
 
 
 @given(voter_sets, some_nodes)
-def test_who_can_win_is_who_some_quorum_has_not_refused(
-    sets: list[list[NodeId]], refused: list[NodeId]
+def test_can_win_if_some_quorum_has_not_rejected(
+    sets: list[list[NodeId]], rejected: list[NodeId]
 ) -> None:
-    left = [node for node in NODES if node not in refused]
-    assert can_win(sets, refused) == any(is_quorum(sets, who) for who in subsets(left))
+    left = [node for node in NODES if node not in rejected]
+    assert can_win(sets, rejected) == any(is_quorum(sets, servers) for servers in subsets(left))
 
 
 @given(voter_sets, values)
-def test_the_quorum_value_is_the_highest_that_a_quorum_has_reached(
+def test_quorum_value_is_the_highest_that_a_quorum_has_reached(
     sets: list[list[NodeId]], value_of: dict[NodeId, int]
 ) -> None:
     reached = [
@@ -62,13 +62,13 @@ def test_the_quorum_value_is_the_highest_that_a_quorum_has_reached(
     assert quorum_value(sets, value_of) == max(reached)
 
 
-def test_without_a_set_there_is_no_quorum() -> None:
+def test_there_is_no_quorum_without_a_voter_set() -> None:
     assert not is_quorum([], NODES)
     assert not can_win([], [])
     assert quorum_value([], {NODES[0]: 7}) == 0
 
 
-def test_members_are_everybody_once_in_order() -> None:
+def test_members_are_unique_and_sorted() -> None:
     assert members([[NODES[3], NODES[1]], [NODES[1], NODES[0]]]) == (NODES[0], NODES[1], NODES[3])
 
 

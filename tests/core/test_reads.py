@@ -1,11 +1,11 @@
-"""Reads without writing: rounds of a leader, questions of a follower, and who may answer."""
+"""Linearizable reads: the leader's heartbeat rounds and the followers' read index requests."""
 
 from __future__ import annotations
 
-from scene import MS, Scene
+from core_harness import MS, CoreCluster
 
 from distinv.core import events
-from distinv.core.reads import ReadQuestions, ReadRounds
+from distinv.core.reads import ReadIndexRequests, ReadRounds
 from distinv.entry import Ballot, NodeId
 from distinv.wire.messages import Heartbeat, HeartbeatAck, ReadIndex, ReadIndexReply
 
@@ -17,20 +17,20 @@ GAP = 10 * MS
 # --- a leader's rounds ------------------------------------------------------------------------
 
 
-def test_a_read_that_comes_during_a_round_waits_for_the_next() -> None:
+def test_read_that_arrives_during_a_round_waits_for_the_next_round() -> None:
     rounds = ReadRounds()
     rounds.add(1, commit=5)
     assert rounds.next_round(0, GAP)
     assert rounds.round == 1
     rounds.add(2, commit=6)
-    assert not rounds.next_round(1, GAP), "one at a time"
+    assert not rounds.next_round(1, GAP), "only one round at a time"
     assert rounds.confirm(SETS, {B: 1}, ME) == ((1,), 5)
     assert rounds.confirm(SETS, {B: 1, C: 1}, ME) is None, "an older round proves nothing"
     assert rounds.next_round(2, GAP)
     assert rounds.confirm(SETS, {B: 2}, ME) == ((2,), 6)
 
 
-def test_one_round_serves_all_that_wait_at_the_highest_index() -> None:
+def test_one_round_serves_all_waiting_reads_at_the_highest_index() -> None:
     rounds = ReadRounds()
     for ticket, commit in ((1, 5), (2, 5), (3, 9)):
         rounds.add(ticket, commit)
@@ -38,7 +38,7 @@ def test_one_round_serves_all_that_wait_at_the_highest_index() -> None:
     assert rounds.confirm(SETS, {C: 1}, ME) == ((1, 2, 3), 9)
 
 
-def test_too_few_confirm_nothing() -> None:
+def test_round_without_a_quorum_confirms_no_read() -> None:
     rounds = ReadRounds()
     rounds.add(1, commit=5)
     rounds.next_round(0, GAP)
@@ -48,309 +48,318 @@ def test_too_few_confirm_nothing() -> None:
     assert rounds.confirm(SETS, {B: 1}, ME) is None
 
 
-def test_an_overdue_round_is_asked_again_and_takes_later_reads_along() -> None:
+def test_overdue_round_is_retried_and_includes_later_reads() -> None:
     rounds = ReadRounds()
     rounds.add(1, commit=5)
     assert rounds.next_round(0, GAP)
     assert rounds.deadline(GAP) == GAP
     assert rounds.next_round(GAP, GAP)
-    assert rounds.round == 1, "the same question"
+    assert rounds.round == 1, "a retry keeps the round number"
     rounds.add(2, commit=6)
     assert rounds.next_round(2 * GAP, GAP)
     assert rounds.round == 2
     assert rounds.confirm(SETS, {B: 2}, ME) == ((1, 2), 6)
 
 
-def test_a_read_that_just_came_does_not_look_like_a_late_turn() -> None:
-    """An old date here made a leader believe it had slept, and excuse who was silent."""
+def test_new_read_has_no_deadline_until_its_round_starts() -> None:
+    """A deadline in the past would make the leader assume a pause and excuse silent followers."""
     rounds = ReadRounds()
     rounds.add(1, commit=5)
-    assert rounds.deadline(GAP) is None, "its round starts as the turn ends"
+    assert rounds.deadline(GAP) is None, "the round starts at the end of the turn"
 
 
-# --- a follower's questions -------------------------------------------------------------------
+# --- a follower's requests --------------------------------------------------------------------
 
 
-def test_an_answer_serves_those_that_waited_when_the_question_was_sent() -> None:
-    questions = ReadQuestions()
-    questions.add(1, 0)
-    assert questions.next_question(0, GAP) == 1
-    questions.add(2, 0)
-    assert questions.next_question(1, GAP) is None
-    assert questions.answered(1, 0) == (1,)
-    assert questions.next_question(2, GAP) == 2
-    assert questions.answered(2, 0) == (2,)
-    assert not questions.waiting
+def test_response_serves_the_reads_that_preceded_its_request() -> None:
+    requests = ReadIndexRequests()
+    requests.add(1, 0)
+    assert requests.next_request(0, GAP) == 1
+    requests.add(2, 0)
+    assert requests.next_request(1, GAP) is None
+    assert requests.on_response(1, 0) == (1,)
+    assert requests.next_request(2, GAP) == 2
+    assert requests.on_response(2, 0) == (2,)
+    assert not requests.waiting
 
 
-def test_an_older_answer_serves_the_older_reads_only() -> None:
-    questions = ReadQuestions()
-    questions.add(1, 0)
-    questions.next_question(0, GAP)
-    questions.add(2, 0)
-    assert questions.next_question(GAP, GAP) == 2
-    assert questions.answered(1, 0) == (1,)
-    assert questions.answered(1, 0) == (), "answered twice"
-    assert questions.answered(2, 0) == (2,)
+def test_older_response_serves_only_the_older_reads() -> None:
+    requests = ReadIndexRequests()
+    requests.add(1, 0)
+    requests.next_request(0, GAP)
+    requests.add(2, 0)
+    assert requests.next_request(GAP, GAP) == 2
+    assert requests.on_response(1, 0) == (1,)
+    assert requests.on_response(1, 0) == (), "a duplicate response serves nothing"
+    assert requests.on_response(2, 0) == (2,)
 
 
-def test_a_later_answer_makes_the_earlier_ones_useless() -> None:
-    questions = ReadQuestions()
-    questions.add(1, 0)
-    questions.next_question(0, GAP)
-    questions.next_question(GAP, GAP)
-    assert questions.answered(2, 0) == (1,)
-    questions.add(2, 0)
-    assert questions.answered(1, 0) == ()
-    assert questions.waiting
+def test_later_response_supersedes_earlier_requests() -> None:
+    requests = ReadIndexRequests()
+    requests.add(1, 0)
+    requests.next_request(0, GAP)
+    requests.next_request(GAP, GAP)
+    assert requests.on_response(2, 0) == (1,)
+    requests.add(2, 0)
+    assert requests.on_response(1, 0) == ()
+    assert requests.waiting
 
 
-def test_a_number_is_never_used_again() -> None:
-    questions = ReadQuestions()
-    questions.add(1, 0)
-    assert questions.next_question(0, GAP) == 1
-    assert questions.abandon() == (1,)
-    questions.add(2, 0)
-    assert questions.next_question(GAP, GAP) == 2
-    assert questions.answered(1, 0) == (), "an answer to a question of before"
-    assert questions.waiting
+def test_request_numbers_are_never_reused() -> None:
+    requests = ReadIndexRequests()
+    requests.add(1, 0)
+    assert requests.next_request(0, GAP) == 1
+    assert requests.abandon() == (1,)
+    requests.add(2, 0)
+    assert requests.next_request(GAP, GAP) == 2
+    assert requests.on_response(1, 0) == (), "a response to an abandoned request serves nothing"
+    assert requests.waiting
 
 
-def test_questions_that_nobody_answers_are_forgotten_the_oldest_first() -> None:
-    questions = ReadQuestions()
-    questions.add(1, 0)
+def test_oldest_outstanding_requests_are_dropped_first() -> None:
+    requests = ReadIndexRequests()
+    requests.add(1, 0)
     for number in range(1, 18):
-        assert questions.next_question(number * 10_000 * MS, GAP) == number
-    assert len(questions._asked) == 16
-    assert questions.answered(1, 0) == ()
-    assert questions.answered(2, 0) == (1,)
+        assert requests.next_request(number * 10_000 * MS, GAP) == number
+    assert len(requests._in_flight) == 16
+    assert requests.on_response(1, 0) == ()
+    assert requests.on_response(2, 0) == (1,)
 
 
-def test_slow_answers_are_waited_for() -> None:
-    """Sixteen questions every 10 ms used to forget each one before its answer could arrive."""
-    questions, delay = ReadQuestions(), 500 * MS
-    questions.add(1, 0)
+def test_slow_responses_still_serve_reads() -> None:
+    """Without a backoff, retries every 10 ms would evict each request before its response
+    arrived.
+    """
+    requests, delay = ReadIndexRequests(), 500 * MS
+    requests.add(1, 0)
     asked: dict[int, int] = {}
     for now in range(0, 2_000 * MS, MS):
-        if (number := questions.next_question(now, GAP)) is not None:
+        if (number := requests.next_request(now, GAP)) is not None:
             asked[number] = now
         for number, then in asked.items():
-            if then + delay == now and questions.answered(number, 0):
+            if then + delay == now and requests.on_response(number, 0):
                 assert now == delay
                 return
-    raise AssertionError("no answer was ever in time")
+    raise AssertionError("no response arrived in time")
 
 
-def test_many_reads_cost_each_a_moment() -> None:
-    questions = ReadQuestions()
+def test_one_response_serves_thousands_of_reads_quickly() -> None:
+    requests = ReadIndexRequests()
     for ticket in range(20_000):
-        questions.add(ticket, 0)
-    number = questions.next_question(0, GAP)
+        requests.add(ticket, 0)
+    number = requests.next_request(0, GAP)
     assert number is not None
-    assert questions.answered(number, 0) == tuple(range(20_000))
+    assert requests.on_response(number, 0) == tuple(range(20_000))
 
 
-# --- scenes -----------------------------------------------------------------------------------
+# --- whole clusters ---------------------------------------------------------------------------
 
 
-def test_a_leader_and_its_followers_serve_reads() -> None:
-    scene = Scene()
-    leader = scene.elect(2)
+def test_leader_and_followers_serve_reads() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(2)
     leader.submit(1)
-    scene.settle()
-    for server in scene.servers.values():
+    cluster.settle()
+    for server in cluster.servers.values():
         server.read(server.id)
-    assert scene.run(50, lambda: all(server.ready for server in scene.servers.values()))
+    assert cluster.run(50, lambda: all(server.ready for server in cluster.servers.values()))
     assert all(
-        index == leader.applied for s in scene.servers.values() for index in s.ready.values()
+        index == leader.applied for s in cluster.servers.values() for index in s.ready.values()
     )
 
 
-def test_a_sole_voter_needs_nobody() -> None:
-    scene = Scene(1)
-    leader = scene.elect(1)
+def test_sole_voter_serves_a_read_immediately() -> None:
+    cluster = CoreCluster(1)
+    leader = cluster.elect(1)
     leader.read(1)
     assert leader.ready == {1: 2}
 
 
-def test_no_read_before_the_no_op_of_the_own_ballot_is_committed() -> None:
-    scene = Scene()
-    server = scene[1]
-    scene.lose = lambda source, to, message: isinstance(message, HeartbeatAck)
-    server.node.become_candidate("the scene wants it")
+def test_no_read_is_served_before_the_leaders_no_op_commits() -> None:
+    cluster = CoreCluster()
+    server = cluster[1]
+    cluster.lose = lambda source, to, message: isinstance(message, HeartbeatAck)
+    server.node.become_candidate("requested by the test")
     server.turn()
-    assert scene.run(100, lambda: server.leads)
+    assert cluster.run(100, lambda: server.leads)
     server.read(1)
     assert server.failed == [1]
-    scene[2].turn()
-    scene.run(10)
-    if scene[2].node.leader == 1 and not server.serves:
-        scene[2].read(2)
-        scene.run(10)
-        assert 2 not in scene[2].ready
+    cluster[2].turn()
+    cluster.run(10)
+    if cluster[2].node.leader == 1 and not server.serves:
+        cluster[2].read(2)
+        cluster.run(10)
+        assert 2 not in cluster[2].ready
 
 
-def test_a_deposed_leader_serves_no_read() -> None:
-    """The trap: it still believes in itself, and others have written meanwhile."""
-    scene = Scene()
-    old = scene.elect(1)
-    scene.settle()
-    scene.isolate(1)
-    new = scene.elect(2)
+def test_deposed_leader_serves_no_read() -> None:
+    """The old leader still believes that it leads, while a new leader has already written."""
+    cluster = CoreCluster()
+    old = cluster.elect(1)
+    cluster.settle()
+    cluster.isolate(1)
+    new = cluster.elect(2)
     new.submit(1)
-    scene.run(20)
+    cluster.run(20)
     old.read(1)
-    scene.run(300)
-    assert old.leads, "it has not noticed"
+    cluster.run(300)
+    assert old.leads, "the old leader has not noticed yet"
     assert old.ready == {}
-    scene.run(1_000)
+    cluster.run(1_000)
     assert not old.leads
     assert old.failed == [1]
 
 
-def test_acknowledgements_of_before_the_read_confirm_nothing() -> None:
-    """Ballots alone would do: those under way were sent before the others turned away."""
-    scene = Scene()
-    old = scene.elect(1)
-    scene.settle()
-    held = scene.hold(lambda message: isinstance(message, HeartbeatAck))
-    scene.run(60)
+def test_acks_sent_before_a_read_do_not_confirm_it() -> None:
+    """The acknowledgements in flight carry the right ballot, but were sent before the followers
+    elected a new leader.
+    """
+    cluster = CoreCluster()
+    old = cluster.elect(1)
+    cluster.settle()
+    held = cluster.hold(lambda message: isinstance(message, HeartbeatAck))
+    cluster.run(60)
     assert held
-    scene.isolate(1)
-    new = scene.elect(2)
+    cluster.isolate(1)
+    new = cluster.elect(2)
     new.submit(1)
-    scene.run(20)
+    cluster.run(20)
     old.read(1)
-    scene.release(held)
+    cluster.release(held)
     assert old.leads
     assert old.ready == {}
 
 
-def test_a_late_answer_serves_no_later_read() -> None:
-    """Storm 154, found before numbers went on for life: the follower lost its leader, followed
-    it again in the same ballot, and asked a first question again."""
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    follower = scene[3]
-    held = scene.hold(lambda message: isinstance(message, ReadIndexReply))
+def test_delayed_response_does_not_serve_a_later_read() -> None:
+    """Storm seed 154: the follower loses its leader and follows it again in the same ballot.
+
+    If request numbers restarted, the old response would match the new request.
+    """
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    follower = cluster[3]
+    held = cluster.hold(lambda message: isinstance(message, ReadIndexReply))
     follower.read(1)
-    scene.run(5)
+    cluster.run(5)
     late = held[:1]
     assert late
-    scene.cut((1, 3))
-    assert scene.run(2_000, lambda: follower.node.leader is None)
+    cluster.cut((1, 3))
+    assert cluster.run(2_000, lambda: follower.node.leader is None)
     assert follower.failed == [1]
-    scene.heal()
-    assert scene.run(500, lambda: follower.node.leader == 1)
-    assert leader.serves, "all in the one ballot"
+    cluster.heal()
+    assert cluster.run(500, lambda: follower.node.leader == 1)
+    assert leader.serves, "the ballot must not have changed"
     leader.submit(7)
-    scene.run(20)
+    cluster.run(20)
     follower.read(2)
-    scene.run(2)
-    scene.release(late)
+    cluster.run(2)
+    cluster.release(late)
     assert follower.ready == {}
 
 
-def test_a_leader_that_does_not_serve_says_so() -> None:
-    scene = Scene()
-    scene.elect(1)
-    scene.settle()
-    follower = scene[2]
-    scene[1].node.serving = scene[1].node.role.serving = False  # type: ignore[attr-defined]
+def test_read_index_request_fails_if_the_leader_is_not_serving() -> None:
+    cluster = CoreCluster()
+    cluster.elect(1)
+    cluster.settle()
+    follower = cluster[2]
+    cluster[1].node.serving = cluster[1].node.role.serving = False  # type: ignore[attr-defined]
     follower.read(1)
-    scene.run(20)
+    cluster.run(20)
     assert follower.failed == [1]
 
 
-def test_who_hears_no_leader_fails_reads_at_once() -> None:
-    scene = Scene()
-    scene.isolate(1)
-    scene[1].read(1)
-    assert scene[1].failed == [1]
-    scene[1].node.become_candidate("the scene wants it")
-    scene[1].read(2)
-    assert scene[1].failed == [1, 2]
-    assert scene.messages(ReadIndex) == []
+def test_read_fails_immediately_without_a_leader() -> None:
+    cluster = CoreCluster()
+    cluster.isolate(1)
+    cluster[1].read(1)
+    assert cluster[1].failed == [1]
+    cluster[1].node.become_candidate("requested by the test")
+    cluster[1].read(2)
+    assert cluster[1].failed == [1, 2]
+    assert cluster.messages(ReadIndex) == []
 
 
-def test_an_answer_of_another_leadership_serves_nothing() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene.cut((1, 2))
-    follower, ballot = scene[2], leader.node.leader_ballot
+def test_read_index_response_from_another_ballot_is_ignored() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster.cut((1, 2))
+    follower, ballot = cluster[2], leader.node.leader_ballot
     follower.read(1)
-    (question,) = scene.messages(ReadIndex, 2)
+    (request,) = cluster.messages(ReadIndex, 2)
     earlier = Ballot(ballot.term - 1, ME)
-    follower.turn(events.Received(ME, ReadIndexReply(question.number, earlier, 2)))
+    follower.turn(events.Received(ME, ReadIndexReply(request.number, earlier, 2)))
     assert follower.ready == {}
-    follower.turn(events.Received(ME, ReadIndexReply(question.number, ballot, 2)))
+    follower.turn(events.Received(ME, ReadIndexReply(request.number, ballot, 2)))
     assert follower.ready == {1: 2}
 
 
-def test_a_refusal_that_comes_twice_fails_each_read_once() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene.cut((1, 2))
-    follower = scene[2]
+def test_duplicate_rejection_fails_each_read_only_once() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster.cut((1, 2))
+    follower = cluster[2]
     follower.read(1)
-    (question,) = scene.messages(ReadIndex, 2)
-    refusal = events.Received(ME, ReadIndexReply(question.number, leader.node.leader_ballot, -1))
-    first, second = (follower.node.step(refusal, scene.now) for _ in range(2))
+    (request,) = cluster.messages(ReadIndex, 2)
+    rejection = events.Received(ME, ReadIndexReply(request.number, leader.node.leader_ballot, -1))
+    first, second = (follower.node.step(rejection, cluster.now) for _ in range(2))
     assert first == [events.ReadFailed((1,), "no_leader")]
     assert second == []
 
 
-def test_reads_while_idle_cost_one_round_each_and_then_nothing() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene.run(200)
-    before = len(scene.messages(Heartbeat, 1, 2))
+def test_read_in_an_idle_cluster_costs_one_heartbeat_round() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster.run(200)
+    before = len(cluster.messages(Heartbeat, 1, 2))
     leader.read(1)
-    scene.run(40)
+    cluster.run(40)
     assert leader.ready
-    assert len(scene.messages(Heartbeat, 1, 2)) - before <= 2
+    assert len(cluster.messages(Heartbeat, 1, 2)) - before <= 2
 
 
-def test_a_followers_question_after_a_pause_is_no_sign_of_lateness() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene.run(1_000)
+def test_read_index_request_after_idle_time_is_not_seen_as_a_pause() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster.run(1_000)
     leader.turn(events.Received(B, ReadIndex(1)), events.TimeReached())
     assert leader.node.health.score == 0
 
 
-def test_a_mute_follower_gives_its_reads_back() -> None:
-    """It hears the leader, which does not hear it: a client once asked it in vain for ten seconds
-    (a simulated run with a server that is mute for good)."""
-    scene = Scene()
-    scene.elect(1)
-    scene.settle()
-    scene.cut((2, 1))
-    scene[2].read(1)
-    scene.run(200)
-    scene[2].read(2)
-    assert scene.run(200, lambda: scene[2].failed == [1, 2])
-    scene.heal()
-    scene[2].read(3)
-    assert scene.run(50, lambda: 3 in scene[2].ready)
-    assert scene[2].node.leader == 1
+def test_follower_that_cannot_send_fails_its_reads_promptly() -> None:
+    """The follower receives from the leader but cannot send to it.
+
+    In a simulated run with a permanently mute server, a client otherwise waited in vain for ten
+    seconds.
+    """
+    cluster = CoreCluster()
+    cluster.elect(1)
+    cluster.settle()
+    cluster.cut((2, 1))
+    cluster[2].read(1)
+    cluster.run(200)
+    cluster[2].read(2)
+    assert cluster.run(200, lambda: cluster[2].failed == [1, 2])
+    cluster.heal()
+    cluster[2].read(3)
+    assert cluster.run(50, lambda: 3 in cluster[2].ready)
+    assert cluster[2].node.leader == 1
 
 
-def test_a_follower_whose_disk_is_dead_takes_no_reads() -> None:
-    scene = Scene()
-    leader = scene.elect(1)
-    scene.settle()
-    scene[2].stalled = True
+def test_follower_with_a_dead_disk_rejects_reads() -> None:
+    cluster = CoreCluster()
+    leader = cluster.elect(1)
+    cluster.settle()
+    cluster[2].stalled = True
     leader.submit(1)
-    scene.run(500)
-    scene[2].read(1)
-    scene.run(1_000)
-    assert not scene[2].failed, "it is slow, perhaps"
-    scene[2].read(2)
-    assert scene[2].failed == [2]
-    assert scene[2].node.leader == 1
+    cluster.run(500)
+    cluster[2].read(1)
+    cluster.run(1_000)
+    assert not cluster[2].failed, "the disk may only be slow"
+    cluster[2].read(2)
+    assert cluster[2].failed == [2]
+    assert cluster[2].node.leader == 1

@@ -1,38 +1,42 @@
-"""A container without a volume comes back blank: under its old name, and with a new id."""
+"""A container without a volume returns uninitialized, with its old name and a new id."""
 
 from __future__ import annotations
 
 import pytest
 from attrs import evolve
-from scene import MS, Scene, Server
+from core_harness import MS, CoreCluster, Server
 
 from distinv.config import Timing
 
 SLOW_TO_EVICT = Timing(autopilot_us=100 * MS)
 
 
-def recreated(name: str) -> Scene:
-    """Server 3 of three is gone, and then 4 has come, which calls itself so."""
-    scene = Scene(3, learners=1, timing=SLOW_TO_EVICT)
-    scene[4].crash()
-    scene.elect(1)
-    scene.settle()
-    scene[3].crash()
-    scene.run(1_000)
-    scene[4].start()
-    scene[4].node.server_name = name
-    return scene
+def recreated(name: str) -> CoreCluster:
+    """Return a cluster in which voter 3 has crashed, and server 4 has then started with the given
+    name.
+    """
+    cluster = CoreCluster(3, learners=1, timing=SLOW_TO_EVICT)
+    cluster[4].crash()
+    cluster.elect(1)
+    cluster.settle()
+    cluster[3].crash()
+    cluster.run(1_000)
+    cluster[4].start()
+    cluster[4].node.server_name = name
+    return cluster
 
 
-def test_the_vote_of_a_server_that_was_recreated_goes_to_its_successor_at_once() -> None:
-    """Before, the old id kept it for ten minutes: one more such server, and the shop was closed."""
-    scene = recreated("s3")
-    assert scene.run(3_000, lambda: scene[1].node.voters == (1, 2, 4))
-    leader = scene.settle()
-    assert scene.run(1_000, lambda: 3 not in peers(leader)), "nor is the old one in the list"
-    scene[2].crash()
+def test_recreated_server_takes_over_its_old_vote_immediately() -> None:
+    """If the old id kept its vote for ten minutes, recreating a second server would cost the
+    quorum.
+    """
+    cluster = recreated("s3")
+    assert cluster.run(3_000, lambda: cluster[1].node.voters == (1, 2, 4))
+    leader = cluster.settle()
+    assert cluster.run(1_000, lambda: 3 not in peers(leader)), "the old id must be dropped"
+    cluster[2].crash()
     leader.submit(1)
-    assert scene.run(100, lambda: scene.numbers() == [1])
+    assert cluster.run(100, lambda: cluster.numbers() == [1])
 
 
 def peers(leader: Server) -> tuple[int, ...]:
@@ -40,34 +44,36 @@ def peers(leader: Server) -> tuple[int, ...]:
 
 
 @pytest.mark.parametrize("name", ["s4", "s2", "s1"])
-def test_a_name_that_another_server_has_says_nothing(name: str) -> None:
-    """All may be called the same, after their directories."""
-    scene = recreated(name)
-    scene.run(10_000)
-    assert scene[1].node.voters == (1, 2, 3)
+def test_server_with_a_different_name_is_not_a_replacement(name: str) -> None:
+    """Names default to the data directory, so several servers may share a name."""
+    cluster = recreated(name)
+    cluster.run(10_000)
+    assert cluster[1].node.voters == (1, 2, 3)
 
 
-def test_a_server_of_the_same_name_that_was_there_before_is_no_successor() -> None:
-    scene = Scene(3, learners=1, timing=evolve(SLOW_TO_EVICT, promote_after_us=0))
-    scene[4].node.server_name = "s3"
-    scene.elect(1)
-    scene.run(5_000)
-    assert scene[4].applied == scene[1].applied
-    scene[3].crash()
-    scene.run(10_000)
-    assert scene[1].node.voters == (1, 2, 3)
+def test_earlier_learner_with_the_same_name_is_not_a_replacement() -> None:
+    cluster = CoreCluster(3, learners=1, timing=evolve(SLOW_TO_EVICT, promote_after_us=0))
+    cluster[4].node.server_name = "s3"
+    cluster.elect(1)
+    cluster.run(5_000)
+    assert cluster[4].applied == cluster[1].applied
+    cluster[3].crash()
+    cluster.run(10_000)
+    assert cluster[1].node.voters == (1, 2, 3)
 
 
 @pytest.mark.parametrize("down_ms", [1_500, 5_000])
-def test_a_restart_of_the_leader_does_not_cost_its_vote(down_ms: int) -> None:
-    """The next leader has never heard of it, and hears a learner of the same name only then."""
-    scene = Scene(3, learners=1, timing=SLOW_TO_EVICT)
-    scene[4].node.server_name = "s3"
-    scene.elect(3)
-    scene.run(10_000)
-    assert scene[4].applied == scene[3].applied
-    scene[3].crash()
-    scene.run(down_ms)
-    scene[3].start()
-    scene.run(10_000)
-    assert scene[1].node.voters == (1, 2, 3)
+def test_restarting_leader_keeps_its_vote_despite_a_duplicate_name(down_ms: int) -> None:
+    """The next leader has had no response from the old leader, and only then meets a learner with
+    the same name.
+    """
+    cluster = CoreCluster(3, learners=1, timing=SLOW_TO_EVICT)
+    cluster[4].node.server_name = "s3"
+    cluster.elect(3)
+    cluster.run(10_000)
+    assert cluster[4].applied == cluster[3].applied
+    cluster[3].crash()
+    cluster.run(down_ms)
+    cluster[3].start()
+    cluster.run(10_000)
+    assert cluster[1].node.voters == (1, 2, 3)

@@ -1,4 +1,4 @@
-"""A server works with any `Sequencer`, and never asks which one it has."""
+"""A server works with any `Sequencer`, and never checks which implementation it has."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 
 import pytest
-from scene import Scene
+from core_harness import CoreCluster
 
 import distinv
 from distinv import config
@@ -38,7 +38,7 @@ def syntax_of(package: str) -> Iterator[tuple[str, ast.AST]]:
             yield f"{path.name}:{getattr(node, 'lineno', 0)}", node
 
 
-def test_the_server_imports_nothing_of_the_shared_log() -> None:
+def test_server_package_does_not_import_the_shared_log() -> None:
     imports = [
         (where, ast.unparse(node))
         for where, node in syntax_of("server")
@@ -72,7 +72,7 @@ def blank(request: pytest.FixtureRequest) -> Iterator[Sequencer]:
     node.check()
 
 
-def test_a_blank_sequencer_knows_no_other_server(blank: Sequencer) -> None:
+def test_uninitialized_sequencer_knows_no_other_server(blank: Sequencer) -> None:
     assert (blank.serving, blank.leader, blank.hears_leader()) == (False, None, False)
     assert blank.other_voters() == ()
     assert not blank.announced(lambda server: None)
@@ -81,7 +81,7 @@ def test_a_blank_sequencer_knows_no_other_server(blank: Sequencer) -> None:
     assert blank.time_us == 0
 
 
-def test_a_sequencer_that_does_not_serve_rejects_requests(blank: Sequencer) -> None:
+def test_sequencer_that_is_not_serving_rejects_requests(blank: Sequencer) -> None:
     commands = (OpenCommand(5, "till"),)
     (rejected,) = blank.step(events.Submit(commands), 1)
     assert isinstance(rejected, events.NotAppended)
@@ -92,24 +92,24 @@ def test_a_sequencer_that_does_not_serve_rejects_requests(blank: Sequencer) -> N
     assert blank.step(events.AppendNoop(), 1) == []
 
 
-def test_a_sequencer_is_identified_once_its_first_write_is_durable(blank: Sequencer) -> None:
+def test_sequencer_is_identified_once_its_first_write_is_durable(blank: Sequencer) -> None:
     (write,) = [each for each in blank.step(events.EndTurn(), 1) if isinstance(each, events.Write)]
     assert not blank.identified
     blank.step(events.Persisted(write.ticket), 2)
     assert blank.identified
 
 
-def test_a_leader_knows_the_time_although_nobody_writes() -> None:
-    """A follower counts on from the last entry, which is a no-op without a time here."""
-    scene = Scene()
-    leader = scene.elect(1).node
-    scene.run(1_000)
+def test_leader_knows_the_time_in_an_idle_cluster() -> None:
+    """A follower extrapolates from the last entry, which here is a no-op without a timestamp."""
+    cluster = CoreCluster()
+    leader = cluster.elect(1).node
+    cluster.run(1_000)
     assert leader.time_us == leader.clock_us
-    assert leader.log.last_time_us <= scene[2].node.time_us < leader.time_us
+    assert leader.log.last_time_us <= cluster[2].node.time_us < leader.time_us
 
 
-def test_a_leader_needs_no_log_service_and_no_consent_to_an_agreement() -> None:
-    leader = Scene().elect(1).node
+def test_leader_has_no_log_service_and_may_change_cluster_settings() -> None:
+    leader = CoreCluster().elect(1).node
     assert leader.log_status() is None
     assert Sequencer.holdouts(leader) == (), "the default, which a shared log uses"
     assert leader.may_change_agreement

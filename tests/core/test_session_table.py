@@ -1,4 +1,4 @@
-"""The session table by itself: pure, with invented stamps and times."""
+"""The session table in isolation, with synthetic stamps and times."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LIMITS = Limits(sessions_max=3, session_window=4, session_results_bytes=20)
 
 
 class Driver:
-    """Stamps every call with the next place in the log."""
+    """Calls the table, using the next log position as the stamp of each call."""
 
     def __init__(self, limits: Limits = LIMITS) -> None:
         self.table = SessionTable(limits)
@@ -31,7 +31,7 @@ class Driver:
     def send(
         self, session: int, number: int, lowest: int = 0, result: bytes = b"result"
     ) -> Skip | None:
-        """Why it has no effect; None: it was applied."""
+        """Send a command. Return the reason why it was skipped, or None if it was applied."""
         self.stamp += 1
         admission = self.table.admit(session, number, lowest, self.stamp, self.now_us)
         if isinstance(admission, Skip):
@@ -49,7 +49,7 @@ def driver() -> Driver:
     return Driver()
 
 
-def test_numbers_are_taken_once_and_in_order(driver: Driver) -> None:
+def test_command_numbers_are_admitted_once_and_in_order(driver: Driver) -> None:
     session = driver.open(1)
     assert driver.send(session, 2) is Skip.GAP
     assert driver.send(session, 1, result=b"first") is None
@@ -63,7 +63,7 @@ def test_numbers_are_taken_once_and_in_order(driver: Driver) -> None:
     assert driver.send(99, 1) is Skip.EXPIRED
 
 
-def test_the_same_nonce_gets_the_same_session_while_it_lives(driver: Driver) -> None:
+def test_same_nonce_gets_the_same_session_while_it_is_open(driver: Driver) -> None:
     session = driver.open(1)
     assert driver.open(2) != session
     assert driver.open(1) == session
@@ -73,7 +73,7 @@ def test_the_same_nonce_gets_the_same_session_while_it_lives(driver: Driver) -> 
     assert driver.open(1) != session
 
 
-def test_answered_results_are_dropped(driver: Driver) -> None:
+def test_acknowledged_results_are_dropped(driver: Driver) -> None:
     session = driver.open(1)
     for number in (1, 2, 3):
         driver.send(session, number)
@@ -89,7 +89,7 @@ def test_answered_results_are_dropped(driver: Driver) -> None:
     assert driver.send(session, 4) is Skip.DUPLICATE
 
 
-def test_the_window_bounds_the_results(driver: Driver) -> None:
+def test_session_window_bounds_the_number_of_results(driver: Driver) -> None:
     session = driver.open(1)
     for number in range(1, 11):
         driver.send(session, number, result=b"x")
@@ -97,7 +97,7 @@ def test_the_window_bounds_the_results(driver: Driver) -> None:
     assert kept == [7, 8, 9, 10]
 
 
-def test_beyond_the_byte_cap_the_short_form_is_kept(driver: Driver) -> None:
+def test_short_result_is_recorded_beyond_the_byte_limit(driver: Driver) -> None:
     session = driver.open(1)
     driver.send(session, 1, result=b"x" * 15)
     driver.send(session, 2, result=b"y" * 6)
@@ -108,7 +108,7 @@ def test_beyond_the_byte_cap_the_short_form_is_kept(driver: Driver) -> None:
     assert driver.table.result(session, 4) == b"w" * 20
 
 
-def test_the_least_recently_used_session_gives_way(driver: Driver) -> None:
+def test_least_recently_used_session_is_evicted(driver: Driver) -> None:
     one, two, three = (driver.open(nonce) for nonce in (1, 2, 3))
     driver.send(one, 1)
     driver.send(two, 5)
@@ -120,7 +120,7 @@ def test_the_least_recently_used_session_gives_way(driver: Driver) -> None:
     assert driver.table.get(one) is None
 
 
-def test_a_session_expires_a_day_after_its_last_use(driver: Driver) -> None:
+def test_session_expires_a_day_after_its_last_use(driver: Driver) -> None:
     one, two = driver.open(1), driver.open(2)
     driver.now_us = DAY_US - 1
     driver.table.expire(driver.now_us)
@@ -134,8 +134,10 @@ def test_a_session_expires_a_day_after_its_last_use(driver: Driver) -> None:
     assert driver.table.of_nonce(1) is None
 
 
-def test_it_is_known_when_to_look_for_what_expires(driver: Driver) -> None:
-    """An entry asks the table only then; sessions used meanwhile make it later, never earlier."""
+def test_due_us_is_the_time_of_the_next_possible_expiry(driver: Driver) -> None:
+    """`expire` is called only at `due_us`. Using a session can postpone its expiry, but never
+    advance it.
+    """
     table = driver.table
     assert table.due_us == 0
     table.expire(5)
@@ -151,7 +153,7 @@ def test_it_is_known_when_to_look_for_what_expires(driver: Driver) -> None:
     assert len(table) == 1
 
 
-def test_the_order_of_use_holds_between_two_writes(driver: Driver) -> None:
+def test_eviction_order_is_kept_across_take_changed(driver: Driver) -> None:
     one, two, three = (driver.open(nonce) for nonce in (1, 2, 3))
     for session in (one, one, two, one):
         driver.send(session, 1)
@@ -166,8 +168,8 @@ def test_the_order_of_use_holds_between_two_writes(driver: Driver) -> None:
     assert driver.table.get(one) is not None
 
 
-def test_the_first_time_of_the_log_expires_nobody(driver: Driver) -> None:
-    """Until then it is 0; then it steps to the present, decades later."""
+def test_first_log_timestamp_expires_no_session(driver: Driver) -> None:
+    """Log time starts at 0 and then jumps decades ahead to the present."""
     session = driver.open(1)
     driver.table.take_changed()
     driver.table.start_clock(50_000 * DAY_US)
@@ -178,7 +180,7 @@ def test_the_first_time_of_the_log_expires_nobody(driver: Driver) -> None:
     assert driver.table.get(session) is None
 
 
-def test_a_closed_session_keeps_its_results_until_it_would_have_expired(driver: Driver) -> None:
+def test_closed_session_keeps_its_results_until_it_expires(driver: Driver) -> None:
     session = driver.open(1)
     driver.send(session, 1, result=b"kept")
     driver.now_us = DAY_US // 2
@@ -194,7 +196,7 @@ def test_a_closed_session_keeps_its_results_until_it_would_have_expired(driver: 
     assert driver.table.get(session) is None
 
 
-def test_changes_are_told_once(driver: Driver) -> None:
+def test_take_changed_reports_each_change_once(driver: Driver) -> None:
     one = driver.open(1)
     driver.send(one, 1)
     assert [session for session, _ in driver.table.take_changed()] == [one]
@@ -219,27 +221,27 @@ STEPS = st.lists(
 
 @settings(max_examples=60)
 @given(STEPS, st.integers(0, 40))
-def test_a_table_written_and_read_goes_on_as_if_nothing_had_happened(
+def test_table_behaves_the_same_after_being_saved_and_loaded(
     steps: list[tuple[Any, ...]], cut: int
 ) -> None:
     kept, reread = Driver(), Driver()
     disk: dict[int, bytes] = {}
     opened: list[int] = [0]
     for at, (what, *arguments) in enumerate(steps):
-        answers: list[object] = []
+        responses: list[object] = []
         for driver in (kept, reread):
             if what == "open":
-                answers.append(driver.open(*arguments))
+                responses.append(driver.open(*arguments))
             elif what == "send":
                 session = opened[arguments[0] % len(opened)]
-                answers.append(driver.send(session, *arguments[1:]))
+                responses.append(driver.send(session, *arguments[1:]))
             elif what == "close":
                 driver.table.close(opened[arguments[0] % len(opened)])
             else:
                 driver.now_us += arguments[0]
                 driver.table.expire(driver.now_us)
             driver.table.check()
-        assert len({str(answer) for answer in answers}) <= 1
+        assert len({str(answer) for answer in responses}) <= 1
         if what == "open":
             opened.append(kept.stamp)
         for session, state in reread.table.take_changed():
@@ -253,7 +255,7 @@ def test_a_table_written_and_read_goes_on_as_if_nothing_had_happened(
             reread.table.check()
 
 
-def test_lower_limits_take_the_oldest_sessions_and_results(driver: Driver) -> None:
+def test_lower_limits_evict_the_oldest_sessions_and_results(driver: Driver) -> None:
     first, used, idle = driver.open(1), driver.open(2), driver.open(3)
     for number in range(1, 5):
         driver.send(used, number, result=b"%d" % number)
@@ -269,7 +271,7 @@ def test_lower_limits_take_the_oldest_sessions_and_results(driver: Driver) -> No
     assert [session for session, _ in lower.take_changed()] == [first, used]
 
 
-def test_a_name_loses_all_its_sessions(driver: Driver) -> None:
+def test_close_all_closes_every_session_with_that_name(driver: Driver) -> None:
     first, second = driver.open(1), driver.open(2)
     other = driver.table.open(3, "other", 9, 0)
     assert driver.table.has_name("name")

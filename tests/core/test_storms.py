@@ -1,25 +1,25 @@
-"""Everything at once: storms drawn from a seed, with the witness looking on.
+"""Randomized runs with every kind of fault at once, checked by `InvariantChecker`.
 
-After a storm everything heals, and there must be a leader, one log, and answers to reads. Some
-seeds have a story:
+After the faults end, the cluster must have a leader and a single log, and must serve reads. Some
+seeds are regression tests:
 
-154 (of blank servers)  a late answer served a read that came after it
-345, 19                 an idle follower's commit index stood still
-189 (of blank servers)  a read during a hand-over: it fails, and may be asked again
+154 (bootstrap)  a delayed response served a read that arrived after it
+345, 19          an idle follower's commit index was stuck
+189 (bootstrap)  a read fails during a leadership transfer, and may be retried
 """
 
 from __future__ import annotations
 
 import pytest
-from storm import Storm
+from random_faults import RandomFaults
 from sweeps import sweep
 
 
 @pytest.mark.parametrize("seed", sweep([*range(40), 345, 548], default=4))
-def test_a_cluster_weathers_a_storm(seed: int) -> None:
-    Storm(seed).run()
+def test_cluster_recovers_from_random_faults(seed: int) -> None:
+    RandomFaults(seed).run()
 
 
 @pytest.mark.parametrize("seed", [154, 189])
-def test_blank_servers_weather_a_storm(seed: int) -> None:
-    Storm(seed, born=False).run()
+def test_bootstrapping_cluster_recovers_from_random_faults(seed: int) -> None:
+    RandomFaults(seed, bootstrapped=False).run()

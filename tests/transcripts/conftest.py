@@ -1,4 +1,4 @@
-"""Transcripts are played with the scenes of tests/core."""
+"""Transcripts use the harness of tests/core."""
 
 from __future__ import annotations
 

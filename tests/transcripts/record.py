@@ -1,4 +1,4 @@
-"""The lines of one command, and how long to wait for them."""
+"""Collects the output lines of a command, and waits for the output to end."""
 
 from __future__ import annotations
 
@@ -6,33 +6,33 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 QUIET_MS = 5
-"""When there was nothing to tell for so long, all that was under way has arrived."""
+"""After this long without output, all messages in flight are assumed to have arrived."""
 
-PATIENCE_MS = 20_000
-"""What has not come by then does not come."""
+TIMEOUT_MS = 20_000
+"""Timeout of every wait."""
 
 
 class Record:
-    """Lines as they happen, with the silences between them."""
+    """Output lines in the order in which they occur, with markers for long gaps."""
 
     def __init__(self, clock: Callable[[], int], *, gap_us: int = 10_000) -> None:
-        """A silence of `gap_us` or longer within one command is told."""
+        """A gap of at least `gap_us` within one command gets a marker."""
         self.lines: list[str] = []
-        self.said = 0
-        """Lines since the beginning of the scene, those that were not wanted too."""
+        self.total_lines = 0
+        """Number of lines since the start of the transcript, including suppressed lines."""
         self._silent = False
         self._clock = clock
         self._gap_us = gap_us
         self._last_at = 0
 
     def begin(self) -> None:
-        """The next command."""
+        """Start recording the next command."""
         self.lines = []
         self._last_at = self._clock()
 
     def say(self, text: str) -> None:
         now = self._clock()
-        self.said += 1
+        self.total_lines += 1
         if not self._silent:
             if now - self._last_at >= self._gap_us:
                 self.lines.append(f"… {(now - self._last_at) // 1_000} ms later")
@@ -41,7 +41,7 @@ class Record:
 
     @contextmanager
     def silence(self) -> Iterator[None]:
-        """What happens within is not told."""
+        """Suppress output within this context."""
         before, self._silent = self._silent, True
         try:
             yield
@@ -50,11 +50,11 @@ class Record:
 
 
 def settle(record: Record, run: Callable[[int], object]) -> None:
-    """Let time pass (`run` takes milliseconds) until there is nothing more to tell."""
+    """Advance time until there is no more output. `run` takes milliseconds."""
     quiet_ms = passed_ms = 0
     while quiet_ms < QUIET_MS:
-        assert passed_ms < PATIENCE_MS, "it does not become quiet"
-        said = record.said
+        assert passed_ms < TIMEOUT_MS, "the output never ended"
+        total_lines = record.total_lines
         run(1)
         passed_ms += 1
-        quiet_ms = quiet_ms + 1 if record.said == said else 0
+        quiet_ms = quiet_ms + 1 if record.total_lines == total_lines else 0

@@ -1,7 +1,8 @@
-"""What happens in a scene of nodes, as lines: messages as they arrive, and what they change.
+"""Turns a run into transcript lines: each message as it arrives, followed by the changes that it
+causes.
 
-Only what can be seen from outside is compared before and after each step: the role, the promise,
-whom a server follows, its log, what is committed, applied and answered.
+Only externally visible state is compared before and after each step: a server's role, promise,
+leader, log, commit index, applied index and responses.
 """
 
 from __future__ import annotations
@@ -20,26 +21,26 @@ from distinv.core.node import Node
 from distinv.entry import NO_BALLOT, Ballot, Entry, EntryKind, NodeId, Position
 from distinv.wire.batch import LogCommand, SessionCommand, decode_batch
 
-_FATES = {"taken": ("->", ""), "lost": ("-x", "   (lost)"), "held": ("..", "   (held)")}
+_OUTCOMES = {"taken": ("->", ""), "lost": ("-x", "   (lost)"), "held": ("..", "   (held)")}
 
-_SAID_OTHERWISE = (
+_REDUNDANT_PREFIXES = (
     "following ",
     "leading in ",
     "serving clients",
     "preparing term",
     "pulling entries",
     "dropped uncommitted",
-    "handing leadership over",
+    "transferring leadership to",
 )
-"""What a server tells people and a line of the transcript tells as well."""
+"""Prefixes of log messages that are omitted because the transcript already shows the same event."""
 
 
 class Server(Protocol):
-    """What can be seen of a server, of either kind of stage."""
+    """The observable state of a server, in either harness."""
 
     id: NodeId
     boot: int
-    tells: list[str]
+    log_lines: list[str]
     not_appended: list[LogCommand]
     ready: dict[int, int]
     failed: list[int]
@@ -55,7 +56,7 @@ class Server(Protocol):
 
 
 class World(Protocol):
-    """Where they are, and who wants to be told."""
+    """A harness with servers, and hooks for observing them."""
 
     on_message: Callable[[str, NodeId, NodeId, Any], None]
     on_step: Callable[[Any], None]
@@ -66,7 +67,7 @@ class World(Protocol):
 
 @define
 class _Seen:
-    """What was last told of a server."""
+    """The last recorded state of a server."""
 
     standing: ServerState = ServerState.FOLLOWER
     promised: Ballot = NO_BALLOT
@@ -76,14 +77,14 @@ class _Seen:
     disk: tuple[Ballot, int] = (NO_BALLOT, 0)
     commit: int = 0
     applied: int = 0
-    tells: int = 0
+    log_lines: int = 0
     given_back: int = 0
     ready: int = 0
     failed: int = 0
 
 
 class Recorder:
-    """Looks at a world, and writes down what changes."""
+    """Observes a `World` and records its changes."""
 
     def __init__(
         self,
@@ -96,12 +97,12 @@ class Recorder:
         self._election = election
         self._describe = describe
         self._held: list[str] = []
-        """Told after the step that sent them."""
+        """Lines for held messages, which are recorded after the step that sent them."""
         self.hidden = {"Heartbeat", "HeartbeatAck"}
         self.show_disk: set[NodeId] = set()
-        """Whose syncs are told."""
+        """The servers whose disk syncs are shown."""
         self.leaders: dict[Ballot, tuple[NodeId, int]] = {}
-        """Who led in each ballot: the server, and which of its lives."""
+        """The id and boot number of the leader of each ballot."""
         self.rivals: list[str] = []
         self._seen: dict[NodeId, _Seen] = {}
         world.on_message = self._on_message
@@ -110,7 +111,7 @@ class Recorder:
             self.forget(server)
 
     def forget(self, server: Server) -> None:
-        """The server starts: what its disk holds is where it begins."""
+        """Reset the recorded state of a server that has just started from its disk."""
         node = server.node
         log = self._log(server)
         self._seen[server.id] = _Seen(
@@ -120,7 +121,7 @@ class Recorder:
             disk=(server.durable_promise, len(server.durable)),
             commit=node.commit,
             applied=server.applied,
-            tells=len(server.tells),
+            log_lines=len(server.log_lines),
             given_back=len(server.not_appended),
             ready=len(server.ready),
             failed=len(server.failed),
@@ -128,13 +129,13 @@ class Recorder:
 
     # --- messages -----------------------------------------------------------------------------
 
-    def _on_message(self, fate: str, source: NodeId, to: NodeId, message: Any) -> None:
+    def _on_message(self, outcome: str, source: NodeId, to: NodeId, message: Any) -> None:
         if type(message).__name__ in self.hidden:
             return
-        arrow, note = _FATES[fate]
+        arrow, note = _OUTCOMES[outcome]
         what = words.message(message, self._describe)
         text = f"{letter(source)} {arrow} {letter(to)}  {what}{note}"
-        if fate == "held":
+        if outcome == "held":
             self._held.append(text)
         else:
             self._record.say(text)
@@ -143,11 +144,11 @@ class Recorder:
 
     def on_step(self, server: Server) -> None:
         seen = self._seen[server.id]
-        self._tell_words(server, seen)
-        self._tell_disk(server, seen)
-        self._tell_office(server, seen)
-        self._tell_log(server, seen)
-        self._tell_clients(server, seen)
+        self._record_log_lines(server, seen)
+        self._record_disk(server, seen)
+        self._record_role(server, seen)
+        self._record_entries(server, seen)
+        self._record_responses(server, seen)
         held, self._held = self._held, []
         for text in held:
             self._record.say(text)
@@ -155,22 +156,22 @@ class Recorder:
     def _say(self, server: Server, text: str) -> None:
         self._record.say(f"{letter(server.id)}       {text}")
 
-    def _tell_words(self, server: Server, seen: _Seen) -> None:
-        for text in server.tells[seen.tells :]:
-            if not text.startswith(_SAID_OTHERWISE):
+    def _record_log_lines(self, server: Server, seen: _Seen) -> None:
+        for text in server.log_lines[seen.log_lines :]:
+            if not text.startswith(_REDUNDANT_PREFIXES):
                 text = re.sub(r"election '\w+'", self._election, text)
                 named = re.sub(r"\bs(\d+)\b", lambda found: letter(int(found[1])), text)
-                self._say(server, f'says "{named}"')
-        seen.tells = len(server.tells)
+                self._say(server, f'logs "{named}"')
+        seen.log_lines = len(server.log_lines)
 
-    def _tell_disk(self, server: Server, seen: _Seen) -> None:
+    def _record_disk(self, server: Server, seen: _Seen) -> None:
         disk = (server.durable_promise, len(server.durable))
         if disk != seen.disk and server.id in self.show_disk:
             promise, last = disk
             self._say(server, f"has on disk: promised {words.ballot(promise)}, log to {last}")
         seen.disk = disk
 
-    def _tell_office(self, server: Server, seen: _Seen) -> None:
+    def _record_role(self, server: Server, seen: _Seen) -> None:
         node = server.node
         quiet = node.standing is seen.standing and node.promised == seen.promised
         if node.standing is not seen.standing:
@@ -180,7 +181,7 @@ class Recorder:
                 self.note_leader(server)
         if node.promised != seen.promised:
             own = node.promised.node == server.id
-            verb = "takes the ballot" if own else "promises"
+            verb = "chooses ballot" if own else "promises"
             self._say(server, f"{verb} {words.ballot(node.promised)}")
             seen.promised = node.promised
         if node.leader != seen.leader:
@@ -188,16 +189,18 @@ class Recorder:
                 ballot = words.ballot(node.leader_ballot)
                 self._say(server, f"follows {letter(node.leader)} in {ballot}")
             elif node.leader is None and quiet:
-                self._say(server, "follows nobody")
+                self._say(server, "has no leader")
             seen.leader = node.leader
 
     def note_leader(self, server: Server) -> None:
-        """It leads: nobody else may have, in this ballot, nor itself in another life."""
+        """Record a new leader. It is a rival if another server, or an earlier process of this
+        server, led in the same ballot.
+        """
         ballot, life = server.node.leader_ballot, (server.id, server.boot)
         if self.leaders.setdefault(ballot, life) != life:
             self.rivals.append(words.ballot(ballot))
 
-    def _tell_log(self, server: Server, seen: _Seen) -> None:
+    def _record_entries(self, server: Server, seen: _Seen) -> None:
         node, log = server.node, self._log(server)
         common = 0
         while common < min(len(log), len(seen.log)) and log[common] == seen.log[common]:
@@ -224,21 +227,21 @@ class Recorder:
         places = (log.position(index) for index in range(1, log.last_index + 1))
         return [place for place in places if place is not None]
 
-    def _tell_clients(self, server: Server, seen: _Seen) -> None:
+    def _record_responses(self, server: Server, seen: _Seen) -> None:
         for command in server.not_appended[seen.given_back :]:
             what = words.command(command, self._describe)
-            self._say(server, f"does not take {what}")
+            self._say(server, f"does not append {what}")
         seen.given_back = len(server.not_appended)
         for ticket, index in [*server.ready.items()][seen.ready :]:
-            self._say(server, f"may answer read {ticket} from entry {index} on")
+            self._say(server, f"may serve read {ticket} at index {index}")
         seen.ready = len(server.ready)
         for ticket in server.failed[seen.failed :]:
-            self._say(server, f"refuses read {ticket}")
+            self._say(server, f"rejects read {ticket}")
         seen.failed = len(server.failed)
 
 
 def commands_of(entries: list[Entry]) -> list[str]:
-    """The commands of a log, in their order, as they were given."""
+    """Return the texts of the commands in a log, in order."""
     found: list[str] = []
     for entry in entries:
         if entry.kind == EntryKind.COMMANDS:

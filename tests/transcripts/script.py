@@ -1,8 +1,8 @@
-"""A transcript as text: prose, commands, and what came out of each.
+"""The text format of a transcript: prose, commands, and the output of each command.
 
-> verb word "a word with blanks"      a command
-    four blanks                       what came out of it
-anything else                         prose, which is kept as it is
+> verb word "a word with spaces"      a command
+    indented by four spaces           its output
+anything else                         prose, which is kept unchanged
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ _OUTPUT = "    "
 
 
 class ScriptError(Exception):
-    """A scene that cannot be played, or whose check fails; says file and line."""
+    """A transcript is invalid, or one of its checks failed. The message gives the file and line."""
 
 
 @frozen
 class Command:
     where: str
-    """file:line"""
+    """The location, as file:line."""
     text: str
     words: tuple[str, ...]
 
@@ -37,14 +37,14 @@ Item = Command | str
 
 
 def parse(path: Path) -> list[Item]:
-    """The commands and the prose of a scene. Raises ScriptError."""
+    """Return the commands and prose of a transcript. Raise `ScriptError` on a syntax error."""
     items: list[Item] = []
     for number, line in enumerate(path.read_text("utf-8").splitlines(), 1):
         where = f"{path.name}:{number}"
         if line.startswith(_COMMAND):
             items.append(Command(where, line[len(_COMMAND) :], _words(where, line[2:])))
         elif line.startswith(">"):
-            raise ScriptError(f"{where}: a command is '> ' and a verb")
+            raise ScriptError(f"{where}: a command must be '> ' followed by a verb")
         elif not line.startswith(_OUTPUT):
             items.append(line.rstrip())
     return items
@@ -56,43 +56,45 @@ def _words(where: str, text: str) -> tuple[str, ...]:
     except ValueError as problem:
         raise ScriptError(f"{where}: {problem}") from problem
     if not words:
-        raise ScriptError(f"{where}: a command without a verb")
+        raise ScriptError(f"{where}: the command has no verb")
     return words
 
 
-def perform(stage: Any, command: Command) -> tuple[str, ...]:
-    """Let the stage do one command; what came out.
+def perform(scenario: Any, command: Command) -> tuple[str, ...]:
+    """Run one command and return its output.
 
-    Every stage knows `quietly COMMAND`, which tells nothing, and `check WHAT`. Raises ScriptError
-    for what the stage does not know, and for what does not hold.
+    Every runner supports `quietly COMMAND`, which suppresses the output, and `check WHAT`. Raise
+    `ScriptError` for an unknown command or a failed check.
     """
-    record: Record = stage.record
+    record: Record = scenario.record
     record.begin()
     words = command.words
     try:
         if words[0] == "quietly":
             with record.silence():
-                _call(stage, "do_", words[1:])
+                _call(scenario, "do_", words[1:])
         elif words[0] == "check":
-            _call(stage, "check_", words[1:])
+            _call(scenario, "check_", words[1:])
             record.say("holds")
         else:
-            _call(stage, "do_", words)
+            _call(scenario, "do_", words)
     except (ScriptError, ValueError) as problem:
         raise ScriptError(f"{command.where}: {command.text}: {problem}") from problem
     except AssertionError as problem:
-        story = "".join(f"\n{_OUTPUT}{line}" for line in record.lines)
-        raise ScriptError(f"{command.where}: {command.text}: FAILED: {problem}{story}") from problem
+        details = "".join(f"\n{_OUTPUT}{line}" for line in record.lines)
+        raise ScriptError(
+            f"{command.where}: {command.text}: FAILED: {problem}{details}"
+        ) from problem
     return tuple(record.lines)
 
 
-def _call(stage: Any, prefix: str, words: tuple[str, ...]) -> None:
+def _call(scenario: Any, prefix: str, words: tuple[str, ...]) -> None:
     verb = words[0] if words else ""
-    method = getattr(stage, prefix + verb.replace("-", "_"), None)
+    method = getattr(scenario, prefix + verb.replace("-", "_"), None)
     if method is None:
-        known = [name.removeprefix(prefix) for name in dir(stage) if name.startswith(prefix)]
+        known = [name.removeprefix(prefix) for name in dir(scenario) if name.startswith(prefix)]
         names = ", ".join(sorted(name.replace("_", "-") for name in known))
-        raise ScriptError(f"there is no {verb!r} here, but {names}")
+        raise ScriptError(f"unknown command {verb!r}: expected one of {names}")
     try:
         inspect.signature(method).bind(*words[1:])
     except TypeError as problem:
@@ -101,7 +103,7 @@ def _call(stage: Any, prefix: str, words: tuple[str, ...]) -> None:
 
 
 def usage(verb: str, method: Callable[..., None]) -> str:
-    """A command's words, from the signature of its method."""
+    """Return a command's usage line, derived from the signature of its method."""
     words = [verb]
     for name, parameter in inspect.signature(method).parameters.items():
         if parameter.kind is parameter.VAR_POSITIONAL:
@@ -113,7 +115,7 @@ def usage(verb: str, method: Callable[..., None]) -> str:
 
 
 def render(played: list[tuple[Item, tuple[str, ...]]]) -> str:
-    """A scene's file: every command followed by what came out."""
+    """Return the text of a transcript, with each command followed by its output."""
     lines: list[str] = []
     for item, output in played:
         if isinstance(item, Command):
@@ -125,22 +127,22 @@ def render(played: list[tuple[Item, tuple[str, ...]]]) -> str:
 
 
 def duration_us(text: str) -> int:
-    """Microseconds of "250us", "100ms" or "3s". Raises ValueError."""
+    """Parse a duration such as "250us", "100ms" or "3s" into microseconds."""
     for unit, factor in (("us", 1), ("ms", 1_000), ("s", 1_000_000)):
         digits = text.removesuffix(unit)
         if digits != text and digits.isdecimal():
             return int(digits) * factor
-    raise ValueError(f"{text!r} is no time, such as 100ms")
+    raise ValueError(f"invalid duration {text!r}: expected a value such as 100ms")
 
 
 def duration_ms(text: str) -> int:
-    """Whole milliseconds of it. Raises ValueError."""
+    """Parse a duration that must be a whole number of milliseconds."""
     time_us = duration_us(text)
-    expect(time_us % 1_000 == 0, "time passes in whole milliseconds")
+    expect(time_us % 1_000 == 0, "time can only advance by whole milliseconds")
     return time_us // 1_000
 
 
 def expect(condition: bool, otherwise: str) -> None:
-    """Raises ValueError when a command is not what it should be."""
+    """Raise `ValueError` with the message `otherwise` unless `condition` holds."""
     if not condition:
         raise ValueError(otherwise)

@@ -1,6 +1,6 @@
-"""Whole servers and one client on a virtual network, in the form that the recorder observes.
+"""Complete servers and one client on a virtual network, in the form that the recorder observes.
 
-The servers already belong to a cluster, so that a scene begins where its story does.
+The servers already belong to a cluster, so that a transcript need not show the bootstrap.
 """
 
 from __future__ import annotations
@@ -9,8 +9,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Any
 
+from core_builders import bootstrap_entry
 from record import Record
-from scene_log import birth_entry
 from words import TILL, letter
 
 from distinv.core.node import Node
@@ -31,7 +31,7 @@ class ShopServer(Server):
 
     def start(self) -> None:
         self.effects: Counter[tuple[int, int]] = Counter()
-        """How often each session and number has taken effect since the start."""
+        """Number of times that each (session, number) has taken effect since the start."""
         super().start()
 
     def turn(self) -> None:
@@ -46,9 +46,9 @@ class ShopServer(Server):
         super().apply_next()
         self.network.on_step(self)
         for command, last in zip(commands, lasts):
-            effect = "again: no effect, its result stands"
+            effect = "is a duplicate: no effect, the first result is kept"
             if last == command.number - 1:
-                effect = "has its effect"
+                effect = "takes effect"
                 self.effects[command.session, command.number] += 1
             self.network.record.say(f"{letter(self.id)}       number {command.number} {effect}")
 
@@ -57,7 +57,7 @@ class ShopServer(Server):
         return self.starts
 
     @property
-    def tells(self) -> list[str]:
+    def log_lines(self) -> list[str]:
         return [line.text for line in self.lines if line.level != "debug"]
 
     @property
@@ -78,7 +78,7 @@ class ShopServer(Server):
 
 
 class Till(Client):
-    """Calls `Shop.on_till_turn` after each turn."""
+    """The client, a point-of-sale till. It calls `Shop.on_till_turn` after each turn."""
 
     network: Shop
     hears_broadcasts = False
@@ -89,7 +89,7 @@ class Till(Client):
 
 
 class Shop(VirtualNetwork):
-    """The servers 1.. and the till. Implements `recorder.World`."""
+    """The servers, with ids starting at 1, and the till. Implements `recorder.World`."""
 
     def __init__(self, count: int, record: Record, on_till_turn: Callable[[], None]) -> None:
         super().__init__(now=1_000_000)
@@ -98,7 +98,7 @@ class Shop(VirtualNetwork):
         self.on_message: Callable[[str, NodeId, NodeId, Any], None] = lambda *_: None
         self.on_step: Callable[[ShopServer], None] = lambda _: None
         ids = [NodeId(number) for number in range(1, count + 1)]
-        log = [birth_entry(ids)]
+        log = [bootstrap_entry(ids)]
         self.servers = {id: ShopServer(self, id, log, node=id, expect=count) for id in ids}
         for server in self.servers.values():
             server.start()

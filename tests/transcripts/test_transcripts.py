@@ -1,8 +1,8 @@
-"""Every scene says what it said before, and what it promises holds.
+"""Every transcript still produces its recorded output, and its checks hold.
 
-    pytest tests/transcripts --regenerate        write what the scenes say now; review the diff
+    pytest tests/transcripts --regenerate        rewrite the files; then review the diff
 
-A scene whose checks fail is not written.
+A transcript whose checks fail is not rewritten.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import difflib
 from pathlib import Path
 
 import pytest
-from core_stage import CoreStage
+from core_scenario import CoreScenario
 from player import CHECKS, play
 from script import Command, ScriptError, perform
 
@@ -20,7 +20,7 @@ from distinv.testing.simulator.planted import PLANTED
 
 B = NodeId(2)
 HERE = Path(__file__).parent
-SCENES = sorted(HERE.glob("*.txt"))
+TRANSCRIPTS = sorted(HERE.glob("*.txt"))
 
 REQUIRED = (
     "bully-crash",
@@ -38,8 +38,8 @@ REQUIRED = (
 )
 
 
-@pytest.mark.parametrize("path", SCENES, ids=lambda path: path.stem)
-def test_a_scene_says_what_it_said_before(path: Path, request: pytest.FixtureRequest) -> None:
+@pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
+def test_transcript_output_is_unchanged(path: Path, request: pytest.FixtureRequest) -> None:
     before, now = path.read_text("utf-8"), play(path)
     if request.config.getoption("--regenerate"):
         if now != before:
@@ -48,31 +48,30 @@ def test_a_scene_says_what_it_said_before(path: Path, request: pytest.FixtureReq
     diff = difflib.unified_diff(
         before.splitlines(), now.splitlines(), path.name, f"{path.name} now", lineterm=""
     )
-    story = "\n".join(diff)
-    assert not story, (
-        f"{story}\n\nIf this is as it should be: pytest tests/transcripts --regenerate"
+    details = "\n".join(diff)
+    assert not details, (
+        f"{details}\n\nIf this change is intended, run: pytest tests/transcripts --regenerate"
     )
 
 
-def test_the_scenes_that_must_be_there_are() -> None:
-    assert set(REQUIRED) <= {path.stem for path in SCENES}
+def test_required_transcripts_exist() -> None:
+    assert set(REQUIRED) <= {path.stem for path in TRANSCRIPTS}
 
 
-@pytest.mark.parametrize("path", SCENES, ids=lambda path: path.stem)
-def test_a_scene_is_listed_in_the_documentation(path: Path) -> None:
+@pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
+def test_transcript_is_listed_in_the_documentation(path: Path) -> None:
     page = HERE.parents[1] / "docs" / "verification.md"
     assert f"`{path.stem}`" in page.read_text("utf-8")
 
 
-@pytest.mark.parametrize("path", SCENES, ids=lambda path: path.stem)
-def test_a_scene_begins_with_its_story(path: Path) -> None:
-    """What it is about, the trap and the answer."""
+@pytest.mark.parametrize("path", TRANSCRIPTS, ids=lambda path: path.stem)
+def test_transcript_begins_with_its_pitfall_and_solution(path: Path) -> None:
     head = " ".join(path.read_text("utf-8").partition("\n> ")[0].split())
-    assert "Trap: " in head
-    assert "Answer: " in head
+    assert "Pitfall: " in head
+    assert "Solution: " in head
 
 
-# --- a core that is broken --------------------------------------------------------------------
+# --- injected bugs ----------------------------------------------------------------------------
 
 NOTICED = {
     "minority-decides": "isolated-leader-late-write",
@@ -84,21 +83,21 @@ NOTICED = {
     "ballot-forgotten": "durable-first",
     "old-set-forgotten": "swap-across-leaders",
 }
-"""Which scene fails under a bug planted in the core or in the store."""
+"""The transcript that fails under each bug injected into the core or the store."""
 
 
 @pytest.mark.parametrize("bug", NOTICED)
-def test_no_scene_can_be_regenerated_with_a_planted_bug(bug: str) -> None:
+def test_transcript_cannot_be_regenerated_with_an_injected_bug(bug: str) -> None:
     with PLANTED[bug](), pytest.raises(ScriptError, match=r"\.txt:\d+: .*FAILED"):
         play(HERE / f"{NOTICED[bug]}.txt")
 
 
-# --- bad scenes -------------------------------------------------------------------------------
+# --- invalid transcripts ----------------------------------------------------------------------
 
 ENDINGS = {kind: "".join(f"> {check}\n" for check in checks) for kind, checks in CHECKS.items()}
 
 
-def told(tmp_path: Path, text: str) -> str:
+def error_of(tmp_path: Path, text: str) -> str:
     path = tmp_path / "bad.txt"
     path.write_text(text, "utf-8")
     with pytest.raises(ScriptError) as problem:
@@ -109,72 +108,74 @@ def told(tmp_path: Path, text: str) -> str:
 @pytest.mark.parametrize(
     ("line", "complaint"),
     [
-        ("> fly a", "there is no 'fly' here, but "),
+        ("> fly a", "unknown command 'fly': expected one of "),
         ("> crash", "usage: crash NAME"),
         ("> crash z", "there is no server z"),
-        ("> crash 7", "'7' is no server"),
-        ("> tick soon", "'soon' is no time"),
+        ("> crash 7", "invalid server '7'"),
+        ("> tick soon", "invalid duration 'soon'"),
         ("> tick 5us", "whole milliseconds"),
         ('> submit a "apple', "No closing quotation"),
-        ("> order a fly b", "order a to fly?"),
-        ("> propose b a", "b does not lead"),
+        ("> request a fly b", "unknown request 'fly'"),
+        ("> propose b a", "b is not the leader"),
         ("> cut a <- b", "cut a -> b, or cut a <-> b"),
         ("> deliver a -> b", "nothing is held between a and b"),
-        ("> check luck", "there is no 'luck' here, but "),
-        ("> quietly", "there is no '' here"),
-        (">", "a command is"),
-        ("> servers 3", "the servers are there already"),
+        ("> check luck", "unknown command 'luck': expected one of "),
+        ("> quietly", "unknown command ''"),
+        (">", "a command must be"),
+        ("> servers 3", "the servers already exist"),
     ],
 )
-def test_a_bad_command_names_file_and_line(tmp_path: Path, line: str, complaint: str) -> None:
+def test_invalid_command_error_names_file_and_line(
+    tmp_path: Path, line: str, complaint: str
+) -> None:
     text = f"A story.\n\n> servers 3\n{line}\n{ENDINGS['servers']}"
-    message = told(tmp_path, text)
+    message = error_of(tmp_path, text)
     assert message.startswith("bad.txt:4: ")
     assert complaint in message
 
 
 @pytest.mark.parametrize("text", ["", "Only a story.\n", "> tick 1ms\n", "> fly\n"])
-def test_a_scene_without_a_stage_is_an_error(tmp_path: Path, text: str) -> None:
-    assert "a scene begins with prose and one of servers, shop, link" in told(tmp_path, text)
+def test_transcript_without_a_setup_command_is_an_error(tmp_path: Path, text: str) -> None:
+    assert "the first command must be one of servers, shop, link" in error_of(tmp_path, text)
 
 
-def test_a_scene_without_its_checks_is_an_error(tmp_path: Path) -> None:
-    message = told(tmp_path, "A story.\n> servers 3\n> check prefix\n")
-    assert message.startswith("bad.txt:3: a scene ends with '> check prefix', then ")
+def test_transcript_without_its_final_checks_is_an_error(tmp_path: Path) -> None:
+    message = error_of(tmp_path, "A story.\n> servers 3\n> check prefix\n")
+    assert message.startswith("bad.txt:3: a transcript must end with '> check prefix', then ")
 
 
-def test_what_does_not_hold_is_an_error_also_when_regenerating(tmp_path: Path) -> None:
+def test_failed_check_is_an_error_even_when_regenerating(tmp_path: Path) -> None:
     text = f'A story.\n> servers 3\n> check committed "apple -1"\n{ENDINGS["servers"]}'
-    assert told(tmp_path, text).startswith("bad.txt:3: check committed")
+    assert error_of(tmp_path, text).startswith("bad.txt:3: check committed")
 
 
 # --- the checks themselves --------------------------------------------------------------------
 
 
-def act(stage: CoreStage, text: str) -> tuple[str, ...]:
-    return perform(stage, Command("here:1", text, tuple(text.split())))
+def act(scenario: CoreScenario, text: str) -> tuple[str, ...]:
+    return perform(scenario, Command("here:1", text, tuple(text.split())))
 
 
 @pytest.fixture
-def stage() -> CoreStage:
-    stage = CoreStage()
+def scenario() -> CoreScenario:
+    scenario = CoreScenario()
     for text in ("servers 3", "elect a", "submit a apple", "tick 100ms"):
-        act(stage, text)
-    return stage
+        act(scenario, text)
+    return scenario
 
 
-def test_two_lives_that_lead_in_one_ballot_are_two_leaders(stage: CoreStage) -> None:
-    act(stage, "check one-leader-per-ballot")
-    leader = stage.scene[1]
+def test_two_processes_leading_in_one_ballot_fail_the_leader_check(scenario: CoreScenario) -> None:
+    act(scenario, "check one-leader-per-ballot")
+    leader = scenario.cluster[1]
     leader.boot += 1
-    stage.recorder.note_leader(leader)
+    scenario.recorder.note_leader(leader)
     with pytest.raises(ScriptError, match=r"here:1: .*two leaders in 1\.a"):
-        act(stage, "check one-leader-per-ballot")
+        act(scenario, "check one-leader-per-ballot")
 
 
-def test_two_histories_are_no_prefixes(stage: CoreStage) -> None:
-    act(stage, "check prefix")
-    log = stage.scene[2].durable
+def test_diverged_logs_fail_the_prefix_check(scenario: CoreScenario) -> None:
+    act(scenario, "check prefix")
+    log = scenario.cluster[2].durable
     log[2] = make_entry(log[1].position, Ballot(9, B), 0, EntryKind.NOOP, b"")
-    with pytest.raises(ScriptError, match="b has applied another log"):
-        act(stage, "check prefix")
+    with pytest.raises(ScriptError, match="b has applied a different log"):
+        act(scenario, "check prefix")

@@ -1,4 +1,4 @@
-"""Short forms that people read: a server is a letter, a ballot 3.a, an entry 5@3.a."""
+"""Short notation for transcripts: a server is a letter, a ballot is 3.a, and an entry is 5@3.a."""
 
 from __future__ import annotations
 
@@ -21,22 +21,22 @@ from distinv.wire.batch import Agreement, CloseSession, OpenCommand, decode_batc
 from distinv.wire.codec import decode_untrusted
 
 TILL = NodeId(900)
-"""The client of a scene that has one."""
+"""Id of the client, in transcripts that have a client."""
 
 _ENTRIES_MAX = 3
 
 
 def letter(node: int) -> str:
-    """1 is a, 2 is b; the client is the till."""
-    return "till" if node == TILL else chr(ord("a") + node - 1) if node else "nobody"
+    """Return the name of a node: 1 is "a", 2 is "b", and the client is "till"."""
+    return "till" if node == TILL else chr(ord("a") + node - 1) if node else "none"
 
 
 def node_of(name: str) -> NodeId:
-    """The other way round. Raises ValueError."""
+    """Return the id for a name produced by `letter`. Raise `ValueError` if the name is invalid."""
     if name == "till":
         return TILL
     if len(name) != 1 or not "a" <= name <= "z":
-        raise ValueError(f"{name!r} is no server: they are a, b, c, …")
+        raise ValueError(f"invalid server {name!r}: expected a, b, c, …")
     return NodeId(ord(name) - ord("a") + 1)
 
 
@@ -49,7 +49,7 @@ def position(value: Position) -> str:
 
 
 def entry(value: Entry, describe: Callable[[bytes], str]) -> str:
-    """`describe` says what an inventory command is."""
+    """Format an entry, using `describe` for inventory commands."""
     place = position(value.position)
     if value.kind == EntryKind.COMMANDS:
         batch = decode_batch(value.payload)
@@ -63,10 +63,10 @@ def command(value: m.LogCommand, describe: Callable[[bytes], str]) -> str:
     if isinstance(value, OpenCommand):
         return f"open session of {value.name}"
     if isinstance(value, Agreement):
-        return f"from here on protocol {value.protocol}"
+        return f"switch to protocol {value.protocol}"
     if isinstance(value, CloseSession):
         return "close session"
-    return describe(value.command) if value.command else f"void {value.number}"
+    return describe(value.command) if value.command else f"cancel {value.number}"
 
 
 def entries(values: Iterable[Entry], describe: Callable[[bytes], str]) -> str:
@@ -77,12 +77,12 @@ def entries(values: Iterable[Entry], describe: Callable[[bytes], str]) -> str:
 
 
 def plain(body: bytes) -> str:
-    """A command that is only a text."""
+    """Format a command that is plain text."""
     return f'"{body.decode()}"'
 
 
 def message(value: Any, describe: Callable[[bytes], str] = plain) -> str:
-    """One message: its name, whose ballot, and what matters."""
+    """Format a message as its name, its ballot and its important fields."""
     if isinstance(value, m.MulticastBody):
         return message(decode_untrusted(value.body), describe)
     if isinstance(value, m.Append):
@@ -90,8 +90,8 @@ def message(value: Any, describe: Callable[[bytes], str] = plain) -> str:
     if isinstance(value, m.PullReply):
         return f"PullReply {ballot(value.ballot)} {_pull_reply(value, describe)}"
     if isinstance(value, m.Request):
-        what = describe(value.command) if value.command else "void"
-        return f"Request {value.number} (copy {value.copy}) {what}"
+        what = describe(value.command) if value.command else "cancel"
+        return f"Request {value.number} (attempt {value.copy}) {what}"
     if isinstance(value, m.ElectionMessage):
         return _election(value.body)
     details = _DETAILS.get(type(value))
@@ -99,7 +99,7 @@ def message(value: Any, describe: Callable[[bytes], str] = plain) -> str:
 
 
 def _append(value: m.Append, describe: Callable[[bytes], str]) -> str:
-    what = entries(value.entries, describe) if value.entries else "nothing: where do you stand?"
+    what = entries(value.entries, describe) if value.entries else "no entries (probe)"
     return f"after {position(value.previous)}: {what}; commit {value.commit}"
 
 
@@ -112,43 +112,47 @@ def _pull_reply(value: m.PullReply, describe: Callable[[bytes], str]) -> str:
 
 
 def _election(body: bytes) -> str:
-    """A plugin's message; which plugin's, the form tells: the ring's have more fields."""
+    """Format an election message. Ring messages have more fields than bully messages, which
+    identifies the plugin.
+    """
     for decode, texts in ((ring.decode_untrusted, _RING), (bully.decode_untrusted, _BULLY)):
         try:
             value: Any = decode(body)
         except BadDatagram:
-            continue  # the other one's
+            continue  # Try the other election.
         return texts[type(value)](value)
-    return "election noise"
+    return "unknown election message"
 
 
 _BULLY: dict[type, Callable[[Any], str]] = {
-    bully.ElectionCall: lambda value: "bully: ELECTION, do you live?",
-    bully.Answer: lambda value: "bully: ANSWER, leave it to me",
-    bully.Coordinator: lambda value: "bully: COORDINATOR, nobody higher answers",
+    bully.ElectionCall: lambda value: "bully: ELECTION, are you alive?",
+    bully.Answer: lambda value: "bully: ANSWER, I will take over",
+    bully.Coordinator: lambda value: "bully: COORDINATOR, no higher id answered",
 }
 
 _RING: dict[type, Callable[[Any], str]] = {
     ring.Token: lambda value: f"ring: ELECTION {value.number}, best is {letter(value.candidate)}",
     ring.Elected: lambda value: f"ring: ELECTED {value.number}, {letter(value.candidate)}",
-    ring.Ack: lambda value: f"ring: got it (election {value.number})",
+    ring.Ack: lambda value: f"ring: ack (election {value.number})",
 }
 
 
 def _pre_vote_reply(value: m.PreVoteReply) -> str:
     if value.granted:
         return f"yes (promised {ballot(value.promised)})"
-    return f"no, I hear {letter(value.leader)}"
+    return f"no, my leader is {letter(value.leader)}"
 
 
-def _refusal(value: m.PrepareRefused | m.BallotRefused) -> str:
+def _rejection(value: m.PrepareRefused | m.BallotRefused) -> str:
     text = f"{ballot(value.ballot)}: I promised {ballot(value.promised)}"
-    return text + (f" and hear {letter(value.leader)}" if value.leader else "")
+    return text + (f" and follow {letter(value.leader)}" if value.leader else "")
 
 
 def _prepare(value: m.Prepare) -> str:
     ordered = value.ordered_by != NO_BALLOT
-    return ballot(value.ballot) + (f" ordered by {ballot(value.ordered_by)}" if ordered else "")
+    return ballot(value.ballot) + (
+        f" in a transfer from {ballot(value.ordered_by)}" if ordered else ""
+    )
 
 
 def _acknowledged(value: m.AppendAck | m.HeartbeatAck) -> str:
@@ -162,22 +166,22 @@ def _round(number: int) -> str:
 
 def _read_index_reply(value: m.ReadIndexReply) -> str:
     if value.index < 0:
-        return f"{value.number}: I do not lead, or not yet"
-    return f"{value.number}: from {value.index} on"
+        return f"{value.number}: I am not a serving leader"
+    return f"{value.number}: index {value.index}"
 
 
 _DETAILS: dict[type, Callable[[Any], str]] = {
     m.Join: lambda value: "send me the log",
-    m.Dismissed: lambda value: "stop" if value.stop else "go on without a vote",
+    m.Dismissed: lambda value: "stop" if value.stop else "continue as a learner",
     m.NominateHint: lambda value: "you should lead",
-    m.PreVote: lambda value: f"would you hear me in {ballot(value.ballot)}?",
+    m.PreVote: lambda value: f"would you promise {ballot(value.ballot)}?",
     m.PreVoteReply: _pre_vote_reply,
     m.Prepare: _prepare,
     m.Promise: lambda value: (
         f"{ballot(value.ballot)}, last {position(value.last)}, commit {value.commit}"
     ),
-    m.PrepareRefused: _refusal,
-    m.BallotRefused: _refusal,
+    m.PrepareRefused: _rejection,
+    m.BallotRefused: _rejection,
     m.TransferOrder: lambda value: f"{ballot(value.ballot)}: take over",
     m.Pull: lambda value: (
         f"{ballot(value.ballot)} after {position(value.after)}"
@@ -189,11 +193,11 @@ _DETAILS: dict[type, Callable[[Any], str]] = {
     m.AppendMismatch: lambda value: (
         f"{ballot(value.ballot)} I do not hold that {value.previous_index}, try {value.matches}"
     ),
-    m.ReadIndex: lambda value: f"question {value.number}",
+    m.ReadIndex: lambda value: f"request {value.number}",
     m.ReadIndexReply: _read_index_reply,
-    m.OpenSession: lambda value: f"of {value.name} (copy {value.copy})",
+    m.OpenSession: lambda value: f"of {value.name} (attempt {value.copy})",
     m.Reply: lambda value: f"{value.number}",
     m.NotTaken: lambda value: (
-        f"{value.number if value.session else 'open'} (copy {value.copy}): {value.reason}"
+        f"{value.number if value.session else 'open'} (attempt {value.copy}): {value.reason}"
     ),
 }

@@ -1,6 +1,6 @@
-"""The commands of a scene of two processes and the link between them: real endpoints.
+"""Commands for transcripts of the link between two processes, which run on real endpoints.
 
-Every datagram is told as its chunks, when it arrives or is lost.
+Each datagram is shown as its chunks, when it arrives or is lost.
 """
 
 from __future__ import annotations
@@ -28,17 +28,19 @@ from distinv.wire.seal import PlainSeal
 class _End(EndpointHost):
     """One of the two processes."""
 
-    def __init__(self, stage: LinkStage, number: int) -> None:
-        endpoint = stage.endpoint(number, boot=1_000 + number, random=Random(number))
-        super().__init__(stage, (f"10.0.0.{number}", 4747), endpoint)
-        self.record = stage.record
+    def __init__(self, scenario: LinkScenario, number: int) -> None:
+        endpoint = scenario.endpoint(number, boot=1_000 + number, random=Random(number))
+        super().__init__(scenario, (f"10.0.0.{number}", 4747), endpoint)
+        self.record = scenario.record
         self.name = "ab"[number - 1]
         self.sent: list[str] = []
         self.received: list[str] = []
         self.to_lose = 0
 
     def describe(self, datagram: bytes) -> str:
-        """List the chunks. The header is in clear, and this seal only adds a checksum."""
+        """List the datagram's chunks. The header is unencrypted, and `PlainSeal` only adds a
+        checksum.
+        """
         head, sealed = datagram[:HEADER_BYTES], datagram[HEADER_BYTES:]
         body = PlainSeal().open_untrusted(self.endpoint.boot, 1, head, sealed)
         return " + ".join(map(_chunk, parse_chunks_untrusted(body)))
@@ -52,8 +54,8 @@ class _End(EndpointHost):
         self.record.say(f'{self.name}       receives "{incoming.body.decode()}"')
 
 
-class LinkStage(VirtualNetwork):
-    """Two processes a and b that have met."""
+class LinkScenario(VirtualNetwork):
+    """Two connected processes, a and b."""
 
     def __init__(self) -> None:
         super().__init__(faults=Faults(delay_us=(200, 200)), now=1_000_000)
@@ -69,10 +71,10 @@ class LinkStage(VirtualNetwork):
             a.endpoint.connect(b.id, b.address, self.now)
             a.turn()
             settle(self.record, self._run_ms)
-        assert a.endpoint.connected(b.id), "they have not met"
+        assert a.endpoint.connected(b.id), "the handshake did not complete"
 
     def do_send(self, name: str, *messages: str) -> None:
-        """Messages in one datagram, as those of one turn."""
+        """Send messages in one datagram, as in a single turn."""
         end, other = self._end(name), self._end("b" if name == "a" else "a")
         for message in messages:
             end.sent.append(message)
@@ -80,7 +82,7 @@ class LinkStage(VirtualNetwork):
         end.turn()
 
     def do_lose(self, name: str, count: str) -> None:
-        """The next datagrams of this end are lost."""
+        """Drop the next `count` datagrams from this process."""
         self._end(name).to_lose += int(count)
 
     def do_tick(self, time: str) -> None:
@@ -112,7 +114,7 @@ class LinkStage(VirtualNetwork):
     # --- checks -------------------------------------------------------------------------------
 
     def check_in_order(self) -> None:
-        """Each end has received what the other sent: all of it, once, in order."""
+        """Assert that each process has received all of the other's messages, once and in order."""
         a, b = self._ends.values()
         for end, other in ((a, b), (b, a)):
             assert end.received == other.sent, f"{end.name} has received {end.received}"
@@ -125,6 +127,6 @@ def _chunk(chunk: Chunk) -> str:
         return f"announce: {chunk.next_seq} sent so far"
     if isinstance(chunk, Ack):
         missing = [str(seq) for first, n in chunk.missing for seq in range(first, first + n)]
-        asked = f", send again {' '.join(missing)}" if missing else ""
-        return f"ack: all below {chunk.next_seq} are here{asked}"
+        asked = f", missing {' '.join(missing)}" if missing else ""
+        return f"ack: received all below {chunk.next_seq}{asked}"
     return "hello" if isinstance(chunk, Hello) else type(chunk).__name__.lower()

@@ -1,10 +1,12 @@
-"""Several nodes on one table: a scripted network, disks whose syncs are steps, a clock by hand.
+"""A harness for several nodes, with a scripted network, stepwise disk syncs and a manual clock.
 
-No wire, no engine, no store: only `Node`s, so a scene shows the protocol and runs in
-milliseconds. What leaves a node is checked against what its disk really holds at that moment
-(`Witness`), by code that shares nothing with the core's own bookkeeping.
+The harness runs only `Node`s, without the wire layer, the engine or the store, so a test shows the
+bare protocol and takes milliseconds. `InvariantChecker`, which shares no code with the core's
+bookkeeping, checks every outgoing message against what the sender's disk actually holds at that
+moment.
 
-Ordered messages arrive in order and wait while the way is cut; the others are lost then.
+Ordered messages arrive in order, and wait while their path is cut. Other messages are lost while it
+is cut.
 """
 
 from __future__ import annotations
@@ -15,9 +17,9 @@ from random import Random
 from typing import Any
 
 from attrs import Factory, define
-from scene_log import CLUSTER_ID, MS, birth_entry, command, log_of, voter_set
-from scene_server import Server
-from witness import Witness
+from core_builders import CLUSTER_ID, MS, bootstrap_entry, command, log_of, voter_set
+from core_harness_server import Server
+from invariant_checker import InvariantChecker
 
 from distinv.config import Limits, Timing
 from distinv.core import events
@@ -33,22 +35,22 @@ __all__ = [
     "CLUSTER_ID",
     "MS",
     "Held",
-    "Scene",
+    "CoreCluster",
     "Server",
-    "Witness",
-    "birth_entry",
+    "InvariantChecker",
+    "bootstrap_entry",
     "command",
     "log_of",
     "voter_set",
 ]
 
 _Which = Callable[[NodeId, NodeId, Any], bool]
-"""Picks messages by source, target and what they say."""
+"""A predicate on a message's source, target and content."""
 
 
 @define
 class _Link:
-    """What is under way in order from one process to another."""
+    """The ordered messages in flight from one process to another."""
 
     queue: deque[tuple[int, Any, int]] = Factory(deque)
     pumping: bool = False
@@ -56,18 +58,19 @@ class _Link:
 
 @define
 class Held:
-    """A message that a test keeps back."""
+    """A message that a test is holding back."""
 
     source: Server
     target: Server
     message: Any
 
 
-class Scene(EventQueue):
-    """A cluster of `count` servers with the ids 1.. and one virtual clock.
+class CoreCluster(EventQueue):
+    """A cluster of `count` servers, with ids starting at 1 and a shared virtual clock.
 
-    `learners` are further servers that begin blank. With `born=False` all begin blank and look
-    for one another; else they begin with `logs` (the birth alone by default) and `promised`.
+    `learners` are additional servers that start uninitialized. With `bootstrapped=False`, all
+    servers start uninitialized and discover each other. Otherwise the voters start with `logs` (by
+    default only the bootstrap entry) and `promised`.
     """
 
     def __init__(
@@ -76,7 +79,7 @@ class Scene(EventQueue):
         *,
         learners: int = 0,
         seed: int = 0,
-        born: bool = True,
+        bootstrapped: bool = True,
         expect: int | None = None,
         election: ElectionFactory = Silent,
         timing: Timing | None = None,
@@ -97,15 +100,17 @@ class Scene(EventQueue):
         self.latency_us = latency_us
         self.jitter: Callable[[], int] = lambda: 0
         self.loss: Callable[[], bool] = lambda: False
-        self.witness = Witness()
+        self.checker = InvariantChecker()
         self.sent: list[tuple[NodeId, NodeId, Any]] = []
         self.cuts: set[tuple[NodeId, NodeId]] = set()
         self.lose: _Which = lambda *_: False
-        """A test's own filter; True loses the message, ordered or not."""
+        """A filter set by the test. If it returns True, the message is lost, even if it is
+        ordered.
+        """
         self.on_message: Callable[[str, NodeId, NodeId, Any], None] = lambda *_: None
-        """Told what becomes of a message: it is "taken", "lost" or "held"."""
+        """Called with the outcome of each message: "taken", "lost" or "held"."""
         self.on_step: Callable[[Server], None] = lambda _: None
-        """Told after every step of a server."""
+        """Called after every step of a server."""
         self._holds: list[tuple[_Which, list[Held]]] = []
         self._links: dict[tuple[NodeId, NodeId], _Link] = {}
         self.servers: dict[NodeId, Server] = {}
@@ -114,12 +119,12 @@ class Scene(EventQueue):
         for number in range(1, count + learners + 1):
             server = self.servers[NodeId(number)] = Server(self, NodeId(number), expected)
             server.sync_us = sync_us
-            if born and number <= count:
+            if bootstrapped and number <= count:
                 entries = (logs or {}).get(number, log_of(ids))
                 self._prepare_disk(server, entries, promised or {})
         for server in self.servers.values():
             server.start()
-        if learners or not born:
+        if learners or not bootstrapped:
             self.announce()
 
     def _prepare_disk(
@@ -138,13 +143,13 @@ class Scene(EventQueue):
     # --- time ---------------------------------------------------------------------------------
 
     def run(self, ms: int, until: Callable[[], bool] | None = None) -> bool:
-        """Let time pass; True as soon as `until` holds."""
+        """Advance time by `ms`. Stop early and return True as soon as `until` holds."""
         return self.advance(self.now + ms * MS, until)
 
     # --- network ------------------------------------------------------------------------------
 
     def cut(self, *ways: tuple[int, int]) -> None:
-        """Nothing passes from the first to the second any more."""
+        """Block all traffic from source to target for each given pair."""
         self.cuts.update((NodeId(one), NodeId(other)) for one, other in ways)
 
     def isolate(self, id: int) -> None:
@@ -157,7 +162,7 @@ class Scene(EventQueue):
         self.lose = lambda *_: False
 
     def hold(self, which: Callable[[Any], bool]) -> list[Held]:
-        """Keep back what `which` picks, until `release`."""
+        """Hold back the messages that match `which`, until `release` is called."""
         return self.hold_between(lambda source, to, message: which(message))
 
     def hold_between(self, which: _Which) -> list[Held]:
@@ -166,7 +171,7 @@ class Scene(EventQueue):
         return held
 
     def release(self, held: list[Held]) -> None:
-        """Deliver what was held back, now, and hold nothing back any more."""
+        """Deliver the held messages immediately, and stop holding back new messages."""
         self._holds = [each for each in self._holds if each[1] is not held]
         for each in held:
             self.pass_on(each)
@@ -181,7 +186,7 @@ class Scene(EventQueue):
             self.on_message("lost", held.source.id, held.target.id, held.message)
 
     def post(self, source: Server, to: NodeId, message: Any) -> None:
-        self.witness.on_send(source, message)
+        self.checker.on_send(source, message)
         self.sent.append((source.id, to, message))
         target = self.servers.get(to)
         if target is None or self.lose(source.id, to, message):
@@ -235,12 +240,14 @@ class Scene(EventQueue):
         if birth is not None and not isinstance(message, (BirthOffer, BirthAnswer)):
             belongs = cluster_id != 0 and cluster_id == birth.cluster_id
             if not belongs:
-                return  # the engine's rule: a blank server takes part in its own cluster only
+                # As in the engine, an uninitialized server accepts messages only from its own
+                # cluster.
+                return
         self.on_message("taken", source.id, target.id, message)
         target.deliver(events.Received(source.id, message))
 
     def reset_links(self, one: Server, other: Server) -> None:
-        """A process has started anew: nothing that was under way in order arrives."""
+        """Drop the ordered messages in flight between two servers, as after a restart."""
         for source, target in ((one, other), (other, one)):
             link = self._links.get((source.id, target.id))
             if link is not None:
@@ -253,16 +260,16 @@ class Scene(EventQueue):
             server.turn(events.LinkLost(peer))
 
     def break_link(self, source: int, target: int) -> None:
-        """What is under way in order from `source` is lost; it is told."""
+        """Drop the ordered messages in flight from `source` to `target`, and notify `source`."""
         link = self._links.get((NodeId(source), NodeId(target)))
         if link is not None:
             link.queue.clear()
         self._lost(self[source], self[source].boot, NodeId(target))
 
-    # --- being known --------------------------------------------------------------------------
+    # --- beacons ------------------------------------------------------------------------------
 
     def announce(self) -> None:
-        """Every server makes itself known to all, again and again."""
+        """Make every server send periodic beacons to all others."""
         for server in self.servers.values():
             if server.alive and server.node.identified:
                 self._announce_one(server)
@@ -292,24 +299,24 @@ class Scene(EventQueue):
             if not (target.cluster_id and foreign):
                 target.turn(events.BeaconSeen(source, beacon))
 
-    # --- people -------------------------------------------------------------------------------
+    # --- helpers for tests --------------------------------------------------------------------
 
     @property
     def leader(self) -> Server | None:
-        """Who serves, in the highest ballot."""
+        """The serving leader with the highest ballot, or None."""
         serving = [server for server in self.servers.values() if server.serves]
         return max(serving, key=lambda server: server.node.leader_ballot, default=None)
 
     def elect(self, id: int, ms: int = 3_000) -> Server:
-        """Let `id` campaign, as if its leader had ordered it, and wait until it serves."""
+        """Make server `id` campaign as in a leadership transfer, and wait until it serves."""
         server = self[id]
-        server.node.become_candidate("the scene wants it", server.node.leader_ballot)
+        server.node.become_candidate("requested by the test", server.node.leader_ballot)
         server.turn()
-        assert self.run(ms, lambda: server.serves), server.tells
+        assert self.run(ms, lambda: server.serves), server.log_lines
         return server
 
     def settle(self, ms: int = 10_000) -> Server:
-        """Wait until somebody serves and all who live have applied the same log."""
+        """Wait until a leader serves and all running servers have applied its whole log."""
 
         def settled() -> bool:
             leader = self.leader
@@ -319,19 +326,19 @@ class Scene(EventQueue):
                 if server.alive
             )
 
-        assert self.run(ms, settled), {s.id: s.tells[-3:] for s in self.servers.values()}
+        assert self.run(ms, settled), {s.id: s.log_lines[-3:] for s in self.servers.values()}
         leader = self.leader
         assert leader is not None
         return leader
 
     @property
     def committed(self) -> list[Entry]:
-        """What was applied anywhere, of the one cluster there is."""
+        """The entries that any server has applied. There must be exactly one cluster."""
         (cluster_id,) = {server.cluster_id for server in self.servers.values() if server.cluster_id}
-        return self.witness.history(cluster_id)
+        return self.checker.history(cluster_id)
 
     def numbers(self) -> list[int]:
-        """The numbers of the committed commands, in their order."""
+        """Return the numbers of the committed commands, in log order."""
         return [
             each.number
             for entry in self.committed
@@ -341,7 +348,7 @@ class Scene(EventQueue):
         ]
 
     def messages(self, kind: type, source: int | None = None, to: int | None = None) -> list[Any]:
-        """What was sent of one kind, in order."""
+        """Return the sent messages of one type, in order."""
         return [
             message
             for one, other, message in self.sent

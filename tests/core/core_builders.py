@@ -1,4 +1,4 @@
-"""What scenes are made of: logs, voter sets and commands, made the same way every time."""
+"""Deterministic builders of logs, voter sets and commands for core tests."""
 
 from __future__ import annotations
 
@@ -26,14 +26,16 @@ def voter_set(ids: Iterable[int], cluster_id: int = CLUSTER_ID) -> VoterSet:
     return VoterSet("shop", cluster_id, tuple(Voter(id, f"s{id}") for id in ids))
 
 
-def birth_entry(ids: Iterable[int]) -> Entry:
+def bootstrap_entry(ids: Iterable[int]) -> Entry:
     payload = encode_voters(voter_set(ids))
     return make_entry(ORIGIN, NO_BALLOT, 0, EntryKind.VOTERS, payload)
 
 
 def log_of(ids: Iterable[int], *tail: tuple[int, int]) -> list[Entry]:
-    """A log: the birth, then an entry for each (term, owner). Equal calls, equal logs."""
-    entries = [birth_entry(ids)]
+    """Return a log with the bootstrap entry and one entry per (term, owner). Equal arguments give
+    equal logs.
+    """
+    entries = [bootstrap_entry(ids)]
     for term, owner in tail:
         payload = f"{len(entries) + 1} {term}.{owner}".encode()
         ballot = Ballot(term, NodeId(owner))

@@ -1,7 +1,7 @@
-"""The commands of a scene of whole servers and a till that sells.
+"""Commands for transcripts with complete servers and a client, the till.
 
-Told are the messages between the till and the servers, and what becomes of the log. What servers
-say to one another is hidden: other scenes are about that.
+These transcripts show the messages between the till and the servers, and the changes to the log.
+Messages between servers are hidden, because other transcripts cover them.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import get_args
 
 import words
-from record import PATIENCE_MS, Record, settle
+from record import TIMEOUT_MS, Record, settle
 from recorder import Recorder
 from script import ScriptError, duration_ms, expect
 from shop import Shop, ShopServer
@@ -26,12 +26,12 @@ from distinv.inventory.protocol.outcomes import Accepted, Refused, decode_outcom
 from distinv.wire import messages
 from distinv.wire.batch import SessionCommand, decode_batch
 
-_TOLD = {"OpenSession", "SessionOpened", "Request", "Reply", "NotTaken", "Answer", "QueryFailed"}
-_HIDDEN = {kind.__name__ for kind in get_args(messages.Message)} - _TOLD
+_SHOWN = {"OpenSession", "SessionOpened", "Request", "Reply", "NotTaken", "Answer", "QueryFailed"}
+_HIDDEN = {kind.__name__ for kind in get_args(messages.Message)} - _SHOWN
 
 
-class ShopStage:
-    """Servers a, b, c, … with the election bully, and the client `till`."""
+class ShopScenario:
+    """Servers a, b, c, … with the bully election, and the client `till`."""
 
     def __init__(self) -> None:
         self._shop: Shop | None = None
@@ -42,7 +42,7 @@ class ShopStage:
     @property
     def shop(self) -> Shop:
         if self._shop is None:
-            raise ScriptError("a scene begins with 'shop'")
+            raise ScriptError("a transcript must begin with 'shop'")
         return self._shop
 
     @property
@@ -60,7 +60,7 @@ class ShopStage:
 
     def do_shop(self, count: str) -> None:
         if self._shop is not None:
-            raise ScriptError("the shop is there already")
+            raise ScriptError("the shop already exists")
         self._shop = shop = Shop(int(count), self.record, self._on_till_turn)
         self._recorder = Recorder(shop, self.record, "bully", describe)
         self._recorder.hidden = set(_HIDDEN)
@@ -77,18 +77,20 @@ class ShopStage:
         self.shop.run_ms(duration_ms(time))
 
     def do_run(self, until: str, who: str, what: str = "") -> None:
-        """`run until quiet`, `run until b serves`, `run until till answered`."""
-        expect(until == "until", "run until what?")
+        """Advance time until a condition holds: `run until quiet`, `run until b serves` or `run
+        until till answered`.
+        """
+        expect(until == "until", "expected 'run until'")
         if who == "quiet":
             settle(self.record, self.shop.run_ms)
             return
         if (who, what) == ("till", "answered"):
-            came = self.shop.run_ms(PATIENCE_MS, lambda: not self._calls)
+            came = self.shop.run_ms(TIMEOUT_MS, lambda: not self._calls)
         else:
-            servers = [*self.shop.servers.values()] if who == "somebody" else [self._server(who)]
-            expect(what == "serves", "run until somebody serves")
-            came = self.shop.run_ms(PATIENCE_MS, lambda: any(server.serves for server in servers))
-        assert came, f"not within {PATIENCE_MS} ms"
+            servers = [*self.shop.servers.values()] if who == "any" else [self._server(who)]
+            expect(what == "serves", "expected 'run until NAME serves'")
+            came = self.shop.run_ms(TIMEOUT_MS, lambda: any(server.serves for server in servers))
+        assert came, f"timed out after {TIMEOUT_MS} ms"
 
     # --- the till -----------------------------------------------------------------------------
 
@@ -103,7 +105,7 @@ class ShopStage:
 
     def _call(self, text: str, call: Call[object]) -> None:
         session, now = self.shop.till.session, self.shop.now
-        self._calls[session.submit(call.encode(), now, now + PATIENCE_MS * 1_000)] = text
+        self._calls[session.submit(call.encode(), now, now + TIMEOUT_MS * 1_000)] = text
         self.shop.till.turn()
 
     def _on_till_turn(self) -> None:
@@ -119,20 +121,20 @@ class ShopStage:
         assert isinstance(completion.value, bytes)
         outcome = decode_outcome(completion.value)
         if isinstance(outcome, Accepted):
-            self.record.say(f"till    {text}: done, the inventory's command {outcome.seq}")
+            self.record.say(f"till    {text}: accepted with seq {outcome.seq}")
         else:
             code = outcome.code if isinstance(outcome, Refused) else type(outcome).__name__
-            self.record.say(f"till    {text}: refused, {code}")
+            self.record.say(f"till    {text}: rejected, {code}")
 
     # --- servers and network ------------------------------------------------------------------
 
     def do_crash(self, name: str) -> None:
         self._server(name).crash()
-        self.record.say(f"{name}       is gone")
+        self.record.say(f"{name}       crashes")
 
     def do_restart(self, name: str) -> None:
         server = self._server(name, alive=False)
-        expect(not server.alive, f"{name} runs")
+        expect(not server.alive, f"{name} is still running")
         server.start()
         self.recorder.forget(server)
         self.record.say(f"{name}       starts, log to {words.position(server.node.log.last)}")
@@ -154,30 +156,30 @@ class ShopStage:
         self.shop.blocked.clear()
 
     def do_smuggle(self, name: str, number: str) -> None:
-        """A copy of that number, as it is in this leader's log, is appended once more."""
+        """Append a duplicate of command `number` from this leader's log."""
         server = self._server(name)
-        expect(server.serves, f"{name} does not serve")
+        expect(server.serves, f"{name} is not serving")
         for entry in server.durable:
             batch = decode_batch(entry.payload) if entry.kind == EntryKind.COMMANDS else ()
             for command in batch:
                 if isinstance(command, SessionCommand) and command.number == int(number):
                     effects = server.node.step(Submit((command,)), self.shop.now)
-                    assert not effects, "only a leader takes commands"
+                    assert not effects, "only a leader accepts commands"
                     server.turn()
                     return
-        raise ValueError(f"the log of {name} holds no number {number}")
+        raise ValueError(f"the log of {name} has no command {number}")
 
-    # --- looking ------------------------------------------------------------------------------
+    # --- inspection ---------------------------------------------------------------------------
 
     def do_logs(self, first: str = "1") -> None:
-        """What their disks hold, from an index on."""
+        """Show the durable logs, starting at index `first`."""
         for server in self.shop.servers.values():
             entries = server.durable[int(first) - 1 :]
             texts = [words.entry(entry, describe) for entry in entries]
             self.record.say(f"{letter(server.id)}  " + (" · ".join(texts) or "nothing"))
 
     def do_stock(self, sku: str) -> None:
-        """What every server that lives has, by its own store."""
+        """Show the stock in each running server's store."""
         for name, on_hand in self._stock(sku).items():
             self.record.say(f"{name}       has {on_hand} {sku}")
 
@@ -196,24 +198,26 @@ class ShopStage:
 
     def check_stock(self, sku: str, on_hand: str) -> None:
         found = self._stock(sku)
-        assert set(found.values()) == {int(on_hand)}, f"on hand are {found}"
+        assert set(found.values()) == {int(on_hand)}, f"the on-hand quantities are {found}"
 
     def check_answered(self) -> None:
         assert not self._calls, f"not answered: {', '.join(self._calls.values())}"
 
     def check_prefix(self) -> None:
-        """What any two servers have applied is the same as far as both have it."""
+        """Assert that each server's applied log is a prefix of the longest applied log."""
         logs = {letter(each.id): each.durable[: each.applied] for each in self._living()}
         longest = max(logs.values(), key=len)
         for name, log in logs.items():
             same = [each.hash for each in log] == [each.hash for each in longest[: len(log)]]
-            assert same, f"{name} has applied another log"
+            assert same, f"{name} has applied a different log"
 
     def check_one_leader_per_ballot(self) -> None:
         assert not self.recorder.rivals, f"two leaders in {', '.join(self.recorder.rivals)}"
 
     def check_effects_once(self) -> None:
-        """No number of a session took effect twice, and each that did is one of the inventory's."""
+        """Assert that no command took effect twice, and that the inventory counted each command
+        that took effect.
+        """
         for server in self._living():
             twice = [number for (_, number), count in server.effects.items() if count > 1]
             assert not twice, f"{letter(server.id)}: numbers {twice} took effect twice"
@@ -222,7 +226,7 @@ class ShopStage:
 
 
 def describe(command: bytes) -> str:
-    """An inventory command in a few words."""
+    """Return a short description of an inventory command."""
     operations = decode_command_untrusted(command).operations
     return " and ".join(_operation(each) for each in operations)
 

@@ -1,4 +1,4 @@
-"""One node of a scene, with its disk and its driver."""
+"""One node of the core test harness, with its disk and its driver."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from attrs import Factory, define
-from scene_log import command
+from core_builders import command
 
 from distinv.core import events
 from distinv.core.candidate import Candidate
@@ -24,65 +24,65 @@ from distinv.wire.frame import SPEAKS
 from distinv.wire.messages import Append, PullReply
 
 if TYPE_CHECKING:
-    from scene import Scene
+    from core_harness import CoreCluster
 
 EPOCH_US = 1_700_000_000_000_000
 
 
 @define(eq=False)
 class Server:
-    """One node with its disk."""
-
-    scene: Scene
+    cluster: CoreCluster
     id: NodeId
     expect: int = 0
     protocol: int = SPEAKS[1]
-    """The newest that its release speaks; from the next start on."""
+    """Newest protocol version that the server supports. A change takes effect at the next start."""
     storage: MemoryStorage = Factory(MemoryStorage)
     sync_us: int = 100
     stalled: bool = False
-    """The disk: writes are taken and never end."""
+    """Whether the disk accepts writes but never completes them."""
     late_us: int = 0
-    """How late this process runs whenever something is due."""
+    """Delay with which this process handles every deadline."""
     batch_us: int = 0
-    """What arrives within this time is taken in with one turn."""
+    """Events that arrive within this time are handled in one turn."""
     skew_us: int = 0
     alive: bool = False
     boot: int = 0
     applied: int = 0
     stored: int = 0
-    """What its store holds durably by itself: from there it goes on after a restart."""
+    """Index up to which the store is durable. The server resumes from there after a restart."""
     node: Node = Factory(lambda: None, takes_self=False)  # type: ignore[assignment]
     heard_boots: dict[NodeId, int] = Factory(dict)
     serving_changes: list[events.LeaderChanged] = Factory(list)
     not_appended: list[LogCommand] = Factory(list)
     ready: dict[int, int] = Factory(dict)
-    """Reads that may be served: ticket -> index."""
+    """The read index of each read that may be served, by request id."""
     failed: list[int] = Factory(list)
-    answers: dict[int, events.RequestAnswered] = Factory(dict)
-    """What became of orders, by their tickets."""
-    tells: list[str] = Factory(list)
+    responses: dict[int, events.RequestAnswered] = Factory(dict)
+    """Responses to admin requests, by request id."""
+    log_lines: list[str] = Factory(list)
     probes: list[NodeId] = Factory(list)
     fetches: list[NodeId] = Factory(list)
-    """From whom it wanted a snapshot. It gets one in its own time: see `install`."""
+    """The servers from which a snapshot was requested. The test delivers it by calling
+    `install`.
+    """
     cluster_id: int = 0
     _floors: dict[int, int] = Factory(dict)
     _staged: deque[tuple[int, int, tuple[Record, ...]]] = Factory(deque)
-    """(node's ticket, storage's ticket, records) of the writes under way."""
+    """The node's write id, the storage's write id and the records of each pending write."""
     _syncing: bool = False
     _commit: int = 0
     _wake_at: int | None = None
     _inbox: list[events.Event] = Factory(list)
     _was_committed: int = 0
 
-    # --- life ---------------------------------------------------------------------------------
+    # --- lifecycle ----------------------------------------------------------------------------
 
     def start(self) -> None:
-        scene = self.scene
+        cluster = self.cluster
         recovered = self.storage.recover()
         self.boot += 1
-        random = Random(f"{scene.seed} {self.id} {self.boot}")
-        context = ElectionContext(self.id, random, scene.timing)
+        random = Random(f"{cluster.seed} {self.id} {self.boot}")
+        context = ElectionContext(self.id, random, cluster.timing)
         self.applied = self._commit = self.stored
         self._staged.clear()
         self._inbox.clear()
@@ -94,45 +94,45 @@ class Server:
             cluster_name="shop",
             recovered=recovered,
             applied=self.stored,
-            timing=scene.timing,
-            limits=scene.limits,
+            timing=cluster.timing,
+            limits=cluster.limits,
             random=random,
-            now=scene.now,
+            now=cluster.now,
             has_client_data=False,
             speaks=(SPEAKS[0], self.protocol),
         )
         self.node = Node(
             startup,
             expect=self.expect,
-            election_label="scene",
-            election=scene.election(context),
-            preempt=scene.preempt,
+            election_label="harness",
+            election=cluster.election(context),
+            preempt=cluster.preempt,
         )
         current = self.node.membership.current()
         self.cluster_id = current.cluster_id if current is not None else 0
         self._was_committed = self.node.commit
         self.alive = True
         self._wake_at = None
-        self.scene.witness.on_durable(self)
-        for other in scene.servers.values():
-            scene.reset_links(other, self)
+        self.cluster.checker.on_durable(self)
+        for other in cluster.servers.values():
+            cluster.reset_links(other, self)
         self.turn()
 
     def crash(self, kept: int = 0) -> None:
-        """Power off; the first `kept` writes under way reached the disk all the same."""
+        """Cut the power. The first `kept` pending writes still reach the disk."""
         self.alive = False
         self._wake_at = None
         for _, _, records in [*self._staged][:kept]:
-            self.scene.witness.on_written(self, records)
+            self.cluster.checker.on_written(self, records)
         self.storage.crash(kept)
-        self.scene.witness.on_durable(self)
+        self.cluster.checker.on_durable(self)
 
     def restart(self) -> None:
         if self.alive:
             self.crash()
         self.start()
 
-    # --- what its disk holds, durably ---------------------------------------------------------
+    # --- durable state ------------------------------------------------------------------------
 
     @property
     def durable(self) -> list[Entry]:
@@ -143,7 +143,7 @@ class Server:
         return self.storage._durable.promised
 
     def holds_durably(self, index: int, digest: bytes) -> bool:
-        """Whether its log has this entry on disk, or had it until its store did."""
+        """Return whether the entry is on disk, in the log or compacted into the store."""
         image = self.storage._durable
         if index < image.before.index:
             return self.history[index - 1].hash == digest
@@ -151,11 +151,11 @@ class Server:
         return position is not None and position.hash == digest
 
     @property
-    def writes_under_way(self) -> int:
+    def pending_writes(self) -> int:
         return len(self._staged)
 
     def sync(self) -> None:
-        """End every write that has been handed over."""
+        """Complete all pending writes."""
         if self._staged:
             ticket, stored, _ = self._staged[-1]
             self._end_sync(self.boot, ticket, stored)
@@ -163,18 +163,18 @@ class Server:
     # --- turns --------------------------------------------------------------------------------
 
     def step(self, event: events.Event) -> None:
-        self.node.read_clock(EPOCH_US + self.skew_us + self.scene.now, self.scene.now)
-        self._carry_out(self.node.step(event, self.scene.now))
+        self.node.read_clock(EPOCH_US + self.skew_us + self.cluster.now, self.cluster.now)
+        self._carry_out(self.node.step(event, self.cluster.now))
         self.node.check()
-        self.scene.witness.on_step(self)
+        self.cluster.checker.on_step(self)
         if self.node.commit > self._was_committed:
             before, self._was_committed = self._was_committed, self.node.commit
             if isinstance(self.node.role, Leader):
-                self.scene.witness.on_commit(self, before, self.node.commit)
-        self.scene.on_step(self)
+                self.cluster.checker.on_commit(self, before, self.node.commit)
+        self.cluster.on_step(self)
 
     def turn(self, *what: events.Event) -> None:
-        """One turn of a driver."""
+        """Run one turn of the driver."""
         if not self.alive:
             return
         for event in what:
@@ -185,13 +185,13 @@ class Server:
         self._plan_wake()
 
     def deliver(self, event: events.Event) -> None:
-        """Take `event` in with this turn, or with the next one when turns are batches."""
+        """Handle `event` immediately, or in the next batch if `batch_us` is set."""
         if not self.batch_us:
             self.turn(event)
             return
         self._inbox.append(event)
         if len(self._inbox) == 1:
-            self.scene.after(self.batch_us, self._drain, self.boot)
+            self.cluster.after(self.batch_us, self._drain, self.boot)
 
     def _drain(self, boot: int) -> None:
         if boot == self.boot and self.alive:
@@ -202,17 +202,17 @@ class Server:
         due = self.node.deadline()
         if due is None:
             return
-        at = max(due, self.scene.now) + self.late_us
+        at = max(due, self.cluster.now) + self.late_us
         if self._wake_at is None or at < self._wake_at:
             self._wake_at = at
-            self.scene.at(at, self._wake, self.boot, at)
+            self.cluster.at(at, self._wake, self.boot, at)
 
     def _wake(self, boot: int, at: int) -> None:
         if boot != self.boot or not self.alive or self._wake_at != at:
             return
         self._wake_at = None
         due = self.node.deadline()
-        if due is not None and due <= self.scene.now:
+        if due is not None and due <= self.cluster.now:
             self.turn(events.TimeReached())
         else:
             self._plan_wake()
@@ -220,25 +220,25 @@ class Server:
     def _apply_next(self) -> None:
         index = self.applied + 1
         entry = self.node.log.body(index) or self.storage.read(index, index, 1)[0]
-        self.scene.witness.on_applied(self, entry)
+        self.cluster.checker.on_applied(self, entry)
         self.applied = index
         self.step(events.EntryApplied(index))
 
     # --- the store ----------------------------------------------------------------------------
 
-    def shorten(self) -> None:
-        """What is applied is durable in the store: the log may lose its beginning."""
+    def compact(self) -> None:
+        """Make the applied entries durable in the store, so that the log can be compacted."""
         self.stored = self.applied
         self.turn(events.StoreDurable(self.applied))
 
     def install(self, source: Server) -> None:
-        """What `source` has applied takes the place of the own store."""
+        """Install a snapshot of everything that `source` has applied."""
         index = source.applied
         base = source.storage._durable.base
         if base is None or base.position.index != index:
             base = source.node.log.base_at(index)
         self.stored = self.applied = self._commit = index
-        self.scene.witness.on_installed(self, source.history[:index])
+        self.cluster.checker.on_installed(self, source.history[:index])
         self._was_committed = max(self._was_committed, index)
         self.turn(events.Installed(base))
 
@@ -247,10 +247,10 @@ class Server:
     def _carry_out(self, effects: Sequence[events.Effect]) -> None:
         for effect in effects:
             if isinstance(effect, events.Send):
-                self.scene.post(self, effect.to, effect.message)
+                self.cluster.post(self, effect.to, effect.message)
             elif isinstance(effect, events.MulticastMessage):
                 for peer in effect.peers:
-                    self.scene.post(self, peer, effect.message)
+                    self.cluster.post(self, peer, effect.message)
             elif isinstance(effect, events.SendEntries):
                 self._send_entries(effect)
             elif isinstance(effect, events.Write):
@@ -266,12 +266,12 @@ class Server:
             elif isinstance(effect, events.NotAppended):
                 self.not_appended.extend(effect.commands)
             elif isinstance(effect, events.RequestAnswered):
-                self.answers[effect.ticket] = effect
+                self.responses[effect.ticket] = effect
             elif isinstance(effect, events.LeaderChanged):
                 self.serving_changes.append(effect)
             elif isinstance(effect, events.Born):
                 self.cluster_id = effect.cluster_id
-                self.scene.witness.on_born(self)
+                self.cluster.checker.on_bootstrapped(self)
             elif isinstance(effect, events.MembersChanged):
                 pass
             elif isinstance(effect, events.FetchSnapshot):
@@ -279,22 +279,22 @@ class Server:
             elif isinstance(effect, events.Probe):
                 self.probes.append(effect.peer)
             else:
-                self.tells.append(effect.text)
+                self.log_lines.append(effect.text)
 
     def _send_entries(self, effect: events.SendEntries) -> None:
         first, node = effect.previous.index + 1, self.node
-        entries = node.log.bodies(first, effect.last, self.scene.limits.pull_bytes)
-        assert entries is not None, "scenes keep all bodies"
+        entries = node.log.bodies(first, effect.last, self.cluster.limits.pull_bytes)
+        assert entries is not None, "the harness keeps all entry bodies in memory"
         message: Append | PullReply
         base = node.log.base.index
         if effect.pulled:
             message = PullReply(effect.ballot, effect.previous, tuple(entries), True, 0, base)
         else:
             message = Append(effect.ballot, effect.previous, tuple(entries), node.commit, 0)
-        self.scene.post(self, effect.to, message)
+        self.cluster.post(self, effect.to, message)
 
     def resume(self) -> None:
-        """The disk goes on after it was `stalled`."""
+        """Resume a stalled disk."""
         self.stalled = False
         if self._staged:
             self._start_sync()
@@ -303,15 +303,15 @@ class Server:
         if not self._syncing and not self.stalled:
             self._syncing = True
             ticket, stored, _ = self._staged[-1]
-            self.scene.after(self.sync_us, self._end_sync, self.boot, ticket, stored)
+            self.cluster.after(self.sync_us, self._end_sync, self.boot, ticket, stored)
 
     def _end_sync(self, boot: int, ticket: int, stored: int) -> None:
         if boot != self.boot or not self.alive:
             return
         self.storage.make_durable(stored)
-        self.scene.witness.on_durable(self)
+        self.cluster.checker.on_durable(self)
         while self._staged and self._staged[0][0] <= ticket:
-            self.scene.witness.on_written(self, self._staged.popleft()[2])
+            self.cluster.checker.on_written(self, self._staged.popleft()[2])
         self._syncing = False
         if self._staged:
             self._start_sync()
@@ -323,28 +323,28 @@ class Server:
         self.turn(*(events.Submit((command(number),)) for number in numbers))
 
     def transfer(self, ticket: int, target: int | None) -> None:
-        """Somebody wants `target` to lead, or whoever is best."""
+        """Request a leadership transfer to `target`, or to the best successor if it is None."""
         self.turn(events.TransferLeadership(None if target is None else NodeId(target), ticket))
 
     def change_vote(self, ticket: int, server: int, *, votes: bool, confirmed: bool = True) -> None:
-        """Somebody wants `server` to have a vote, or none."""
+        """Request that `server` be added to the voter set or removed from it."""
         self.turn(events.VoteChange(ticket, NodeId(server), votes, confirmed=confirmed))
 
     def read(self, ticket: int) -> None:
-        """A linearizable read arrives: whatever was applied anywhere may be known outside."""
+        """Start a linearizable read, which must see every entry that any server has applied."""
         self._floors[ticket] = len(self.history)
         self.turn(events.Read(ticket))
 
     def _reads_ready(self, effect: events.ReadReady) -> None:
         for ticket in effect.tickets:
-            assert ticket not in self.ready, f"read {ticket} is answered twice"
-            assert effect.index >= self._floors[ticket], "a read from before what was known"
+            assert ticket not in self.ready, f"read {ticket} got two responses"
+            assert effect.index >= self._floors[ticket], "stale read"
             self.ready[ticket] = effect.index
 
     @property
     def history(self) -> list[Entry]:
-        """What is committed in its cluster, as far as anybody outside can know."""
-        return self.scene.witness.history(self.cluster_id)
+        """The committed entries of this server's cluster that a client could have observed."""
+        return self.cluster.checker.history(self.cluster_id)
 
     @property
     def leads(self) -> bool:

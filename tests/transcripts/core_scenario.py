@@ -1,6 +1,6 @@
-"""The commands of a scene of nodes: the protocol alone, on the core's own `Node`s.
+"""Commands for transcripts of the bare protocol, which run on the core's `Node`s.
 
-Nothing happens by itself: messages arrive and disks sync while time passes (`tick`, `run`).
+Messages arrive and disks sync only while a command advances time (`tick`, `run`).
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from typing import Any
 
 import attrs
 import words
-from record import PATIENCE_MS, Record, settle
+from core_harness import CoreCluster, Held, Server, voter_set
+from record import TIMEOUT_MS, Record, settle
 from recorder import Recorder, commands_of
-from scene import Held, Scene, Server, voter_set
 from script import ScriptError, duration_ms, duration_us, expect
 from words import letter, node_of
 
@@ -35,12 +35,12 @@ _ELECTIONS: dict[str, ElectionFactory] = {
 }
 
 
-class CoreStage:
-    """A cluster of servers a, b, c, … with an election that keeps silent unless told otherwise."""
+class CoreScenario:
+    """A cluster of servers a, b, c, … whose election is silent by default."""
 
     def __init__(self) -> None:
-        self._scene: Scene | None = None
-        self.record = Record(lambda: self._scene.now if self._scene is not None else 0)
+        self._cluster: CoreCluster | None = None
+        self.record = Record(lambda: self._cluster.now if self._cluster is not None else 0)
         self._recorder: Recorder | None = None
         self._held: list[list[Held]] = []
         self._election = ""
@@ -48,10 +48,10 @@ class CoreStage:
         self._tickets = 0
 
     @property
-    def scene(self) -> Scene:
-        if self._scene is None:
-            raise ScriptError("a scene begins with 'servers'")
-        return self._scene
+    def cluster(self) -> CoreCluster:
+        if self._cluster is None:
+            raise ScriptError("a transcript must begin with 'servers'")
+        return self._cluster
 
     @property
     def recorder(self) -> Recorder:
@@ -59,7 +59,7 @@ class CoreStage:
         return self._recorder
 
     def _server(self, name: str, *, alive: bool = True) -> Server:
-        server = self.scene.servers.get(node_of(name))
+        server = self.cluster.servers.get(node_of(name))
         if server is None:
             raise ValueError(f"there is no server {name}")
         if alive and not server.alive:
@@ -67,15 +67,19 @@ class CoreStage:
         return server
 
     def _living(self) -> list[Server]:
-        return [server for server in self.scene.servers.values() if server.alive]
+        return [server for server in self.cluster.servers.values() if server.alive]
 
-    # --- the stage ----------------------------------------------------------------------------
+    # --- setup --------------------------------------------------------------------------------
 
     def do_servers(self, count: str, *settings: str) -> None:
-        """`election=NAME`, `disk=TIME`, `network=TIME`, `seed=N`, `learners=N` (further servers
-        that have nothing yet), any of `Limits`, and any of `Timing` without its unit."""
-        if self._scene is not None:
-            raise ScriptError("the servers are there already")
+        """Create the cluster.
+
+        The settings are `election=NAME`, `disk=TIME`, `network=TIME`, `seed=N`, `learners=N`
+        (additional uninitialized servers), any field of `Limits`, and any field of `Timing` without
+        its `_us` suffix.
+        """
+        if self._cluster is not None:
+            raise ScriptError("the servers already exist")
         election, disk_us, network_us, seed = "silent", 100, 100, 0
         learners = 0
         limits: dict[str, int] = {}
@@ -97,8 +101,8 @@ class CoreStage:
             elif f"{name}_us" in attrs.fields_dict(Timing):
                 timing[f"{name}_us"] = duration_us(value)
             else:
-                raise ValueError(f"{setting!r} cannot be set")
-        self._scene = scene = Scene(
+                raise ValueError(f"unknown setting {setting!r}")
+        self._cluster = cluster = CoreCluster(
             int(count),
             learners=learners,
             seed=seed,
@@ -108,13 +112,13 @@ class CoreStage:
             latency_us=network_us,
             sync_us=disk_us,
         )
-        self._recorder = Recorder(scene, self.record, self._election)
+        self._recorder = Recorder(cluster, self.record, self._election)
 
     def do_show(self, *kinds: str) -> None:
-        """Tell of messages that are hidden, or of the `disk`s."""
+        """Show messages of the given kinds, or disk syncs if the kind is `disk`."""
         for kind in kinds:
             if kind == "disk":
-                self.recorder.show_disk.update(self.scene.servers)
+                self.recorder.show_disk.update(self.cluster.servers)
             self.recorder.hidden.discard(kind)
 
     def do_hide(self, *kinds: str) -> None:
@@ -126,77 +130,83 @@ class CoreStage:
     # --- time ---------------------------------------------------------------------------------
 
     def do_tick(self, time: str) -> None:
-        self.scene.run(duration_ms(time))
+        self.cluster.run(duration_ms(time))
 
     def do_run(self, until: str, who: str, what: str = "") -> None:
-        """`run until quiet`, `run until b serves`, `run until somebody serves`."""
+        """Advance time until a condition holds: `run until quiet`, `run until b serves` or `run
+        until any serves`.
+        """
         if until != "until":
-            raise ValueError("run until what?")
+            raise ValueError("expected 'run until'")
         if who == "quiet":
-            settle(self.record, self.scene.run)
+            settle(self.record, self.cluster.run)
             return
-        servers = [*self.scene.servers.values()] if who == "somebody" else [self._server(who)]
-        asks = _STANDINGS.get(what)
+        servers = [*self.cluster.servers.values()] if who == "any" else [self._server(who)]
+        asks = _CONDITIONS.get(what)
         if asks is None:
-            raise ValueError(f"until {who} {what}? there are {', '.join(_STANDINGS)}")
-        came = self.scene.run(PATIENCE_MS, lambda: any(map(asks, servers)))
-        assert came, f"not within {PATIENCE_MS} ms"
+            raise ValueError(
+                f"unknown condition {what!r}: expected one of {', '.join(_CONDITIONS)}"
+            )
+        came = self.cluster.run(TIMEOUT_MS, lambda: any(map(asks, servers)))
+        assert came, f"timed out after {TIMEOUT_MS} ms"
 
     # --- servers ------------------------------------------------------------------------------
 
     def do_elect(self, name: str) -> None:
-        """Order a campaign, as a leader does that hands over; until all is quiet."""
+        """Make a server campaign as in a leadership transfer, and run until the cluster is
+        quiet.
+        """
         server = self._server(name)
-        self._campaign(server, "by order", server.node.leader_ballot)
-        assert self.scene.run(PATIENCE_MS, lambda: server.serves), f"{name} does not serve"
-        settle(self.record, self.scene.run)
+        self._campaign(server, "leadership transfer", server.node.leader_ballot)
+        assert self.cluster.run(TIMEOUT_MS, lambda: server.serves), f"{name} is not serving"
+        settle(self.record, self.cluster.run)
 
     def do_nominate(self, name: str) -> None:
-        """An election says that this server should lead: it campaigns, beginning by pre-vote."""
+        """Nominate a server as an election would, so that it campaigns with a pre-vote."""
         server = self._server(name)
         if not server.node.may_campaign():
-            raise ValueError(f"{name} may not campaign: it hears a leader, or backs off")
-        self._campaign(server, "it was nominated", NO_BALLOT)
+            raise ValueError(f"{name} cannot campaign: it has a leader or is backing off")
+        self._campaign(server, "nominated", NO_BALLOT)
 
-    def _campaign(self, server: Server, why: str, ordered_by: Ballot) -> None:
-        server.turn()  # so that the node knows what time it is
-        server.node.become_candidate(why, ordered_by)
+    def _campaign(self, server: Server, reason: str, ordered_by: Ballot) -> None:
+        server.turn()  # Update the node's clock first.
+        server.node.become_candidate(reason, ordered_by)
         server.turn()
 
     def do_suspect(self, name: str) -> None:
-        """The kernel tells the server that its leader's process is gone."""
+        """Report to the server that its leader's process is gone."""
         server = self._server(name)
         leader = server.node.leader
         if leader is None or leader == server.id:
-            raise ValueError(f"{name} follows nobody")
+            raise ValueError(f"{name} is not following a leader")
         server.turn(events.PeerRefused(leader))
-        self.scene.run(0)
+        self.cluster.run(0)
 
     def do_transfer(self, source: str, arrow: str, target: str) -> None:
         expect(arrow == "->", "transfer a -> b")
         self._server(source).turn(events.TransferLeadership(node_of(target)))
 
-    def do_order(self, name: str, what: str, server: str) -> None:
-        """`order a promote d`, `order a remove b`: somebody wants it to have a vote, or none."""
+    def do_request(self, name: str, what: str, server: str) -> None:
+        """Send an admin request to a server: `request a promote d` or `request a remove b`."""
         if what not in ("promote", "remove"):
-            raise ValueError(f"order {name} to {what}?")
+            raise ValueError(f"unknown request {what!r}: expected promote or remove")
         self._tickets += 1
         votes = what == "promote"
         self._server(name).turn(events.VoteChange(self._tickets, node_of(server), votes))
 
     def do_propose(self, name: str, *voters: str) -> None:
-        """The leader appends this voter set now, whatever it thinks of it."""
+        """Make the leader append this voter set immediately, bypassing the autopilot."""
         server = self._server(name)
         role = server.node.role
-        expect(isinstance(role, Leader), f"{name} does not lead")
+        expect(isinstance(role, Leader), f"{name} is not the leader")
         assert isinstance(role, Leader)
         role.append_voters(encode_voters(voter_set(map(node_of, voters))))
         server.turn()
 
     def do_crash(self, name: str) -> None:
-        """Power off: what is not on disk is lost."""
+        """Cut the power, losing everything that is not on disk."""
         self._server(name).crash()
-        self.record.say(f"{name}       is gone")
+        self.record.say(f"{name}       crashes")
 
     def do_restart(self, name: str) -> None:
         server = self._server(name, alive=False)
@@ -208,15 +218,15 @@ class CoreStage:
         self.record.say(f"{name}       starts with promised {promised}, log to {last}")
 
     def do_sleep(self, name: str, time: str) -> None:
-        """The process stands still; what arrives meanwhile waits for it."""
+        """Pause the process. Messages that arrive in the meantime wait."""
         server, time_ms = self._server(name), duration_ms(time)
         server.batch_us = server.late_us = time_ms * MS
         server.deliver(events.EndTurn())
-        self.scene.run(time_ms)
+        self.cluster.run(time_ms)
         server.batch_us = server.late_us = 0
 
     def do_stall(self, name: str) -> None:
-        """From now on its disk ends a write only at `sync`."""
+        """Stall the disk, so that writes complete only at `sync`."""
         self._server(name).stalled = True
         self.recorder.show_disk.add(self._server(name).id)
 
@@ -239,7 +249,7 @@ class CoreStage:
 
     def do_read(self, name: str) -> None:
         self._tickets += 1
-        self.record.say(f"{name}       is asked read {self._tickets}")
+        self.record.say(f"{name}       receives read {self._tickets}")
         self._server(name).read(self._tickets)
 
     # --- network ------------------------------------------------------------------------------
@@ -247,20 +257,22 @@ class CoreStage:
     def do_cut(self, source: str, arrow: str, target: str) -> None:
         one, other = self._server(source, alive=False).id, self._server(target, alive=False).id
         expect(arrow in ("->", "<->"), "cut a -> b, or cut a <-> b")
-        self.scene.cut((one, other))
+        self.cluster.cut((one, other))
         if arrow == "<->":
-            self.scene.cut((other, one))
+            self.cluster.cut((other, one))
 
     def do_isolate(self, name: str) -> None:
-        self.scene.isolate(self._server(name, alive=False).id)
+        self.cluster.isolate(self._server(name, alive=False).id)
 
     def do_heal(self) -> None:
-        self.scene.heal()
+        self.cluster.heal()
 
     def do_hold(
         self, source: str, arrow: str, target: str, kind: str, count: str = "1000000"
     ) -> None:
-        """The next messages of this kind wait for `deliver` or `drop`; `any` is anybody."""
+        """Hold back the next messages of this kind until `deliver` or `drop`. The name `any`
+        matches every server.
+        """
         expect(arrow == "->", "hold a -> b Append")
 
         left = int(count)
@@ -272,11 +284,11 @@ class CoreStage:
             left -= picked
             return picked
 
-        self._held.append(self.scene.hold_between(which))
+        self._held.append(self.cluster.hold_between(which))
 
     def do_deliver(self, source: str, arrow: str, target: str) -> None:
-        """The oldest message that is held between these two arrives."""
-        self.scene.pass_on(self._take_held(source, target))
+        """Deliver the oldest held message from `source` to `target`."""
+        self.cluster.pass_on(self._take_held(source, target))
 
     def do_drop(self, source: str, arrow: str, target: str) -> None:
         held = self._take_held(source, target)
@@ -291,32 +303,32 @@ class CoreStage:
         raise ValueError(f"nothing is held between {source} and {target}")
 
     def do_forget(self) -> None:
-        """What is held is lost, and nothing is held any more."""
+        """Drop all held messages, and stop holding back new messages."""
         for held in self._held:
             held.clear()
         self.do_release()
 
     def do_release(self) -> None:
-        """What is held arrives, and nothing is held any more."""
+        """Deliver all held messages, and stop holding back new messages."""
         for held in self._held:
-            self.scene.release(held)
+            self.cluster.release(held)
         self._held.clear()
 
-    # --- looking ------------------------------------------------------------------------------
+    # --- inspection ---------------------------------------------------------------------------
 
     def do_state(self) -> None:
-        for server in self.scene.servers.values():
+        for server in self.cluster.servers.values():
             self.record.say(_state_of(server))
 
     def do_voters(self) -> None:
-        """Whose votes count, as each server's log says: a majority of each set is needed."""
+        """Show each server's voter sets in play. A quorum needs a majority of each set."""
         for server in self._living():
             sets = [" ".join(map(letter, each)) for each in server.node.sets]
-            self.record.say(f"{letter(server.id)}  " + (" and ".join(sets) or "nobody's"))
+            self.record.say(f"{letter(server.id)}  " + (" and ".join(sets) or "none"))
 
     def do_logs(self, first: str = "1") -> None:
-        """The logs, from an index on."""
-        for server in self.scene.servers.values():
+        """Show the logs, starting at index `first`."""
+        for server in self.cluster.servers.values():
             entries = _whole_log(server)[int(first) - 1 :]
             texts = [words.entry(entry, words.plain) for entry in entries]
             self.record.say(f"{letter(server.id)}  " + (" · ".join(texts) or "nothing"))
@@ -324,51 +336,51 @@ class CoreStage:
     # --- checks -------------------------------------------------------------------------------
 
     def check_prefix(self) -> None:
-        """What any two servers have applied is the same as far as both have it."""
-        logs = [server.durable[: server.applied] for server in self.scene.servers.values()]
+        """Assert that each server's applied log is a prefix of the longest applied log."""
+        logs = [server.durable[: server.applied] for server in self.cluster.servers.values()]
         longest = max(logs, key=len)
-        for server, log in zip(self.scene.servers.values(), logs):
+        for server, log in zip(self.cluster.servers.values(), logs):
             same = [each.hash for each in log] == [each.hash for each in longest[: len(log)]]
-            assert same, f"{letter(server.id)} has applied another log"
+            assert same, f"{letter(server.id)} has applied a different log"
 
     def check_one_leader_per_ballot(self) -> None:
         assert not self.recorder.rivals, f"two leaders in {', '.join(self.recorder.rivals)}"
 
     def check_committed(self, *commands: str) -> None:
-        """Exactly these commands are committed, in this order."""
-        found = commands_of(self.scene.committed)
-        assert found == list(commands), f"committed are {found}"
+        """Assert that exactly these commands are committed, in this order."""
+        found = commands_of(self.cluster.committed)
+        assert found == list(commands), f"the committed commands are {found}"
 
     def check_caught_up(self) -> None:
         ends = {server.applied for server in self._living()}
         assert len(ends) == 1, f"servers have applied up to {sorted(ends)}"
 
     def check_voters(self, *names: str) -> None:
-        """Everybody who lives knows this set, and no other is in play."""
+        """Assert that this is the only voter set in play on every running server."""
         for server in self._living():
             found = [" ".join(map(letter, each)) for each in server.node.sets]
             assert found == [" ".join(names)], f"{letter(server.id)}: {' and '.join(found)}"
 
     def check_leader(self, name: str) -> None:
-        leader = self.scene.leader
-        found = letter(leader.id) if leader is not None else "nobody"
-        assert found == name, f"{found} serves"
+        leader = self.cluster.leader
+        found = letter(leader.id) if leader is not None else "none"
+        assert found == name, f"the leader is {found}"
 
     def check_leaders(self, count: str) -> None:
-        """So many leaderships there have been."""
+        """Assert the total number of leaderships so far."""
         found = len(self.recorder.leaders)
         assert found == int(count), f"{found} leaderships"
 
     def check_unanswered(self, ticket: str) -> None:
-        answered = any(int(ticket) in server.ready for server in self.scene.servers.values())
+        answered = any(int(ticket) in server.ready for server in self.cluster.servers.values())
         assert not answered, f"read {ticket} was answered"
 
     def check_answered(self, ticket: str) -> None:
-        answered = any(int(ticket) in server.ready for server in self.scene.servers.values())
+        answered = any(int(ticket) in server.ready for server in self.cluster.servers.values())
         assert answered, f"read {ticket} was not answered"
 
 
-_STANDINGS: dict[str, Callable[[Server], bool]] = {
+_CONDITIONS: dict[str, Callable[[Server], bool]] = {
     "serves": lambda server: server.serves,
     "leads": lambda server: server.leads,
     "campaigns": lambda server: server.campaigns,

@@ -1,8 +1,9 @@
-"""Blank servers on a bad network, in virtual time: only `Birth`, its disk, and its messages.
+"""Runs only `Bootstrap`, its disk and its messages, on a faulty network in virtual time.
 
-What `Node` does for birth is done here in its plainest form: an answer leaves when everything
-remembered before it is durable, who is born has the first entry, and who joins a cluster gets that
-entry from a member. A crash keeps a random part of the writes under way.
+The harness reimplements the bootstrap duties of `Node` as simply as possible. A response is sent
+once all earlier records are durable. A server that bootstraps a cluster writes the first entry, and
+a server that joins gets that entry from a member. A crash keeps a random prefix of the pending
+writes.
 """
 
 from __future__ import annotations
@@ -14,7 +15,15 @@ from typing import Any
 from attrs import Factory, define, frozen
 
 from distinv.config import Limits, Timing
-from distinv.core.birth import Birth, BirthAction, Exists, Offer, Remember, Say, SendAnswer
+from distinv.core.birth import (
+    Bootstrap,
+    BootstrapAction,
+    LogMessage,
+    Persist,
+    ProposalChosen,
+    SendOffer,
+    SendResponse,
+)
 from distinv.entry import NO_BALLOT, NodeId, VoterSet
 from distinv.storage.api import BirthRecord
 from distinv.testing.virtual_network import EventQueue
@@ -26,46 +35,48 @@ LIMITS = Limits()
 NOTHING = BirthRecord(None, ())
 EVENTS_MAX = 50_000
 CRASHED_US = 400 * MS
-"""So long a crashed server is down at most, while things go wrong."""
+"""Maximum downtime of a crashed server during the fault phase."""
 
 
 @frozen
-class Weather:
-    """How one schedule treats its servers. Times in microseconds."""
+class Conditions:
+    """The conditions and faults of one schedule. Times are in microseconds."""
 
     expect: tuple[int, ...]
-    """Of each server; 0 for none."""
+    """Each server's `expect` setting, or 0 for none."""
     starts_us: tuple[int, ...]
-    """When each is started."""
+    """Each server's start time."""
     loss: float
     duplicate: float
     delay_us: int
-    """The mean of an exponential delay: the greater, the more is overtaken."""
+    """Mean of the exponentially distributed message delay. A larger mean causes more reordering."""
     sync_us: int
     unheard_us: dict[tuple[NodeId, NodeId], int]
-    """Until when the first is not heard by the second; no longer than until all heals."""
+    """For each (source, target), the time until which messages are dropped. Healing ends this
+    early.
+    """
     crash: float
-    """The share of writes in the midst, or right after, of which a server crashes."""
+    """Fraction of writes during or just after which the server crashes."""
     proposer_dies: float
-    """The share of proposers that crash at a time between their proposal and its end."""
-    storms_us: int
-    """Then all heals: everybody runs and hears everybody."""
+    """Fraction of proposers that crash before their proposal is decided."""
+    faults_us: int
+    """Duration of the fault phase. Afterwards all servers run and can reach each other."""
 
 
 @define(eq=False)
 class Disk:
-    """What survives."""
+    """The state that survives a crash."""
 
     record: BirthRecord = NOTHING
     log: VoterSet | None = None
-    """The first entry, of who was born or joined."""
+    """The first log entry, once the server has bootstrapped or joined a cluster."""
 
     def apply(self, records: list[BirthRecord | VoterSet]) -> None:
         for record in records:
             if isinstance(record, BirthRecord):
                 self.record = record
             else:
-                assert self.log in (None, record), "a server belongs to one cluster"
+                assert self.log in (None, record), "a server must belong to only one cluster"
                 self.log = record
 
 
@@ -76,66 +87,66 @@ class Server:
     disk: Disk = Factory(Disk)
     alive: bool = False
     life: int = 0
-    birth: Birth | None = None
+    birth: Bootstrap | None = None
     member: VoterSet | None = None
-    """The cluster in whose log it takes part, durably or not."""
+    """The cluster that the server belongs to, even if that is not durable yet."""
     ticket: int = 0
-    """Of the write that is formed in this turn."""
+    """Id of this turn's write."""
     durable: int = 0
-    birth_ticket: int = 0
+    bootstrap_write_id: int = 0
     open: list[BirthRecord | VoterSet] = Factory(list)
     writes: list[tuple[int, list[BirthRecord | VoterSet]]] = Factory(list)
     held: list[tuple[int, NodeId, Any]] = Factory(list)
 
 
-class Nursery(EventQueue):
-    def __init__(self, seed: int, weather: Weather) -> None:
+class BootstrapHarness(EventQueue):
+    def __init__(self, seed: int, conditions: Conditions) -> None:
         super().__init__()
-        self.weather = weather
+        self.conditions = conditions
         self.random = Random(f"nursery {seed}")
         self.healed = False
         self.servers = {
             NodeId(number): Server(NodeId(number), expect)
-            for number, expect in enumerate(weather.expect, 1)
+            for number, expect in enumerate(conditions.expect, 1)
         }
         self.accepted: dict[int, set[NodeId]] = {}
-        """By cluster id: who has ever accepted it durably."""
-        self.refused: set[tuple[NodeId, int]] = set()
-        """Who has told anybody that it refuses which cluster id."""
-        self.born: dict[int, VoterSet] = {}
+        """For each cluster id, the servers that have ever accepted it durably."""
+        self.rejected: set[tuple[NodeId, int]] = set()
+        """The (server, cluster id) of every rejection that was sent."""
+        self.bootstrapped: dict[int, VoterSet] = {}
         self.proposals: list[NodeId] = []
-        self.fallen_proposers = 0
-        for server, at in zip(self.servers.values(), weather.starts_us):
+        self.crashed_proposers = 0
+        for server, at in zip(self.servers.values(), conditions.starts_us):
             self.at(at, self._start, server)
 
     # --- time ---------------------------------------------------------------------------------
 
     def at(self, time: int, call: Callable[..., object], *arguments: Any) -> None:
-        assert self.scheduled < EVENTS_MAX, "something spins"
+        assert self.scheduled < EVENTS_MAX, "too many events; probably a busy loop"
         super().at(time, call, *arguments)
 
     def heal(self) -> None:
-        """Everybody runs, hears everybody, and nothing is lost any more."""
+        """Start all servers and stop injecting faults."""
         self.healed = True
         for server in self.servers.values():
             if not server.alive:
                 self._start(server)
 
-    # --- life and death -----------------------------------------------------------------------
+    # --- starts and crashes -------------------------------------------------------------------
 
     def _start(self, server: Server) -> None:
         if server.alive:
             return
         server.alive = True
         server.life += 1
-        server.ticket, server.durable, server.birth_ticket = 1, 0, 0
+        server.ticket, server.durable, server.bootstrap_write_id = 1, 0, 0
         server.member = server.disk.log
         server.birth = None if server.member is not None else self._birth(server)
         self._beacon(server, server.life)
         self._wake(server)
 
-    def _birth(self, server: Server) -> Birth:
-        return Birth(
+    def _birth(self, server: Server) -> Bootstrap:
+        return Bootstrap(
             server.node,
             f"s{server.node}",
             "shop",
@@ -174,31 +185,35 @@ class Nursery(EventQueue):
         self._do(server, server.birth.on_deadline(self.now))
         self._end_turn(server)
 
-    def _do(self, server: Server, actions: list[BirthAction]) -> None:
+    def _do(self, server: Server, actions: list[BootstrapAction]) -> None:
         for action in actions:
-            if isinstance(action, Remember):
+            if isinstance(action, Persist):
                 server.open.append(action.record)
-                server.birth_ticket = server.ticket
-            elif isinstance(action, (SendAnswer, Offer)):
+                server.bootstrap_write_id = server.ticket
+            elif isinstance(action, (SendResponse, SendOffer)):
                 server.held.append((self._last_ticket(server), action.to, action.message))
-            elif isinstance(action, Exists):
-                self._be_born(server, action.proposal)
-            elif isinstance(action, Say) and action.text.startswith("proposing"):
+            elif isinstance(action, ProposalChosen):
+                self._start_cluster(server, action.proposal)
+            elif isinstance(action, LogMessage) and action.text.startswith("proposing"):
                 self.proposals.append(server.node)
-                if not self.healed and self.random.random() < self.weather.proposer_dies:
-                    self.fallen_proposers += 1
-                    soon = self.random.randrange(4 * (self.weather.sync_us + self.weather.delay_us))
+                if not self.healed and self.random.random() < self.conditions.proposer_dies:
+                    self.crashed_proposers += 1
+                    soon = self.random.randrange(
+                        4 * (self.conditions.sync_us + self.conditions.delay_us)
+                    )
                     self.after(soon, self._maybe_crash, server, server.life)
 
     def _last_ticket(self, server: Server) -> int:
         return server.ticket if server.open else server.ticket - 1
 
-    def _be_born(self, server: Server, proposal: VoterSet) -> None:
-        """A majority has accepted, durably; and no other cluster has any of these."""
-        self.born[proposal.cluster_id] = proposal
+    def _start_cluster(self, server: Server, proposal: VoterSet) -> None:
+        """Join a new cluster, checking that a majority accepted it durably and that no other
+        cluster shares an acceptor.
+        """
+        self.bootstrapped[proposal.cluster_id] = proposal
         holders = self.accepted.get(proposal.cluster_id, set())
         assert 2 * len(holders & set(proposal.ids)) > len(proposal.ids), "no durable majority"
-        for other in self.born:
+        for other in self.bootstrapped:
             if other != proposal.cluster_id:
                 assert not holders & self.accepted[other], "two clusters share a server"
         self._join(server, proposal)
@@ -210,11 +225,11 @@ class Nursery(EventQueue):
     def _end_turn(self, server: Server) -> None:
         if server.open:
             server.writes.append((server.ticket, server.open[:]))
-            lasts = self.random.randrange(self.weather.sync_us // 2, 3 * self.weather.sync_us)
+            lasts = self.random.randrange(self.conditions.sync_us // 2, 3 * self.conditions.sync_us)
             self.after(lasts, self._synced, server, server.life, server.ticket)
             server.open.clear()
             server.ticket += 1
-            if not self.healed and self.random.random() < self.weather.crash:
+            if not self.healed and self.random.random() < self.conditions.crash:
                 soon = self.random.randrange(2 * lasts)
                 self.after(soon, self._maybe_crash, server, server.life)
         self._release(server)
@@ -225,7 +240,7 @@ class Nursery(EventQueue):
         server.held = [each for each in server.held if each[0] > server.durable]
         for _, to, message in ready:
             if isinstance(message, BirthAnswer) and not message.accepted:
-                self.refused.add((server.node, message.cluster_id))
+                self.rejected.add((server.node, message.cluster_id))
             self._send(server.node, to, message)
 
     def _synced(self, server: Server, life: int, ticket: int) -> None:
@@ -235,7 +250,7 @@ class Nursery(EventQueue):
             self._write(server, records)
         server.writes = [each for each in server.writes if each[0] > ticket]
         server.durable = max(server.durable, ticket)
-        if server.birth is not None and server.birth_ticket <= server.durable:
+        if server.birth is not None and server.bootstrap_write_id <= server.durable:
             self._do(server, server.birth.on_durable())
         self._end_turn(server)
 
@@ -243,7 +258,9 @@ class Nursery(EventQueue):
         server.disk.apply(records)
         accepted = server.disk.record.accepted
         if accepted is not None:
-            assert (server.node, accepted.cluster_id) not in self.refused, "accepts what it refused"
+            assert (server.node, accepted.cluster_id) not in self.rejected, (
+                "a server accepted a proposal that it had rejected"
+            )
             self.accepted.setdefault(accepted.cluster_id, set()).add(server.node)
 
     # --- the network --------------------------------------------------------------------------
@@ -263,15 +280,15 @@ class Nursery(EventQueue):
         self.after(every, self._beacon, server, life)
 
     def _send(self, source: NodeId, target: NodeId, message: Any) -> None:
-        weather, random = self.weather, self.random
+        conditions, random = self.conditions, self.random
         copies = 1
         if not self.healed:
-            unheard = self.now < weather.unheard_us.get((source, target), 0)
-            if unheard or random.random() < weather.loss:
+            unheard = self.now < conditions.unheard_us.get((source, target), 0)
+            if unheard or random.random() < conditions.loss:
                 return
-            copies += random.random() < weather.duplicate
+            copies += random.random() < conditions.duplicate
         for _ in range(copies):
-            delay = 50 + int(random.expovariate(1.0) * weather.delay_us)
+            delay = 50 + int(random.expovariate(1.0) * conditions.delay_us)
             self.after(delay, self._arrive, source, target, message)
 
     def _arrive(self, source: NodeId, target: NodeId, message: Any) -> None:
@@ -283,7 +300,7 @@ class Nursery(EventQueue):
             if birth is not None:
                 self._do(server, birth.on_beacon(source, message, self.now))
                 if message.cluster_id and birth.cluster_id == message.cluster_id:
-                    self._send(target, source, message.cluster_id)  # may it have the log?
+                    self._send(target, source, message.cluster_id)  # Ask for the log.
         elif isinstance(message, int):
             if server.member is not None and server.member.cluster_id == message:
                 self._send(target, source, server.member)
@@ -294,7 +311,7 @@ class Nursery(EventQueue):
             self._on_offer(server, source, message.proposal)
         elif birth is not None:
             assert isinstance(message, BirthAnswer)
-            self._do(server, birth.on_answer(source, message, self.now))
+            self._do(server, birth.on_response(source, message, self.now))
         self._end_turn(server)
 
     def _on_offer(self, server: Server, source: NodeId, proposal: VoterSet) -> None:
@@ -305,15 +322,15 @@ class Nursery(EventQueue):
             answer = BirthAnswer(proposal.cluster_id, same, None)
             server.held.append((self._last_ticket(server), source, answer))
 
-    # --- what came of it ----------------------------------------------------------------------
+    # --- results ------------------------------------------------------------------------------
 
     @property
-    def strays(self) -> list[NodeId]:
-        """Who belongs to no cluster yet, as its disk says."""
+    def unjoined(self) -> list[NodeId]:
+        """The servers that do not belong to a cluster yet, according to their disks."""
         return [server.node for server in self.servers.values() if server.disk.log is None]
 
     def check(self) -> None:
-        """Nobody belongs to a cluster that was not born."""
+        """Assert that every server's cluster was actually bootstrapped."""
         for server in self.servers.values():
             if server.disk.log is not None:
-                assert self.born.get(server.disk.log.cluster_id) == server.disk.log
+                assert self.bootstrapped.get(server.disk.log.cluster_id) == server.disk.log
