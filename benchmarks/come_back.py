@@ -26,7 +26,7 @@ FEW = 4
 LOG_BYTES = 2 * Limits().log_keep_bytes
 """What is written while it is away."""
 PATIENCE_S = 300.0
-BY_SNAPSHOT = "goes on from a snapshot"
+BY_SNAPSHOT = "continuing from a snapshot"
 """What a server says that has installed one."""
 
 

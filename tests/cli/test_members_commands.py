@@ -140,7 +140,7 @@ def test_who_has_no_vote_cannot_lead(cluster: Cluster) -> None:
     (learner,) = cluster.named("learner", votes=False)
     ran = cluster.run("hand-over", learner)
     assert ran.status == 2
-    assert one_line(ran) == f"{learner} has no vote, and cannot lead: promote it first"
+    assert one_line(ran) == f"{learner} has no vote and cannot lead: promote it first"
 
 
 def test_a_server_may_be_named_by_its_id(cluster: Cluster) -> None:
@@ -162,7 +162,9 @@ def test_three_become_one_only_with_yes(cluster: Cluster) -> None:
         ran = cluster.run(order, leaving, "--json")
         assert ran.status == 2
         said = one_line(ran)
-        assert said.startswith("then only one server votes: the others are copies")
+        assert said.startswith(
+            "this would leave only one voter: the other servers would be learners"
+        )
         assert "--yes" in said
         assert ran.json["error"]["code"] == "invalid_request"
     assert cluster.settled(), "nothing was changed"
@@ -183,14 +185,16 @@ def test_the_last_server_is_needed(
     ran = shop(order, server.name, "--yes", "--json")
     assert ran.status == 2
     said = one_line(ran)
-    assert said.startswith("nobody else could vote: without it there is no cluster. Start another")
+    assert said.startswith(
+        "no other server could vote, so the cluster cannot exist without this server. Start another"
+    )
     assert ran.json["error"]["message"] == said
 
 
 def test_nobody_is_there_to_take_over(shop: CommandLine) -> None:
     ran = shop("hand-over")
     assert ran.status == 2
-    assert one_line(ran).startswith("no other server that votes is there to take over")
+    assert one_line(ran).startswith("no other voter is available to take over")
 
 
 @pytest.mark.parametrize("order", ["promote", "remove", "leave"])

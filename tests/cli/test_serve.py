@@ -100,7 +100,12 @@ def test_its_log_tells_how_it_came_to_lead(tmp_path: Path, quick_program: Progra
         process.terminate()
         _, log = process.communicate(timeout=DEADLINE_S)
     assert [each["event"] for each in events] == ["listening", "ready"]
-    told = ("proposing the cluster", "is born", "starting an election", "serving clients in term 1")
+    told = (
+        "proposing the cluster",
+        "bootstrapped cluster",
+        "starting an election",
+        "serving clients in term 1",
+    )
     places = [log.index(text) for text in told]
     assert places == sorted(places)
 

@@ -91,7 +91,7 @@ async def test_network_without_multicast_is_reported(
         async with running(*(shop.server(number, **settings) for number in range(3))) as servers:
             async with shop.client() as inventory:
                 await inventory.put_item("a")
-                await work_until(inventory, lambda: "nobody answers on the cluster" in caplog.text)
+                await work_until(inventory, lambda: "responds on the cluster" in caplog.text)
             assert grouped(leader_of(servers)) == 0
 
 
@@ -121,7 +121,7 @@ async def test_group_is_not_used_on_a_network_with_a_small_mtu(
         ):
             await inventory.put_item("a", attributes={"text": "x" * 9_000})
             assert (await inventory.get_item("a")).attributes == {"text": "x" * 9_000}
-            await work_until(inventory, lambda: "nobody answers on the cluster" in caplog.text)
+            await work_until(inventory, lambda: "responds on the cluster" in caplog.text)
             await work_until(inventory, lambda: "path MTU is probably below 1228" in caplog.text)
             assert grouped(leader_of(servers)) == 0
 

@@ -50,8 +50,8 @@ async def test_entry_from_a_newer_release_prevents_startup(tmp_path: Path) -> No
     with anyio.fail_after(DEADLINE_S), pytest.raises(UpgradeNeeded) as error:
         await shop.server(0).__aenter__()
     assert str(error.value) == (
-        f"entry {index} is of a kind that this release does not know: the cluster runs a later "
-        "one; upgrade this server"
+        f"entry {index} has a kind that this release does not know. The cluster runs a newer "
+        "release; upgrade this server"
     )
     assert stored(node) == before
 

@@ -308,7 +308,7 @@ def test_server_waiting_to_join_dissolved_cluster_is_notified(network: VirtualNe
     waiting = start(network, 1, joins=88)
     start(network, 2, log_of(77, 2, has_client_data=True), remembered=[Dissolved(88, 77)])
     assert network.run(10 * SECOND_US, lambda: waiting.engine.cluster_id == 77)
-    assert waiting.logged("is dissolved: looking for another") != []
+    assert waiting.logged("was dissolved; looking for another") != []
 
 
 def test_only_latest_dissolved_clusters_are_remembered(network: VirtualNetwork) -> None:

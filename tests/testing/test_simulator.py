@@ -327,9 +327,7 @@ def test_late_servers_join_instead_of_bootstrapping() -> None:
         outcome = simulate(seed, plan=evolve(plan, clients=1, think_us=1_000 * MS), trace=True)
         assert outcome.failure == ""
         names = {
-            line.split("is born with the voters ")[1]
-            for line in outcome.lines
-            if "is born with the voters " in line
+            line.split(" with voters ")[1] for line in outcome.lines if " with voters " in line
         }
         assert len(names) == 1
         voters = names.pop().split(", ")

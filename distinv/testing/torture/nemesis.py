@@ -33,7 +33,7 @@ _FATAL_ERROR_STATUS = 3
 """Exit status of `distinv serve` when the server stops because of an error."""
 _FULL = ("No space left on device", "disk is full")
 """The journal's and the store's error messages for a full disk."""
-_SNAPSHOT = "goes on from a snapshot"
+_SNAPSHOT = "continuing from a snapshot"
 """Text that a server logs after installing a snapshot."""
 _LOG_CHARS = 1_000
 """Length of the log tail that is searched for the last error."""
