@@ -151,7 +151,7 @@ def test_backup_retries_if_the_store_is_replaced(
 
 
 async def test_inspect_does_not_modify_the_directory(node: Path, tmp_path: Path) -> None:
-    """It must not even create the lock file, which would fail on a read-only disk."""
+    """Even creating the lock file would fail on a read-only disk."""
 
     def everything() -> dict[Path, tuple[int, bytes]]:
         files = (path for path in tmp_path.rglob("*") if path.is_file())

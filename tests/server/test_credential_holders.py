@@ -1,4 +1,4 @@
-"""How a complete server restricts a client that uses a credential."""
+"""Restrictions that a complete server places on a client with a credential."""
 
 from __future__ import annotations
 

@@ -253,7 +253,7 @@ def test_command_applied_before_revocation_still_gets_its_reply() -> None:
 
 
 def test_opposite_revoke_and_allow_requests_are_serialized() -> None:
-    """Otherwise a client could be told that a name is revoked just before that is undone."""
+    """Otherwise a client could see its revocation confirmed just before it is undone."""
     shop = LeaderHarness()
     first = shop.admin_request(BOSS, "revoke", "till-7")
     assert shop.admin_request(BOSS, "revoke", "till-7") is None, "a duplicate is not appended"
