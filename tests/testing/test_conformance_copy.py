@@ -1,4 +1,4 @@
-"""A live directory is copied whole, whatever a storage's own thread renames meanwhile."""
+"""Tests of `copy_live`, which copies a directory while a storage thread renames files in it."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ import pytest
 from distinv.testing.conformance.written import COPY_TRIES, copy_live
 
 
-def test_what_is_renamed_between_listing_and_copying_is_copied_under_its_new_name(
+def test_copy_live_picks_up_a_file_renamed_during_the_copy(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Seen with the journal, which makes its next segment in a thread."""
+    """The journal does this when it prepares its next segment in a thread."""
     node = tmp_path / "node"
     node.mkdir()
     (node / "next.unfinished").write_bytes(b"segment")
@@ -33,7 +33,7 @@ def test_what_is_renamed_between_listing_and_copying_is_copied_under_its_new_nam
     assert (tmp_path / "copy" / "2.segment").read_bytes() == b"segment"
 
 
-def test_what_cannot_be_copied_at_all_is_said(
+def test_copy_live_raises_if_every_attempt_fails(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     tries = []

@@ -1,4 +1,4 @@
-"""The built-in discoveries pass their suite, and for every property there is one that does not."""
+"""The built-in discovery plugins pass the suite, and each of its tests catches a broken plugin."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ TestMemoryWithServers = DiscoverySuite.of(
 Deliver = Callable[[Datagram], None]
 
 
-class Spoilt:
-    """A good discovery, to be spoilt."""
+class Wrapper:
+    """Wrapper around a correct discovery plugin. Each subclass introduces one bug."""
 
     def __init__(self, inner: BeaconDiscovery, context: DiscoveryContext) -> None:
         self.inner = inner
@@ -45,15 +45,15 @@ class Spoilt:
         await self.inner.aclose()
 
 
-def making(kind: Callable[[BeaconDiscovery, DiscoveryContext], Discovery]) -> DiscoveryFactory:
+def factory_for(kind: Callable[[BeaconDiscovery, DiscoveryContext], Discovery]) -> DiscoveryFactory:
     async def make(context: DiscoveryContext) -> Discovery:
         return kind(await open_beacon(context), context)
 
     return make
 
 
-class Fleeting(Spoilt):
-    """Has its targets once."""
+class Fleeting(Wrapper):
+    """Returns its targets only on the first call."""
 
     asked = False
 
@@ -62,37 +62,37 @@ class Fleeting(Spoilt):
         return () if before else self.inner.targets()
 
 
-class Textual(Spoilt):
+class Textual(Wrapper):
     def targets(self) -> Sequence[Address]:
         return [(host, str(port)) for host, port in self.inner.targets()]  # type: ignore[misc]
 
 
-class Outgoing(Spoilt):
-    """Announces to the neighbours, key or not."""
+class Outgoing(Wrapper):
+    """Announces to the LAN even without a key."""
 
     def targets(self) -> Sequence[Address]:
         return [*self.inner.targets(), ("192.168.255.255", self.context.network.beacon_port)]
 
 
-class Deaf(Spoilt):
+class Deaf(Wrapper):
     async def listen(self, deliver: Deliver) -> None:
         await anyio.sleep_forever()
 
 
-class Clipping(Spoilt):
+class Clipping(Wrapper):
     async def listen(self, deliver: Deliver) -> None:
         await self.inner.listen(lambda datagram: deliver((datagram[0][:500], datagram[1])))
 
 
-class Masked(Spoilt):
-    """Tells what was said, but not by whom."""
+class Masked(Wrapper):
+    """Reports the wrong sender."""
 
     async def listen(self, deliver: Deliver) -> None:
         await self.inner.listen(lambda datagram: deliver((datagram[0], ("127.0.0.1", 9))))
 
 
-class Lonely(Spoilt):
-    """The second server to listen hears nothing."""
+class Lonely(Wrapper):
+    """Delivers nothing to the second server that listens on a port."""
 
     listening: ClassVar[list[int]] = []
 
@@ -103,15 +103,15 @@ class Lonely(Spoilt):
         await self.inner.listen(deliver)
 
 
-class Snobbish(Spoilt):
-    """Clients have nobody to ask."""
+class Snobbish(Wrapper):
+    """Gives clients no targets."""
 
     def targets(self) -> Sequence[Address]:
         return self.inner.targets() if self.context.server else ()
 
 
-class Threaded(Spoilt):
-    """Delivers from a thread."""
+class Threaded(Wrapper):
+    """Delivers from another thread."""
 
     async def listen(self, deliver: Deliver) -> None:
         def from_a_thread(datagram: Datagram) -> None:
@@ -122,16 +122,16 @@ class Threaded(Spoilt):
         await self.inner.listen(from_a_thread)
 
 
-class Attentive(Spoilt):
-    """Cannot be interrupted."""
+class Attentive(Wrapper):
+    """Ignores cancellation."""
 
     async def listen(self, deliver: Deliver) -> None:
         with anyio.CancelScope(shield=True), anyio.move_on_after(0.7):
             await self.inner.listen(deliver)
 
 
-class Spent(Spoilt):
-    """Listens once."""
+class Spent(Wrapper):
+    """Delivers nothing after the first `listen()` call."""
 
     listened = False
 
@@ -142,7 +142,7 @@ class Spent(Spoilt):
         await self.inner.listen(deliver)
 
 
-class Once(Spoilt):
+class Once(Wrapper):
     closed = False
 
     async def aclose(self) -> None:
@@ -156,34 +156,34 @@ PORTS_SEEN: dict[int, int] = {}
 
 
 async def used_up(context: DiscoveryContext) -> Discovery:
-    """A port serves two parties, and then nobody."""
+    """Open a plugin that stops working once two parties have used its port."""
     port = context.network.beacon_port
     PORTS_SEEN[port] = PORTS_SEEN.get(port, 0) + 1
     made = await open_beacon(context)
     return Deaf(made, context) if PORTS_SEEN[port] > 2 else made
 
 
-REJECTED: list[tuple[str, DiscoveryFactory]] = [
-    ("test_targets_are_addresses_whenever_they_are_asked_for", making(Fleeting)),
-    ("test_targets_are_addresses_whenever_they_are_asked_for", making(Textual)),
-    ("test_without_a_key_nothing_leaves_this_machine", making(Outgoing)),
-    ("test_two_servers_find_each_other", making(Deaf)),
-    ("test_two_servers_find_each_other", making(Clipping)),
-    ("test_two_servers_find_each_other", making(Masked)),
-    ("test_all_on_one_machine_hear_an_announcement", making(Lonely)),
-    ("test_a_client_is_heard_and_need_not_listen", making(Snobbish)),
-    ("test_announcements_are_delivered_in_the_event_loop", making(Threaded)),
-    ("test_listening_ends_when_it_is_cancelled", making(Attentive)),
-    ("test_listening_ends_when_it_is_cancelled", making(Spent)),
-    ("test_closing_twice_does_no_harm", making(Once)),
+BROKEN_PLUGINS: list[tuple[str, DiscoveryFactory]] = [
+    ("test_targets_are_addresses_whenever_they_are_asked_for", factory_for(Fleeting)),
+    ("test_targets_are_addresses_whenever_they_are_asked_for", factory_for(Textual)),
+    ("test_without_a_key_nothing_leaves_this_machine", factory_for(Outgoing)),
+    ("test_two_servers_find_each_other", factory_for(Deaf)),
+    ("test_two_servers_find_each_other", factory_for(Clipping)),
+    ("test_two_servers_find_each_other", factory_for(Masked)),
+    ("test_all_on_one_machine_hear_an_announcement", factory_for(Lonely)),
+    ("test_a_client_is_heard_and_need_not_listen", factory_for(Snobbish)),
+    ("test_announcements_are_delivered_in_the_event_loop", factory_for(Threaded)),
+    ("test_listening_ends_when_it_is_cancelled", factory_for(Attentive)),
+    ("test_listening_ends_when_it_is_cancelled", factory_for(Spent)),
+    ("test_closing_twice_does_no_harm", factory_for(Once)),
     ("test_another_may_open_where_one_was_closed", used_up),
 ]
 
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-@pytest.mark.parametrize(("name", "factory"), REJECTED)
-async def test_a_broken_discovery_is_rejected(
+@pytest.mark.parametrize(("name", "factory"), BROKEN_PLUGINS)
+async def test_suite_fails_for_broken_discovery(
     name: str, factory: DiscoveryFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("distinv.testing.conformance.discovery.ATTEMPTS", 4)
@@ -193,6 +193,6 @@ async def test_a_broken_discovery_is_rejected(
         await getattr(DiscoverySuite.of(factory)(), name)()
 
 
-def test_every_property_rejects_something() -> None:
+def test_every_suite_test_has_a_broken_plugin() -> None:
     names = {name for name in dir(DiscoverySuite) if name.startswith("test_")}
-    assert names == {name for name, _ in REJECTED}
+    assert names == {name for name, _ in BROKEN_PLUGINS}

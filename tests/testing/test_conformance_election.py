@@ -1,4 +1,4 @@
-"""The built-in elections pass their suite, and for every property there is one that does not."""
+"""The built-in elections pass the suite, and each of its tests catches a broken plugin."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ Actions = Iterable[ElectionAction]
 
 
 class Wrapped:
-    """A good election, to be spoilt."""
+    """Wrapper around a correct election. Each subclass introduces one bug."""
 
     def __init__(self, context: ElectionContext) -> None:
         self.context = context
@@ -73,25 +73,25 @@ class Wrapped:
         return [SendElection(node, body) for node in self.voters if node != self.context.self_id]
 
 
-TICKETS = itertools.count()
+COUNTER = itertools.count()
 
 
 class Unsteady(Wrapped):
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
-        return [*self.inner.on_suspect(leader, now), *self.to_all(b"%d" % next(TICKETS))]
+        return [*self.inner.on_suspect(leader, now), *self.to_all(b"%d" % next(COUNTER))]
 
 
-def looking(at_the_world: Callable[[], object]) -> ElectionFactory:
-    class Looking(Wrapped):
+def calling(impure: Callable[[], object]) -> ElectionFactory:
+    class Impure(Wrapped):
         def on_deadline(self, now: int) -> Actions:
-            at_the_world()
+            impure()
             return self.inner.on_deadline(now)
 
-    return Looking
+    return Impure
 
 
 class Sociable(Wrapped):
-    """Waits for somebody else's word."""
+    """Never nominates when it is the only voter."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return self.inner.on_suspect(leader, now) if len(self.voters) > 1 else ()
@@ -103,7 +103,7 @@ class Selfish(Wrapped):
 
 
 class Impatient(Wrapped):
-    """Asks once; when an answer is lost, that is that."""
+    """Never retries when a reply is lost."""
 
     def deadline(self) -> int | None:
         return None
@@ -115,14 +115,14 @@ class Silent(Impatient):
 
 
 class Stubborn(Wrapped):
-    """The highest id it shall be, dead or alive."""
+    """Always nominates the highest id, even if that server is down."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return [Nominate(max(node for node in self.voters if node != leader))]
 
 
 class Trusting(Wrapped):
-    """Who has answered will see to it: no need to look again."""
+    """Stops retrying once a server with a higher id has replied."""
 
     def __init__(self, context: ElectionContext) -> None:
         super().__init__(context)
@@ -138,14 +138,14 @@ class Trusting(Wrapped):
 
 
 class Forgetful(Wrapped):
-    """Remembers the voters that it was told of first."""
+    """Ignores changes to the voter set."""
 
     def on_members(self, voters: Sequence[NodeId], now: int) -> Actions:
         return () if self.voters else super().on_members(voters, now)
 
 
 class Immodest(Wrapped):
-    """Would lead without a vote."""
+    """Nominates itself even if it is not a voter."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return [*self.inner.on_suspect(leader, now), Nominate(self.context.self_id)]
@@ -157,7 +157,7 @@ class Deaf(Wrapped):
 
 
 class Talkative(Wrapped):
-    """Says every tenth of a second that it lives."""
+    """Sends a message to every voter every 100 ms."""
 
     due = 0
 
@@ -172,7 +172,7 @@ class Talkative(Wrapped):
 
 
 class Insistent(Wrapped):
-    """Says everything many times, lest it be lost."""
+    """Sends every message several times."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return [action for action in self.inner.on_suspect(leader, now) for _ in range(8)]
@@ -182,7 +182,7 @@ class Insistent(Wrapped):
 
 
 class Hasty(Talkative):
-    """Nobody leads? It tells everybody every millisecond."""
+    """Sends a message to every voter every millisecond while there is no leader."""
 
     leaderless = False
 
@@ -197,7 +197,7 @@ class Hasty(Talkative):
 
 
 class Doubting(Wrapped):
-    """Nominates twice, to be sure."""
+    """Nominates twice."""
 
     def on_deadline(self, now: int) -> Actions:
         actions = list(self.inner.on_deadline(now))
@@ -205,7 +205,7 @@ class Doubting(Wrapped):
 
 
 class Spinning(Wrapped):
-    """Its deadline stays where it is."""
+    """Never advances its deadline."""
 
     due: int | None = None
 
@@ -218,7 +218,7 @@ class Spinning(Wrapped):
 
 
 class Naive(Wrapped):
-    """Takes bytes for text."""
+    """Assumes that long messages are valid UTF-8."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         if len(body) > 32:
@@ -227,7 +227,7 @@ class Naive(Wrapped):
 
 
 class Prolific(Wrapped):
-    """Answers a long message with a long list."""
+    """Responds to a long message with many replies."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         return [SendElection(source, body[at : at + 10]) for at in range(0, len(body), 10)]
@@ -244,14 +244,14 @@ class Hoarding(Wrapped):
 
 
 class Polite(Wrapped):
-    """Thanks for every message, also for thanks."""
+    """Replies to every message, including replies."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         return [*self.inner.on_message(source, body, now), SendElection(source, b"\xc1thanks")]
 
 
 class Wordy(Wrapped):
-    """More than a datagram holds."""
+    """Sends messages that do not fit in a datagram."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return self.to_all(bytes(2_000))
@@ -268,16 +268,16 @@ class Fractional(Wrapped):
         return None if due is None else due / 1  # type: ignore[return-value]
 
 
-REJECTED: list[tuple[str, ElectionFactory, dict[str, object]]] = [
+BROKEN_PLUGINS: list[tuple[str, ElectionFactory, dict[str, object]]] = [
     ("test_the_same_calls_give_the_same_actions", Unsteady, {}),
-    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", looking(time.monotonic), {}),
-    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", looking(perf_counter_ns), {}),
-    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", looking(datetime.datetime.now), {}),
-    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", looking(random.random), {}),
-    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", looking(SystemRandom().random), {}),
-    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", looking(os.getpid), {}),
-    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", looking(lambda: print(end="")), {}),
-    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", looking(lambda: Random()), {}),
+    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(time.monotonic), {}),
+    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(perf_counter_ns), {}),
+    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(datetime.datetime.now), {}),
+    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(random.random), {}),
+    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(SystemRandom().random), {}),
+    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(os.getpid), {}),
+    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(lambda: print(end="")), {}),
+    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(lambda: Random()), {}),
     ("test_alone_it_nominates_itself", Sociable, {}),
     ("test_without_faults_all_nominate_the_same", Selfish, {"count": 5}),
     ("test_somebody_alive_is_nominated", Silent, {"count": 3, "loss": 0.0}),
@@ -304,32 +304,32 @@ REJECTED: list[tuple[str, ElectionFactory, dict[str, object]]] = [
 ]
 
 
-@pytest.mark.parametrize(("name", "factory", "arguments"), REJECTED)
-def test_a_broken_election_is_rejected(
+@pytest.mark.parametrize(("name", "factory", "arguments"), BROKEN_PLUGINS)
+def test_suite_fails_for_broken_election(
     name: str, factory: ElectionFactory, arguments: dict[str, object]
 ) -> None:
     with pytest.raises(AssertionError):
         getattr(ElectionSuite.of(factory)(), name)(**arguments)
 
 
-def test_every_property_rejects_something() -> None:
+def test_every_suite_test_has_a_broken_plugin() -> None:
     names = {name for name in dir(ElectionSuite) if name.startswith("test_")}
-    rejecting = {name for name, _, _ in REJECTED}
+    rejecting = {name for name, _, _ in BROKEN_PLUGINS}
     assert names - rejecting == {"test_clusters_under_faults_are_safe_and_live"}, (
-        "an election alone breaks no cluster; see below"
+        "only the cluster test is exempt, because no election can make a cluster unsafe"
     )
 
 
-def test_an_election_may_say_that_its_servers_disagree() -> None:
-    """One that draws lots failed by chance. Somebody has to be nominated all the same."""
+def test_agrees_false_skips_only_the_agreement_check() -> None:
+    """An election that chooses at random may disagree, but must still nominate a server."""
     with pytest.raises(pytest.skip.Exception):
         ElectionSuite.of(Selfish, agrees=False)().test_without_faults_all_nominate_the_same(5)
-    with pytest.raises(AssertionError, match="nobody within a second"):
+    with pytest.raises(AssertionError, match="no nomination within a second"):
         ElectionSuite.of(Silent, agrees=False)().test_without_faults_all_nominate_the_same(5)
 
 
-def test_a_cluster_that_fails_is_reported() -> None:
-    """No election can bring that about, so the core is broken instead."""
+def test_suite_reports_a_safety_violation() -> None:
+    """No election can violate safety, so the test injects a bug into the core instead."""
     suite = ElectionSuite.of(Bully)()
 
     def run_them_all() -> None:
@@ -340,14 +340,14 @@ def test_a_cluster_that_fails_is_reported() -> None:
         run_them_all()
 
 
-def test_a_failure_tells_what_happened() -> None:
-    with pytest.raises(AssertionError, match=r"nominated are \[.*what happened:") as raised:
+def test_failure_message_includes_the_trace() -> None:
+    with pytest.raises(AssertionError, match=r"different candidates: \[.*trace:") as raised:
         ElectionSuite.of(Selfish)().test_without_faults_all_nominate_the_same(3)
     assert "1 nominates 1" in str(raised.value)
-    assert "2 misses 3" in str(raised.value)
+    assert "2 suspects 3" in str(raised.value)
 
 
-def test_a_function_may_make_elections() -> None:
+def test_factory_can_be_a_function() -> None:
     def make(context: ElectionContext) -> Election:
         return Bully(context)
 
@@ -369,7 +369,7 @@ GIVEN: dict[str, list[dict[str, object]]] = {
 
 
 @pytest.mark.parametrize("name", PROPERTIES)
-def test_the_election_of_the_documentation_passes(name: str) -> None:
+def test_election_in_the_manual_passes_the_suite(name: str) -> None:
     text = (ROOT / "docs" / "plugins.md").read_text("utf-8")
     (block,) = re.findall(r"^<!-- test: election .*? -->\n```python\n(.*?)^```$", text, re.M | re.S)
     defined: dict[str, Any] = {"__name__": "__document__"}
@@ -382,7 +382,7 @@ def test_the_election_of_the_documentation_passes(name: str) -> None:
 @pytest.mark.parametrize(
     "selected", ["not under_faults", pytest.param("under_faults", marks=pytest.mark.sweep)]
 )
-def test_the_example_passes_in_its_own_folder_in_three_lines(selected: str) -> None:
+def test_example_runs_the_suite_with_a_three_line_test_file(selected: str) -> None:
     lines = (EXAMPLE / "test_lowest_load_election.py").read_text("utf-8").splitlines()
     assert len([line for line in lines if line]) == 3
     ran = subprocess.run(

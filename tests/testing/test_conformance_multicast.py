@@ -1,4 +1,4 @@
-"""The built-in multicast passes its suite, and for every property there is one that does not."""
+"""The built-in multicasts pass the suite, and each of its tests catches a broken plugin."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from distinv.multicast.api import (
 from distinv.multicast.fanout import Fanout, fanout
 from distinv.multicast.group import group
 from distinv.testing import MulticastSuite
-from distinv.testing.conformance.assembly import Assembly, _are_beginnings
+from distinv.testing.conformance.assembly import Assembly, _are_prefixes
 from distinv.testing.simulator.planted import CANARY, PLANTED
 
 TestFanout = MulticastSuite.of(fanout)
@@ -31,20 +31,20 @@ TestNumbered = MulticastSuite.of(Numbered)
 Actions = Iterable[MulticastAction]
 
 
-class Spoilt(Fanout):
+class Wrapper(Fanout):
     def __init__(self, context: MulticastContext) -> None:
         self.context = context
 
 
-class Echoing(Spoilt):
-    """Delivers twice, to be sure."""
+class Echoing(Wrapper):
+    """Delivers every message twice."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         return [Deliver(source, body), Deliver(source, body)]
 
 
-class Backwards(Spoilt):
-    """Delivers in pairs, the younger first."""
+class Backwards(Wrapper):
+    """Swaps each pair of messages."""
 
     held: bytes | None = None
 
@@ -55,29 +55,29 @@ class Backwards(Spoilt):
         return [] if held is None else [Deliver(source, body), Deliver(source, held)]
 
 
-class Anonymous(Spoilt):
-    """Forgets whose message it was."""
+class Anonymous(Wrapper):
+    """Reports the wrong sender."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         return [Deliver(NodeId(1), body)]
 
 
-class Selfish(Spoilt):
-    """Hears itself."""
+class Selfish(Wrapper):
+    """Delivers its own messages."""
 
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Actions:
         return [*super().on_send(peers, body, now), Deliver(self.context.self_id, body)]
 
 
-class Narrow(Spoilt):
-    """A datagram to the group for everything, however large."""
+class Narrow(Wrapper):
+    """Sends every message as one group datagram, regardless of its size."""
 
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Actions:
         return [Group(body)]
 
 
-class Thrifty(Spoilt):
-    """What it has said before, it does not say again."""
+class Thrifty(Wrapper):
+    """Drops a message that equals the previous one."""
 
     last = b""
 
@@ -87,7 +87,7 @@ class Thrifty(Spoilt):
 
 
 class Hasty(Numbered):
-    """Delivers what it has, and does not wait for what it has not."""
+    """Skips missing messages instead of waiting for them."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         known = self.sources.get(source)
@@ -98,8 +98,8 @@ class Hasty(Numbered):
         return actions
 
 
-class Repeating(Spoilt):
-    """After a lost link, everything once more."""
+class Repeating(Wrapper):
+    """Resends every message after a link reset."""
 
     def __init__(self, context: MulticastContext) -> None:
         super().__init__(context)
@@ -113,8 +113,8 @@ class Repeating(Spoilt):
         return [Unicast(peer, body) for body in self.sent]
 
 
-class Resentful(Spoilt):
-    """Has done with a peer that was lost once."""
+class Resentful(Wrapper):
+    """Stops sending to a peer after a link reset."""
 
     def __init__(self, context: MulticastContext) -> None:
         super().__init__(context)
@@ -128,8 +128,8 @@ class Resentful(Spoilt):
         return ()
 
 
-class Exclusive(Spoilt):
-    """Knows those that it has met first."""
+class Exclusive(Wrapper):
+    """Ignores peers that join later."""
 
     known: tuple[NodeId, ...] = ()
 
@@ -138,22 +138,22 @@ class Exclusive(Spoilt):
         return super().on_send(self.known, body, now)
 
 
-TICKETS = itertools.count()
+COUNTER = itertools.count()
 
 
 class Unsteady(Numbered):
     def on_deadline(self, now: int) -> Actions:
-        return [*super().on_deadline(now), Group(b"%d" % next(TICKETS))]
+        return [*super().on_deadline(now), Group(b"%d" % next(COUNTER))]
 
 
-class Timed(Spoilt):
+class Timed(Wrapper):
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Actions:
         time.monotonic()
         return super().on_send(peers, body, now)
 
 
-class Spinning(Spoilt):
-    """Its deadline stays where it is."""
+class Spinning(Wrapper):
+    """Never advances its deadline."""
 
     due: int | None = None
 
@@ -166,7 +166,7 @@ class Spinning(Spoilt):
 
 
 class Naive(Numbered):
-    """Takes every body for one of its own."""
+    """Assumes that every message is well formed."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         decoder.decode(body)
@@ -174,7 +174,7 @@ class Naive(Numbered):
 
 
 class Hoarding(Numbered):
-    """Keeps what it cannot read for later."""
+    """Keeps every message that it receives."""
 
     def __init__(self, context: MulticastContext) -> None:
         super().__init__(context)
@@ -185,20 +185,20 @@ class Hoarding(Numbered):
         return super().on_message(source, body, now)
 
 
-class Mute(Spoilt):
+class Mute(Wrapper):
     def on_peer_lost(self, peer: NodeId, now: int) -> Actions:
         return None  # type: ignore[return-value]
 
 
 class Forgetful(Numbered):
-    """Asks for nothing: whoever misses a message stalls."""
+    """Never requests retransmission, so a receiver stalls after a lost message."""
 
     def on_deadline(self, now: int) -> Actions:
         self.due = None
         return ()
 
 
-REJECTED: list[tuple[str, MulticastFactory]] = [
+BROKEN_PLUGINS: list[tuple[str, MulticastFactory]] = [
     ("test_without_faults_everything_arrives", Echoing),
     ("test_without_faults_everything_arrives", Backwards),
     ("test_without_faults_everything_arrives", Anonymous),
@@ -220,21 +220,21 @@ REJECTED: list[tuple[str, MulticastFactory]] = [
 ]
 
 
-@pytest.mark.parametrize(("name", "factory"), REJECTED)
-def test_a_broken_multicast_is_rejected(name: str, factory: MulticastFactory) -> None:
+@pytest.mark.parametrize(("name", "factory"), BROKEN_PLUGINS)
+def test_suite_fails_for_broken_multicast(name: str, factory: MulticastFactory) -> None:
     arguments = {"count": 3} if name == "test_without_faults_everything_arrives" else {}
     with pytest.raises(AssertionError):
         getattr(MulticastSuite.of(factory)(), name)(**arguments)
 
 
-def test_every_property_rejects_something() -> None:
+def test_every_suite_test_has_a_broken_plugin() -> None:
     names = {name for name in dir(MulticastSuite) if name.startswith("test_")}
-    rejecting = {name for name, _ in REJECTED}
+    rejecting = {name for name, _ in BROKEN_PLUGINS}
     assert names - rejecting == {"test_clusters_under_faults_are_safe_and_live"}
 
 
-def test_a_cluster_that_fails_is_reported() -> None:
-    """A multicast breaks no cluster for good, so the core is broken instead."""
+def test_suite_reports_a_safety_violation() -> None:
+    """No multicast can violate safety, so the test injects a bug into the core instead."""
     suite = MulticastSuite.of(fanout)()
 
     def run_them_all() -> None:
@@ -245,14 +245,14 @@ def test_a_cluster_that_fails_is_reported() -> None:
         run_them_all()
 
 
-def test_one_that_stalls_keeps_the_promise() -> None:
+def test_suite_allows_a_multicast_to_stall() -> None:
     MulticastSuite.of(
         Forgetful
     )().test_with_bad_datagrams_it_is_in_order_and_without_gaps_or_it_stalls()
 
 
-def test_a_failure_tells_what_happened() -> None:
-    with pytest.raises(AssertionError, match=r"from 1 to 2: .* delivered 2 times; what happened:"):
+def test_failure_message_includes_the_trace() -> None:
+    with pytest.raises(AssertionError, match=r"from 1 to 2: .* delivered 2 times; trace:"):
         MulticastSuite.of(Echoing)().test_without_faults_everything_arrives(2)
 
 
@@ -271,12 +271,12 @@ def test_a_failure_tells_what_happened() -> None:
         ("abb", ["aa", "ab"], False),
     ],
 )
-def test_beginnings(delivered: str, parts: list[str], fits: bool) -> None:
+def test_prefix_check_of_delivered_messages(delivered: str, parts: list[str], fits: bool) -> None:
     bodies = [[letter.encode() for letter in part] for part in parts]
-    assert _are_beginnings([letter.encode() for letter in delivered], bodies) == fits
+    assert _are_prefixes([letter.encode() for letter in delivered], bodies) == fits
 
 
-def test_the_assembly_resets_links() -> None:
+def test_link_reset_drops_messages_in_flight() -> None:
     net = Assembly(fanout, 2)
     net.send(1, b"lost")
     net.reset(1, 2)

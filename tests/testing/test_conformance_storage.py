@@ -1,4 +1,4 @@
-"""The built-in storages pass their suite, and for every property there is one that does not."""
+"""The built-in storages pass the suite, and each of its tests catches a broken plugin."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ from distinv.storage.memory import MemoryStorage
 from distinv.testing import StorageSuite
 
 
-class Shelf:
-    """Storages in memory that are found again under their directory."""
+class MemoryStorages:
+    """Factory that returns the same `MemoryStorage` for the same directory."""
 
     def __init__(self) -> None:
         self._kept: dict[Path, MemoryStorage] = {}
@@ -42,18 +42,18 @@ class Shelf:
 
 
 def small_journal(context: StorageContext) -> Journal:
-    """One whose segments are full after a few commits."""
+    """Return a journal whose segments fill up after a few commits."""
     return Journal(context.data_dir, segment_bytes=8 * SECTOR_BYTES)
 
 
 TestJournal = StorageSuite.of(journal_storage)
 TestSmallJournal = StorageSuite.of(small_journal)
-TestMemory = StorageSuite.of(Shelf())
+TestMemory = StorageSuite.of(MemoryStorages())
 TestDiary = StorageSuite.of(Diary)
 
 
 class Presumptuous(Diary):
-    """Knows who it is before it was told."""
+    """Reports a server id for a new directory."""
 
     def recover(self) -> Recovered:
         found = super().recover()
@@ -61,20 +61,20 @@ class Presumptuous(Diary):
 
 
 class Alarmist(Diary):
-    """A new file is a torn one."""
+    """Reports a new file as torn."""
 
     def recover(self) -> Recovered:
         found = super().recover()
         return evolve(found, torn=found.torn or found.node is None)
 
 
-class Unborn(Diary):
+class DropsBootstrapRecords(Diary):
     def commit(self, records: Sequence[Record]) -> None:
         super().commit([record for record in records if not isinstance(record, BirthRecord)])
 
 
 class Firm(Diary):
-    """Keeps its first promise."""
+    """Ignores every promise after the first."""
 
     def recover(self) -> Recovered:
         self.promised = False
@@ -90,7 +90,7 @@ class Firm(Diary):
 
 
 class Overwriting(Diary):
-    """Writes at the front again after every start."""
+    """Overwrites the start of the file after every restart."""
 
     def recover(self) -> Recovered:
         found = super().recover()
@@ -105,7 +105,7 @@ class Overwriting(Diary):
 
 
 class Nostalgic(Diary):
-    """Reads what was truncated."""
+    """Returns entries that were truncated."""
 
     def recover(self) -> Recovered:
         self.seen: dict[int, Entry] = {}
@@ -121,21 +121,21 @@ class Nostalgic(Diary):
 
 
 class Tidy(Diary):
-    """Truncates first, writes then."""
+    """Applies truncations before the other records of a commit."""
 
     def commit(self, records: Sequence[Record]) -> None:
         super().commit(sorted(records, key=lambda each: not isinstance(each, TruncateRecord)))
 
 
 class Hoarding(Diary):
-    """Forgets nothing."""
+    """Ignores base records."""
 
     def commit(self, records: Sequence[Record]) -> None:
         super().commit([record for record in records if not isinstance(record, BaseRecord)])
 
 
 class Sentimental(Diary):
-    """Does not part with a log because a snapshot says another thing."""
+    """Ignores a base record that does not match the log."""
 
     def commit(self, records: Sequence[Record]) -> None:
         log = self.kept._durable
@@ -149,14 +149,14 @@ class Sentimental(Diary):
 
 
 class Hasty(Diary):
-    """Moves its base first."""
+    """Applies base records before the other records of a commit."""
 
     def commit(self, records: Sequence[Record]) -> None:
         super().commit(sorted(records, key=lambda each: not isinstance(each, BaseRecord)))
 
 
 class Strict(Diary):
-    """Refuses to commit nothing."""
+    """Rejects empty commits."""
 
     def commit(self, records: Sequence[Record]) -> None:
         if not records:
@@ -172,7 +172,7 @@ class Narrow(Diary):
 
 
 class Lively(Diary):
-    """What was recovered is the log itself."""
+    """Returns its mutable log as the recovered entries."""
 
     def recover(self) -> Recovered:
         return evolve(super().recover(), entries=self.kept._durable.entries)
@@ -189,7 +189,7 @@ class Stingy(Diary):
 
 
 class Obliging(Diary):
-    """What is not there is left out."""
+    """Silently omits requested entries that do not exist."""
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
         self.check()
@@ -197,7 +197,7 @@ class Obliging(Diary):
 
 
 class Faithful(Diary):
-    """Serves one thread, as an SQLite connection does."""
+    """Works in only one thread, like an SQLite connection."""
 
     def recover(self) -> Recovered:
         self.thread = threading.get_ident()
@@ -210,7 +210,7 @@ class Faithful(Diary):
 
 
 class Piecemeal(Diary):
-    """Writes its records one by one."""
+    """Commits each record separately."""
 
     def commit(self, records: Sequence[Record]) -> None:
         for record in records:
@@ -218,7 +218,7 @@ class Piecemeal(Diary):
 
 
 class Forgiving(Diary):
-    """A commit that failed may be tried again."""
+    """Accepts further calls after a failed commit."""
 
     def commit(self, records: Sequence[Record]) -> None:
         self.check()
@@ -234,7 +234,7 @@ class Forgiving(Diary):
 
 
 class Unruly(Diary):
-    """Raises what comes to its mind."""
+    """Raises `ValueError` instead of `StorageError`."""
 
     def check(self) -> None:
         if self.refusal:
@@ -242,7 +242,7 @@ class Unruly(Diary):
 
 
 class Undead(Diary):
-    """Serves after it was closed."""
+    """Allows reads after `close()`."""
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
         return self.kept.read(first, last, max_bytes)
@@ -254,7 +254,7 @@ class Unlocked(Diary):
 
 
 class Buffered(Diary):
-    """Writes when there is something to write for."""
+    """Buffers writes until 20 kB have accumulated."""
 
     waiting = b""
 
@@ -274,7 +274,7 @@ class Buffered(Diary):
 
 
 class Hopeful(Diary):
-    """Takes damage for a torn end."""
+    """Treats corruption as a torn tail."""
 
     def replay(self, data: bytes) -> int:
         try:
@@ -284,7 +284,7 @@ class Hopeful(Diary):
 
 
 class Gullible(Diary):
-    """Has no checksums."""
+    """Does not verify checksums."""
 
     def replay(self, data: bytes) -> int:
         at = 0
@@ -303,7 +303,7 @@ class Gullible(Diary):
 
 
 class Ragged(Diary):
-    """Keeps the half of a commit that is there."""
+    """Recovers part of an incomplete commit."""
 
     def write(self, data: bytes) -> None:
         records = msgspec.msgpack.Decoder(list[Record]).decode(data[12:])
@@ -312,10 +312,10 @@ class Ragged(Diary):
 
 GAP = "a gap in the log"
 
-REJECTED: list[tuple[str, StorageFactory, dict[str, object]]] = [
+BROKEN_PLUGINS: list[tuple[str, StorageFactory, dict[str, object]]] = [
     ("test_a_blank_directory_holds_nothing", Presumptuous, {}),
     ("test_a_blank_directory_holds_nothing", Alarmist, {}),
-    ("test_what_is_committed_is_there_after_a_restart", Unborn, {}),
+    ("test_what_is_committed_is_there_after_a_restart", DropsBootstrapRecords, {}),
     ("test_the_last_promise_and_the_last_birth_count", Firm, {}),
     ("test_what_was_committed_goes_on_after_every_restart", Overwriting, {}),
     ("test_a_truncated_tail_is_replaced", Nostalgic, {}),
@@ -324,7 +324,7 @@ REJECTED: list[tuple[str, StorageFactory, dict[str, object]]] = [
     (
         "test_a_base_that_is_not_in_the_log_forgets_everything",
         Sentimental,
-        {"what": "of another history"},
+        {"what": "diverged history"},
     ),
     ("test_one_commit_may_move_the_base_among_other_records", Hasty, {}),
     ("test_reading_what_a_base_forgot_is_refused", Nostalgic, {"first": 1, "last": 1}),
@@ -357,8 +357,8 @@ REJECTED: list[tuple[str, StorageFactory, dict[str, object]]] = [
 ]
 
 
-@pytest.mark.parametrize(("name", "factory", "arguments"), REJECTED)
-def test_a_broken_storage_is_rejected(
+@pytest.mark.parametrize(("name", "factory", "arguments"), BROKEN_PLUGINS)
+def test_suite_fails_for_broken_storage(
     name: str, factory: StorageFactory, arguments: dict[str, object], tmp_path: Path
 ) -> None:
     check = partial(getattr(StorageSuite.of(factory)(), name), tmp_path, **arguments)
@@ -366,20 +366,20 @@ def test_a_broken_storage_is_rejected(
         with pytest.raises((AssertionError, StorageError)):
             check()
     except pytest.skip.Exception as skipped:
-        raise AssertionError("it was skipped") from skipped
+        raise AssertionError("the test was skipped instead of failing") from skipped
 
 
-def test_every_property_rejects_something() -> None:
+def test_every_suite_test_has_a_broken_plugin() -> None:
     names = {name for name in dir(StorageSuite) if name.startswith("test_")}
-    assert names == {name for name, _, _ in REJECTED}
+    assert names == {name for name, _, _ in BROKEN_PLUGINS}
 
 
-def test_a_storage_in_memory_has_no_files_to_damage(tmp_path: Path) -> None:
+def test_corruption_test_is_skipped_for_memory_storage(tmp_path: Path) -> None:
     with pytest.raises(pytest.skip.Exception, match="keeps nothing on disk"):
-        StorageSuite.of(Shelf())().test_a_flipped_bit_is_never_served(tmp_path)
+        StorageSuite.of(MemoryStorages())().test_a_flipped_bit_is_never_served(tmp_path)
 
 
-def test_a_failure_tells_which_bit(tmp_path: Path) -> None:
+def test_failure_message_names_the_flipped_bit(tmp_path: Path) -> None:
     with pytest.raises(AssertionError, match=r"bit \d of byte \d+ of diary was flipped") as raised:
         StorageSuite.of(Hopeful)().test_a_flipped_bit_is_never_served(tmp_path)
     assert "entries" in str(raised.value)

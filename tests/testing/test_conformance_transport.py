@@ -1,4 +1,4 @@
-"""The built-in transports pass their suite, and for every property there is one that does not."""
+"""The built-in transports pass the suite, and each of its tests catches a broken plugin."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ TestFaulty = TransportSuite.of(faulty(open_udp))
 
 
 class InVirtualTime:
-    """A network in memory needs no real time for a lost datagram to be missed."""
+    """Mixin that uses a virtual clock, so that timeouts on a memory network take no real time."""
 
     @pytest.fixture(params=["asyncio", "trio"])
     def anyio_backend(self, request: pytest.FixtureRequest) -> object:
@@ -50,8 +50,8 @@ async def nothing() -> list[Datagram]:
     return []
 
 
-class Spoilt:
-    """A good transport, to be spoilt."""
+class Wrapper:
+    """Wrapper around a correct transport. Each subclass introduces one bug."""
 
     def __init__(self, inner: Transport) -> None:
         self.inner = inner
@@ -77,41 +77,41 @@ class Spoilt:
         await self.inner.aclose()
 
 
-def making(kind: Callable[[Transport], Transport]) -> TransportFactory:
+def factory_for(kind: Callable[[Transport], Transport]) -> TransportFactory:
     async def make(context: TransportContext) -> Transport:
         return kind(await open_udp(context))
 
     return make
 
 
-class Nameless(Spoilt):
+class Nameless(Wrapper):
     @property
     def address(self) -> Address:
         return ("127.0.0.1", 0)
 
 
-class Clipping(Spoilt):
-    """Long datagrams lose their end."""
+class Clipping(Wrapper):
+    """Truncates long datagrams."""
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
         self.inner.send((address, data[:9_000]) for address, data in datagrams)
 
 
-class Tiny(Spoilt):
+class Tiny(Wrapper):
     @property
     def payload_bytes(self) -> int:
         return 100
 
 
-class Masked(Spoilt):
-    """Everything seems to come from one place."""
+class Masked(Wrapper):
+    """Reports the same sender for every datagram."""
 
     async def receive(self) -> list[Datagram]:
         return [(data, ("127.0.0.1", 9)) for data, _ in await self.inner.receive()]
 
 
-class Loud(Spoilt):
-    """What is for one goes to all whom it has ever been told of."""
+class Loud(Wrapper):
+    """Sends every datagram to all addresses that it has seen."""
 
     def __init__(self, inner: Transport) -> None:
         super().__init__(inner)
@@ -123,8 +123,8 @@ class Loud(Spoilt):
         self.inner.send((address, data) for address in self.known for _, data in pairs)
 
 
-class Greedy(Spoilt):
-    """Takes all that there is, at once."""
+class Greedy(Wrapper):
+    """Returns batches of unbounded size."""
 
     async def receive(self) -> list[Datagram]:
         batch = await self.inner.receive()
@@ -134,15 +134,15 @@ class Greedy(Spoilt):
         return batch
 
 
-class Frugal(Spoilt):
-    """Sends ten datagrams of a call."""
+class Frugal(Wrapper):
+    """Sends only the first ten datagrams of a call."""
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
         self.inner.send(list(datagrams)[:10])
 
 
-class Nervous(Spoilt):
-    """Returns when there is nothing, once it has heard something."""
+class Nervous(Wrapper):
+    """Returns empty batches after the first datagram."""
 
     heard = False
 
@@ -154,8 +154,8 @@ class Nervous(Spoilt):
         return batch
 
 
-class Fussy(Spoilt):
-    """Raises for an address that is none."""
+class Fussy(Wrapper):
+    """Raises for an invalid address."""
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
         for address, data in datagrams:
@@ -164,8 +164,8 @@ class Fussy(Spoilt):
             self.inner.send([(address, data)])
 
 
-class Easy(Spoilt):
-    """Gives up a call in which one datagram cannot be sent."""
+class Easy(Wrapper):
+    """Stops sending after one oversized datagram."""
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
         pairs = list(datagrams)
@@ -175,8 +175,8 @@ class Easy(Spoilt):
             self.upset = True
 
 
-class Careless(Spoilt):
-    """Takes datagrams off the queue, and then waits."""
+class Careless(Wrapper):
+    """Loses dequeued datagrams when it is cancelled."""
 
     async def receive(self) -> list[Datagram]:
         with anyio.CancelScope(shield=True):
@@ -187,8 +187,8 @@ class Careless(Spoilt):
         return batch or await self.inner.receive()
 
 
-class Deafened(Spoilt):
-    """Hears nothing more once a wait was cancelled."""
+class Deafened(Wrapper):
+    """Stops receiving after a cancellation."""
 
     async def receive(self) -> list[Datagram]:
         try:
@@ -198,13 +198,13 @@ class Deafened(Spoilt):
             raise
 
 
-class Silence(Spoilt):
+class Silence(Wrapper):
     async def receive(self) -> list[Datagram]:
         return await nothing()
 
 
-class Patient(Spoilt):
-    """Goes on waiting when it is closed."""
+class Patient(Wrapper):
+    """Keeps waiting after it is closed."""
 
     async def receive(self) -> list[Datagram]:
         try:
@@ -213,8 +213,8 @@ class Patient(Spoilt):
             return await nothing()
 
 
-class Broken(Spoilt):
-    """Says in its own way that it is closed."""
+class Broken(Wrapper):
+    """Raises the wrong exception after it is closed."""
 
     async def receive(self) -> list[Datagram]:
         try:
@@ -223,8 +223,8 @@ class Broken(Spoilt):
             raise OSError("closed") from None
 
 
-class Selfish(Spoilt):
-    """Joins everybody to itself."""
+class Selfish(Wrapper):
+    """Sends group datagrams only to itself."""
 
     def join_group(self, group: Address) -> Transport:
         self.group = group
@@ -234,8 +234,8 @@ class Selfish(Spoilt):
         self.inner.send((self.address, data) for _, data in datagrams)
 
 
-class Once(Spoilt):
-    """Is closed once."""
+class Once(Wrapper):
+    """Raises if it is closed twice."""
 
     closed = False
 
@@ -246,15 +246,15 @@ class Once(Spoilt):
         await self.inner.aclose()
 
 
-class Gloomy(Spoilt):
-    """Takes everybody for dead."""
+class Gloomy(Wrapper):
+    """Reports every peer as gone."""
 
     async def probe(self, address: Address) -> bool:
         return True
 
 
-class Shy(Spoilt):
-    """Does not know what to say of those it cannot reach."""
+class Shy(Wrapper):
+    """Raises when it probes an invalid address."""
 
     async def probe(self, address: Address) -> bool:
         if not 0 < address[1] < 65_536:
@@ -263,7 +263,7 @@ class Shy(Spoilt):
 
 
 async def yielding(context: TransportContext) -> Transport:
-    """Takes another port for an explicit one, too."""
+    """Open a transport that falls back to a free port even if the port was explicit."""
     try:
         return await open_udp(context)
     except ConfigError:
@@ -278,13 +278,13 @@ async def wordy(context: TransportContext) -> Transport:
 
 
 async def stubborn(context: TransportContext) -> Transport:
-    """Wants the port that it was given."""
+    """Open a transport that never falls back to a free port."""
     explicit = evolve(context.network, port_explicit=True)
     return await open_udp(TransportContext(explicit, context.server))
 
 
-class Lingering(Spoilt):
-    """Keeps its port."""
+class Lingering(Wrapper):
+    """Does not release its port when it is closed."""
 
     kept: ClassVar[list[Transport]] = []
 
@@ -293,37 +293,37 @@ class Lingering(Spoilt):
         await anyio.lowlevel.checkpoint()
 
 
-REJECTED: list[tuple[str, TransportFactory, dict[str, object]]] = [
-    ("test_each_has_an_address_of_its_own", making(Nameless), {}),
+BROKEN_PLUGINS: list[tuple[str, TransportFactory, dict[str, object]]] = [
+    ("test_each_has_an_address_of_its_own", factory_for(Nameless), {}),
     ("test_an_explicit_port_that_is_in_use_is_an_error", yielding, {}),
     ("test_an_explicit_port_that_is_in_use_is_an_error", wordy, {}),
     ("test_the_default_port_gives_way", stubborn, {}),
-    ("test_a_closed_one_leaves_its_port", making(Lingering), {}),
-    ("test_a_datagram_arrives_intact_and_from_its_sender", making(Clipping), {"share": 0.5}),
-    ("test_a_datagram_arrives_intact_and_from_its_sender", making(Masked), {"share": 0.0}),
-    ("test_a_datagram_arrives_intact_and_from_its_sender", making(Tiny), {"share": 0.0}),
-    ("test_three_hear_what_is_meant_for_them", making(Loud), {}),
-    ("test_a_burst_is_received_in_batches_of_bounded_size", making(Greedy), {}),
-    ("test_a_burst_is_received_in_batches_of_bounded_size", making(Frugal), {}),
-    ("test_receive_returns_at_least_one", making(Nervous), {}),
+    ("test_a_closed_one_leaves_its_port", factory_for(Lingering), {}),
+    ("test_a_datagram_arrives_intact_and_from_its_sender", factory_for(Clipping), {"share": 0.5}),
+    ("test_a_datagram_arrives_intact_and_from_its_sender", factory_for(Masked), {"share": 0.0}),
+    ("test_a_datagram_arrives_intact_and_from_its_sender", factory_for(Tiny), {"share": 0.0}),
+    ("test_three_hear_what_is_meant_for_them", factory_for(Loud), {}),
+    ("test_a_burst_is_received_in_batches_of_bounded_size", factory_for(Greedy), {}),
+    ("test_a_burst_is_received_in_batches_of_bounded_size", factory_for(Frugal), {}),
+    ("test_receive_returns_at_least_one", factory_for(Nervous), {}),
     (
         "test_what_cannot_be_sent_is_lost_and_nothing_is_raised",
-        making(Fussy),
+        factory_for(Fussy),
         {"target": ("127.0.0.1", 70_000)},
     ),
     (
         "test_what_cannot_be_sent_is_lost_and_nothing_is_raised",
-        making(Easy),
+        factory_for(Easy),
         {"target": ("127.0.0.1", 9)},
     ),
-    ("test_a_wait_that_is_cancelled_loses_nothing", making(Deafened), {}),
-    ("test_what_is_there_survives_a_cancelled_wait", making(Careless), {}),
-    ("test_all_that_joined_a_group_hear_it_but_the_sender", making(Selfish), {}),
-    ("test_closing_ends_the_wait", making(Broken), {}),
-    ("test_closing_ends_the_wait", making(Patient), {}),
-    ("test_a_closed_one_stays_closed", making(Once), {}),
-    ("test_a_probe_never_takes_the_living_for_dead", making(Gloomy), {}),
-    ("test_a_probe_of_nobody_answers", making(Shy), {}),
+    ("test_a_wait_that_is_cancelled_loses_nothing", factory_for(Deafened), {}),
+    ("test_what_is_there_survives_a_cancelled_wait", factory_for(Careless), {}),
+    ("test_all_that_joined_a_group_hear_it_but_the_sender", factory_for(Selfish), {}),
+    ("test_closing_ends_the_wait", factory_for(Broken), {}),
+    ("test_closing_ends_the_wait", factory_for(Patient), {}),
+    ("test_a_closed_one_stays_closed", factory_for(Once), {}),
+    ("test_a_probe_never_takes_the_living_for_dead", factory_for(Gloomy), {}),
+    ("test_a_probe_of_nobody_answers", factory_for(Shy), {}),
 ]
 
 
@@ -335,13 +335,13 @@ REJECTIONS = (
     RuntimeError,
     ValueError,
 )
-"""What the suite says, or the broken one itself."""
+"""Exceptions that count as a failed test, whether the suite or the broken plugin raises them."""
 
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("anyio_backend", ["asyncio"])
-@pytest.mark.parametrize(("name", "factory", "arguments"), REJECTED)
-async def test_a_broken_transport_is_rejected(
+@pytest.mark.parametrize(("name", "factory", "arguments"), BROKEN_PLUGINS)
+async def test_suite_fails_for_broken_transport(
     name: str,
     factory: TransportFactory,
     arguments: dict[str, object],
@@ -356,6 +356,6 @@ async def test_a_broken_transport_is_rejected(
         await Lingering.kept.pop().aclose()
 
 
-def test_every_property_rejects_something() -> None:
+def test_every_suite_test_has_a_broken_plugin() -> None:
     names = {name for name in dir(TransportSuite) if name.startswith("test_")}
-    assert names == {name for name, _, _ in REJECTED}
+    assert names == {name for name, _, _ in BROKEN_PLUGINS}

@@ -1,12 +1,12 @@
-"""What every plugin of a kind must do, as tests that its author runs (docs/testing.md).
+"""Conformance suites that plugin authors run against their plugins (docs/testing.md).
 
-One file per extension point. A suite is a class of tests; `of` makes the one for a factory::
+Each extension point has one suite, a pytest class. Call its `of` method to test a factory::
 
     from distinv.testing import ElectionSuite
     from lowest_load_election import LowestLoad
 
     TestLowestLoad = ElectionSuite.of(LowestLoad)
 
-Each property is a test of its own, whose docstring is the promise and the reason why somebody
-relies on it. A failure says what was done to the plugin and what it did.
+Each test checks one requirement, which its docstring states. A failure message describes the
+inputs and the plugin's response.
 """

@@ -1,8 +1,8 @@
-"""A handful of servers that multicast to each other: no sockets, no real time, one seed.
+"""Test harness for multicast plugins: a few servers on a seeded network in virtual time.
 
-Links between two of them are reliable and in order until they are reset; datagrams to the group
-are lost, repeated and reordered. Everything sent and delivered is noted, per sender and hearer,
-and `check` compares the two.
+Links between servers are reliable and ordered until they are reset. Group datagrams may be lost,
+duplicated and reordered. The harness records the messages sent and delivered for each pair of
+servers, and `check` compares the two.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from distinv.multicast.api import (
     Tell,
     Unicast,
 )
-from distinv.testing.conformance.machines import Machines, shown
+from distinv.testing.conformance.machines import Machines, format_body
 
 LATENCY_US = 300
 GROUP_BODY_BYTES_MAX = 1_100
-"""What of a group's datagram is left to the multicast; a larger one is lost."""
+"""Space for the multicast body in a group datagram. Larger bodies are dropped."""
 
 
 class Assembly(Machines[Multicast, MulticastAction]):
-    """Members with the ids 1..`count`."""
+    """A simulated multicast group whose members have the ids 1 to `count`."""
 
     def __init__(
         self,
@@ -47,31 +47,31 @@ class Assembly(Machines[Multicast, MulticastAction]):
         self.loss = loss
         self.reordering = reordering
         self.durable_us = 3 * LATENCY_US
-        """What is delivered is acknowledged so much later."""
+        """Delay between the delivery of a message and its acknowledgment."""
         self._sent: dict[tuple[int, int], list[list[bytes]]] = {}
-        """Per sender and hearer the bodies sent, a list for each time between two resets."""
+        """Bodies sent, by (sender, receiver). Each link reset starts a new inner list."""
         self._delivered: dict[tuple[int, int], list[bytes]] = {}
         self._bodies: dict[bytes, None] = {}
-        """What the multicasts sent."""
+        """Distinct message bodies that the plugins have sent over the network."""
         self._calls: Counter[int] = Counter()
         self._numbers: dict[tuple[int, bytes], int] = {}
-        """The call of `on_send` that each body was first sent by."""
+        """Number of the `on_send` call that first sent each body."""
         self._links: Counter[tuple[int, int]] = Counter()
-        """How often each link was reset: what was sent before does not arrive."""
+        """Number of resets of each link. A reset drops the messages in flight."""
         for number in range(1, count + 1):
-            chance = Random(self.random.getrandbits(64))
+            random = Random(self.random.getrandbits(64))
             context = MulticastContext(
-                NodeId(number), chance, Timing(), Limits(), GROUP_BODY_BYTES_MAX
+                NodeId(number), random, Timing(), Limits(), GROUP_BODY_BYTES_MAX
             )
             self.machines[NodeId(number)] = factory(context)
 
-    # --- what happens -------------------------------------------------------------------------
+    # --- events -------------------------------------------------------------------------------
 
     def send(self, source: int, body: bytes, peers: Sequence[int] | None = None) -> None:
-        """`source` multicasts to `peers`, all others by default."""
+        """Multicast `body` from `source` to `peers`, by default to all other servers."""
         ids = self.machines if peers is None else map(NodeId, peers)
         others = [peer for peer in ids if peer != source]
-        self.note(f"{source} multicasts {shown(body)} to {others}")
+        self.note(f"{source} multicasts {format_body(body)} to {others}")
         for peer in others:
             self._sent.setdefault((source, peer), [[]])[-1].append(body)
         self._calls[source] += 1
@@ -79,14 +79,14 @@ class Assembly(Machines[Multicast, MulticastAction]):
         self.call(source, lambda each: each.on_send(others, body, self.now))
 
     def send_many(self, count: int) -> None:
-        """Everybody multicasts `count` messages, a little time apart."""
+        """Make every server multicast `count` messages at short intervals."""
         for number in range(count):
             for source in self.machines:
                 body = b"%d of %d at %d" % (number, source, self.now)
                 self.after(number * 50, self.send, source, body)
 
     def reset(self, source: int, to: int) -> None:
-        """What is under way from `source` to `to` is gone, and `source` is told so."""
+        """Drop the messages in flight from `source` to `to`, and notify `source`."""
         if source == to:
             return
         self.note(f"the link from {source} to {to} is reset")
@@ -94,46 +94,48 @@ class Assembly(Machines[Multicast, MulticastAction]):
         self._sent.setdefault((source, to), [[]]).append([])
         self.call(source, lambda each: each.on_peer_lost(NodeId(to), self.now))
 
-    # --- what is checked ----------------------------------------------------------------------
+    # --- checks -------------------------------------------------------------------------------
 
     def check(self) -> None:
-        """Everybody has heard, of each sender, beginnings of what was sent between two resets."""
+        """Assert that each server delivered only a prefix of the messages sent between resets."""
         for (source, to), delivered in self._delivered.items():
             sent = self._sent.get((source, to), [[]])
             pair = f"from {source} to {to}"
             every = Counter(body for part in sent for body in part)
             for body, count in Counter(delivered).items():
-                assert body in every, f"{pair}: {shown(body)} was never sent; {self.tale()}"
-                assert count <= every[body], (
-                    f"{pair}: {shown(body)} was sent {every[body]} times and delivered {count} "
-                    f"times; {self.tale()}"
+                assert body in every, (
+                    f"{pair}: {format_body(body)} was never sent; {self.format_trace()}"
                 )
-            assert _are_beginnings(delivered, sent), (
+                assert count <= every[body], (
+                    f"{pair}: {format_body(body)} was sent {every[body]} times and delivered "
+                    f"{count} times; {self.format_trace()}"
+                )
+            assert _are_prefixes(delivered, sent), (
                 f"{pair}: delivered out of order or with a gap: "
-                f"{[shown(body) for body in delivered[-8:]]}; {self.tale()}"
+                f"{[format_body(body) for body in delivered[-8:]]}; {self.format_trace()}"
             )
 
     def check_complete(self) -> None:
-        """Everything sent was delivered."""
+        """Assert that every message sent was delivered."""
         for (source, to), sent in self._sent.items():
             expected = [body for part in sent for body in part]
             delivered = self._delivered.get((source, to), [])
             assert delivered == expected, (
-                f"from {source} to {to}: {len(expected)} messages were sent without any fault, "
-                f"and {len(delivered)} delivered; {self.tale()}"
+                f"from {source} to {to}: {len(expected)} messages were sent without faults, but "
+                f"{len(delivered)} were delivered; {self.format_trace()}"
             )
 
     def check_arrived(self, source: int, to: int, bodies: Sequence[bytes]) -> None:
-        """These were delivered."""
+        """Assert that `to` delivered all of `bodies` from `source`."""
         delivered = self._delivered.get((source, to), [])
         missing = [body for body in bodies if body not in delivered]
-        assert not missing, f"from {source} to {to}: {missing} never arrive; {self.tale()}"
+        assert not missing, f"from {source} to {to}: {missing} never arrived; {self.format_trace()}"
 
     def bodies(self) -> list[bytes]:
-        """What the multicasts really sent, each once."""
+        """Return up to 100 distinct bodies that the plugins sent over the network."""
         return list(self._bodies)[:100]
 
-    # --- how it happens -----------------------------------------------------------------------
+    # --- executing actions --------------------------------------------------------------------
 
     def act(self, source: NodeId, actions: list[MulticastAction]) -> None:
         for action in actions:
@@ -144,25 +146,28 @@ class Assembly(Machines[Multicast, MulticastAction]):
                 self._check_body(action.body)
                 self._group(source, action)
             elif isinstance(action, Tell):
-                self.note(f"{source} says: {action.text}")
+                self.note(f"{source} logs: {action.text}")
             else:
                 assert isinstance(action, Deliver), (
-                    f"{action!r} is none of Unicast, Group, Deliver, Tell; {self.tale()}"
+                    f"invalid action {action!r}: expected Unicast, Group, Deliver or Tell; "
+                    f"{self.format_trace()}"
                 )
                 self._deliver(source, action)
 
     def _check_body(self, body: object) -> None:
-        assert isinstance(body, bytes), f"a body is bytes, not {body!r}; {self.tale()}"
+        assert isinstance(body, bytes), (
+            f"a message body must be bytes, not {body!r}; {self.format_trace()}"
+        )
         self._bodies[body] = None
 
     def _unicast(self, source: NodeId, action: Unicast) -> None:
-        to, life = action.to, self._links[source, action.to]
+        to, resets = action.to, self._links[source, action.to]
         assert to in self.machines and to != source, (  # noqa: PT018
-            f"{source} sends to {to}, who is no peer; {self.tale()}"
+            f"server {source} sent a message to {to}, which is not a peer; {self.format_trace()}"
         )
 
         def arrive() -> None:
-            if self._links[source, to] == life:
+            if self._links[source, to] == resets:
                 self._hear(source, to, action.body)
 
         self.after(LATENCY_US, arrive)
@@ -178,18 +183,18 @@ class Assembly(Machines[Multicast, MulticastAction]):
                     self.after(delay_us, self._hear, source, to, action.body)
 
     def _hear(self, source: NodeId, to: NodeId, body: bytes) -> None:
-        self.note(f"{to} gets {shown(body)} of {source}")
+        self.note(f"{to} receives {format_body(body)} from {source}")
         self.call(to, lambda each: each.on_message(source, body, self.now))
 
     def _deliver(self, to: NodeId, action: Deliver) -> None:
-        self.note(f"{to} delivers {shown(action.body)} of {action.source}")
-        assert action.source != to, f"{to} delivers a message of its own; {self.tale()}"
+        self.note(f"{to} delivers {format_body(action.body)} from {action.source}")
+        assert action.source != to, f"server {to} delivered its own message; {self.format_trace()}"
         self._delivered.setdefault((action.source, to), []).append(action.body)
         if isinstance(self.machines[action.source], Acknowledged):
             self._acknowledge(to, action)
 
     def _acknowledge(self, peer: NodeId, delivered: Deliver) -> None:
-        """As a server does when it has made an entry durable; that may be lost, too."""
+        """Acknowledge a message, as a server does once an entry is durable. The ack may be lost."""
         source, count = delivered.source, self._numbers.get((delivered.source, delivered.body), 0)
 
         def arrive() -> None:
@@ -201,10 +206,10 @@ class Assembly(Machines[Multicast, MulticastAction]):
             self.after(self.durable_us, arrive)
 
 
-def _are_beginnings(delivered: Sequence[bytes], parts: Sequence[Sequence[bytes]]) -> bool:
-    """Whether `delivered` is a beginning of each of `parts`, one behind the other.
+def _are_prefixes(delivered: Sequence[bytes], parts: Sequence[Sequence[bytes]]) -> bool:
+    """Return whether `delivered` is a concatenation of one prefix of each of `parts`, in order.
 
-    Equal bodies leave a choice of where one beginning ends, so all choices are followed.
+    Equal bodies make it ambiguous where a prefix ends, so every possible split is tried.
     """
     reached = {0}
     for part in parts:

@@ -1,4 +1,4 @@
-"""`DiscoverySuite`: two parties that know nothing of each other meet."""
+"""Conformance suite for discovery plugins."""
 
 from __future__ import annotations
 
@@ -23,24 +23,24 @@ ANNOUNCEMENT_BYTES = 1_000
 
 @define(eq=False)
 class _Party:
-    """A server or a client: where it announces itself, and what it has heard."""
+    """A server or client under test, with the announcements that it has received."""
 
     transport: Transport
     discovery: Discovery
-    heard: list[Datagram] = field(factory=list)
-    news: anyio.Event = field(factory=anyio.Event)
+    received: list[Datagram] = field(factory=list)
+    arrived: anyio.Event = field(factory=anyio.Event)
     threads: list[int] = field(factory=list)
-    """In which each was delivered."""
-    home: int = field(factory=threading.get_ident)
+    """Id of the thread that delivered each announcement."""
+    loop_thread: int = field(factory=threading.get_ident)
 
     def deliver(self, datagram: Datagram) -> None:
         self.threads.append(threading.get_ident())
-        self.heard.append(datagram)
-        if self.threads[-1] == self.home:
-            self.news.set()
+        self.received.append(datagram)
+        if self.threads[-1] == self.loop_thread:
+            self.arrived.set()
 
-    async def hear(self) -> None:
-        """On the port of its own, where announcements to a known address arrive."""
+    async def receive_directly(self) -> None:
+        """Receive announcements that are sent directly to this party's own port."""
         while True:
             for datagram in await self.transport.receive():
                 self.deliver(datagram)
@@ -53,10 +53,11 @@ class _Party:
 
 
 class DiscoverySuite(LoopSuite):
-    """Properties of a discovery, on both event loops.
+    """Conformance tests for a discovery plugin, run on both asyncio and trio.
 
-    Discovery knows destinations and hears announcements; these are made, sealed and sent by
-    others, from the server's own port. It may miss and repeat some, so they are sent repeatedly.
+    A discovery plugin supplies the addresses to announce to, and receives announcements. The server
+    builds and encrypts its announcements, and sends them from its own port. Announcements may be
+    lost or duplicated, so the tests send them repeatedly.
     """
 
     factory: ClassVar[DiscoveryFactory]
@@ -71,80 +72,94 @@ class DiscoverySuite(LoopSuite):
         transport: TransportFactory = open_udp,
         given: bool = False,
     ) -> type[Self]:
-        """The suite for the discoveries that `factory` makes.
+        """Return a test class for the discovery plugin that `factory` creates.
 
-        `transport` carries the announcements. `given`: the discovery has to be told the servers'
-        addresses (`DiscoveryContext.servers`); otherwise it is told none.
+        Args:
+            factory: Factory of the plugin under test.
+            transport: Factory of the transport that carries the announcements.
+            given: Whether the plugin needs the servers' addresses in `DiscoveryContext.servers`. If
+                false, that field is empty.
         """
         made = {"factory": staticmethod(factory), "transport": staticmethod(transport)}
         return cls._of(**made, given=given)
 
     async def test_targets_are_addresses_whenever_they_are_asked_for(self) -> None:
-        """They are asked for at every announcement, in the middle of a turn."""
+        """Every call of `targets()` returns valid addresses.
+
+        The server calls it for each announcement, in the middle of a turn.
+        """
         async with self._parties(1) as (party,):
             for _ in range(3):
                 targets = party.discovery.targets()
-                assert targets, "nobody to announce oneself to"
+                assert targets, "targets() returned no addresses"
                 for host, port in targets:
-                    assert isinstance(host, str), f"the host of a target is text, not {host!r}"
-                    assert isinstance(port, int), f"the port of a target is an int, not {port!r}"
-                    assert 0 < port < 65_536, f"a target's port is {port}"
+                    assert isinstance(host, str), f"a target's host must be a str, not {host!r}"
+                    assert isinstance(port, int), f"a target's port must be an int, not {port!r}"
+                    assert 0 < port < 65_536, f"invalid target port {port}"
 
     async def test_without_a_key_nothing_leaves_this_machine(self) -> None:
-        """`loopback_only` is the promise that a trial on a strange network disturbs nobody."""
+        """With `loopback_only`, every target is a loopback address.
+
+        Trying out distinv without a key must not disturb other hosts on the network.
+        """
         async with self._parties(1) as (party,):
             for host, _ in party.discovery.targets() if self.transport is open_udp else ():
-                assert ip_address(host).is_loopback, f"{host} is not on this machine"
+                assert ip_address(host).is_loopback, f"target {host} is not a loopback address"
 
     async def test_two_servers_find_each_other(self) -> None:
-        """Either may come first. What is heard is what was sent, and where to answer."""
+        """Two servers receive each other's announcements intact and with the sender's address."""
         async with self._parties(2) as (one, two):
-            for sender, hearer in ((one, two), (two, one)):
-                await _find(sender, hearer, bytes(range(250)) * (ANNOUNCEMENT_BYTES // 250))
+            for sender, receiver in ((one, two), (two, one)):
+                await _announce_until_received(
+                    sender, receiver, bytes(range(250)) * (ANNOUNCEMENT_BYTES // 250)
+                )
 
     async def test_all_on_one_machine_hear_an_announcement(self) -> None:
-        """Several servers share a machine, and with it the port that they listen at."""
+        """Every server on a machine receives an announcement, although they share the port."""
         async with self._parties(3) as parties:
-            for hearer in parties[1:]:
-                await _find(parties[0], hearer, b"to all")
+            for receiver in parties[1:]:
+                await _announce_until_received(parties[0], receiver, b"to all")
 
     async def test_a_client_is_heard_and_need_not_listen(self) -> None:
-        """A client asks where the servers are, and is answered directly."""
+        """A server receives a client's announcement.
+
+        The client does not need to listen, because the servers reply to it directly.
+        """
         async with self._parties(1, clients=1) as (server, client):
-            await _find(client, server, b"who is there?")
+            await _announce_until_received(client, server, b"who is there?")
 
     async def test_announcements_are_delivered_in_the_event_loop(self) -> None:
-        """`deliver` touches the server's inbox, which belongs to one thread."""
+        """`deliver` is called on the event loop, because the server's inbox is not thread-safe."""
         async with self._parties(2) as (one, two):
-            await _find(one, two, b"here")
-            assert set(two.threads) == {two.home}, "delivered by another thread"
+            await _announce_until_received(one, two, b"here")
+            assert set(two.threads) == {two.loop_thread}, "deliver() was called from another thread"
 
     async def test_listening_ends_when_it_is_cancelled(self) -> None:
-        """A server stops by cancelling; and who listens again hears again."""
+        """`listen()` can be cancelled, which is how a server stops, and can be called again."""
         async with self._parties(2, listening=False) as (one, two):
             for body in (b"once", b"again"):
                 with anyio.move_on_after(DEADLINE_S) as scope:
                     async with anyio.create_task_group() as tasks:
                         tasks.start_soon(two.listen)
                         await anyio.wait_all_tasks_blocked()
-                        await _find(one, two, body)
+                        await _announce_until_received(one, two, body)
                         tasks.cancel_scope.cancel()
-                assert not scope.cancel_called, "listen() cannot be cancelled"
+                assert not scope.cancel_called, "listen() did not stop when it was cancelled"
 
     async def test_closing_twice_does_no_harm(self) -> None:
-        """Whoever cleans up after an error may have cleaned up before."""
+        """`aclose()` is idempotent, because cleanup after an error may run twice."""
         async with self._parties(1, listening=False) as (party,):
             await party.discovery.aclose()
             await party.discovery.aclose()
 
     async def test_another_may_open_where_one_was_closed(self) -> None:
-        """A server that is started again listens where it did before."""
+        """The port can be reused after `aclose()`, so that a server can restart."""
         network = self._network()
         for _ in range(3):
             async with self._parties(2, network=network) as (one, two):
-                await _find(one, two, b"here")
+                await _announce_until_received(one, two, b"here")
 
-    # --- scenes -------------------------------------------------------------------------------
+    # --- helpers ------------------------------------------------------------------------------
 
     @asynccontextmanager
     async def _parties(
@@ -155,9 +170,9 @@ class DiscoverySuite(LoopSuite):
         network: Network | None = None,
         listening: bool = True,
     ) -> AsyncIterator[Sequence[_Party]]:
-        """All hear what comes to the port of their own, and listen to what their discovery hears.
+        """Start servers and clients that receive on their own ports and through the plugin.
 
-        Without `listening` only the former.
+        If `listening` is false, the plugin's `listen()` is not started.
         """
         network = network or self._network()
         async with AsyncExitStack() as stack:
@@ -182,20 +197,20 @@ class DiscoverySuite(LoopSuite):
             failure: Exception | None = None
             async with anyio.create_task_group() as tasks:
                 for party in parties:
-                    tasks.start_soon(party.hear)
+                    tasks.start_soon(party.receive_directly)
                     if listening:
                         tasks.start_soon(party.listen)
                 await anyio.wait_all_tasks_blocked()
                 try:
                     yield parties
                 except Exception as error:
-                    failure = error  # is told as it is, and in no group
+                    failure = error  # Re-raised below, outside an exception group.
                 tasks.cancel_scope.cancel()
             if failure is not None:
                 raise failure
 
     def _network(self) -> Network:
-        """With a port for announcements that nobody else on this machine uses."""
+        """Return network settings with an unused port for announcements."""
         return Network(port=0, beacon_port=free_port())
 
 
@@ -204,19 +219,19 @@ async def _close(resource: Transport | Discovery) -> None:
         await resource.aclose()
 
 
-async def _find(sender: _Party, hearer: _Party, body: bytes) -> None:
-    """Announce until it is heard."""
+async def _announce_until_received(sender: _Party, receiver: _Party, body: bytes) -> None:
+    """Repeat an announcement until it is received."""
     expected = (body, sender.transport.address)
     for _ in range(ATTEMPTS):
-        hearer.news = anyio.Event()
+        receiver.arrived = anyio.Event()
         sender.announce(body)
         with anyio.move_on_after(ATTEMPT_S):
-            while expected not in hearer.heard:
-                await hearer.news.wait()
-                hearer.news = anyio.Event()
+            while expected not in receiver.received:
+                await receiver.arrived.wait()
+                receiver.arrived = anyio.Event()
             return
-    others = [(data[:20], source) for data, source in hearer.heard[:3]]
+    others = [(data[:20], source) for data, source in receiver.received[:3]]
     raise AssertionError(
-        f"announced {ATTEMPTS} times to {list(sender.discovery.targets())}, and not heard from "
-        f"{sender.transport.address}; heard was {others}"
+        f"no announcement from {sender.transport.address} arrived after {ATTEMPTS} attempts to "
+        f"{list(sender.discovery.targets())}; received instead: {others}"
     )

@@ -1,4 +1,4 @@
-"""`ElectionSuite`: what the core relies on when it asks an election whom to nominate."""
+"""Conformance suite for election plugins."""
 
 from __future__ import annotations
 
@@ -11,26 +11,30 @@ from distinv.config import SECOND
 from distinv.election.api import ElectionFactory
 from distinv.entry import Ballot, NodeId
 from distinv.testing.conformance.electorate import ANSWER_US, BODY_BYTES_MAX, TIMING, Electorate
-from distinv.testing.conformance.suite import Suite, growth_of, noise, watched
+from distinv.testing.conformance.suite import Suite, growth_of, noise, record_impure_calls
 from distinv.testing.simulator.simulation import simulate
 
-PATIENCE_US = 10 * SECOND
-"""In which somebody must be nominated: the watchdog helps after one second, but costs time."""
-CALM_US = 2 * SECOND
-"""So long after a leader took office may messages of before have consequences."""
+TIMEOUT_US = 10 * SECOND
+"""Time limit for a nomination. The watchdog steps in after one second, but slows failover."""
+SETTLE_US = 2 * SECOND
+"""Time after a leader takes office during which earlier messages may still have effects."""
 SENDS_PER_HEARTBEAT = 64
-REMINDERS_PER_HEARTBEAT = 10
+DEADLINES_PER_HEARTBEAT = 10
 ROUND_SENDS_MAX = 200
-"""Of seven servers that all suspect at once: twice what each asking each and two answers cost."""
+"""Message limit for an election in which seven servers suspect the leader at once.
+
+This is twice the cost of one request and two replies between every two servers.
+"""
 STATE_GROWTH_BYTES_MAX = 20_000
 SEEDS = 10
 
 
 class ElectionSuite(Suite):
-    """Properties of an election.
+    """Conformance tests for an election plugin.
 
-    An election costs time and never safety, so most of them are about progress: whoever is
-    nominated must be able to lead, somebody must be, and nobody may drown the others.
+    A faulty election can delay a cluster but cannot make it unsafe, so most tests are about
+    progress: some server must be nominated, the nominee must be eligible to lead, and no server may
+    flood the others with messages.
     """
 
     factory: ClassVar[ElectionFactory]
@@ -38,57 +42,71 @@ class ElectionSuite(Suite):
 
     @classmethod
     def of(cls, factory: ElectionFactory, *, agrees: bool = True) -> type[Self]:
-        """The suite for the elections that `factory` makes.
+        """Return a test class for the election plugin that `factory` creates.
 
-        `agrees=False`: its servers may nominate different ones, since they draw lots, say. It
-        costs time when two nominees campaign against each other, so this is for who wants it so.
+        Args:
+            factory: Factory of the plugin under test.
+            agrees: Whether all servers nominate the same candidate. Pass False if they may differ
+                by design, for example because they choose at random. Competing nominees make an
+                election slower.
         """
         return cls._of(factory=staticmethod(factory), agrees=agrees)
 
-    # --- pure ---------------------------------------------------------------------------------
+    # --- determinism --------------------------------------------------------------------------
 
     def test_the_same_calls_give_the_same_actions(self) -> None:
-        """A run of the simulator is its seed: what an election does may depend on nothing else."""
-        first, second = (self._a_bad_day(seed=3).lines for _ in range(2))
+        """The plugin is deterministic, so that a seed reproduces a simulator run."""
+        first, second = (self._run_with_faults(seed=3).lines for _ in range(2))
         for one, other in zip(first, second, strict=False):
-            assert one == other, f"once{one}\nand with the same chance{other}"
-        assert len(first) == len(second), "the same calls once led further than the other time"
+            assert one == other, f"two runs with the same seed differ:\n{one}\n{other}"
+        assert len(first) == len(second), "two runs with the same seed differ in length"
 
     def test_it_has_no_clock_no_chance_of_its_own_and_no_io(self) -> None:
-        """The core calls it between two datagrams: what waits for the world stops the server.
+        """The plugin uses no clock, I/O or randomness of its own.
 
-        Time is an argument, and chance is `ElectionContext.random`.
+        The core calls it between datagrams, so a blocking call would stall the server. The time is
+        passed as an argument, and random numbers must come from `ElectionContext.random`.
         """
-        self._a_bad_day(seed=4)  # what is imported or cached at first use is no matter
-        with watched() as calls:
-            self._a_bad_day(seed=4)
-        assert calls == [], f"it called {', '.join(calls)}"
+        self._run_with_faults(seed=4)  # Warm up imports and caches.
+        with record_impure_calls() as calls:
+            self._run_with_faults(seed=4)
+        assert calls == [], f"the plugin must not call {', '.join(calls)}"
 
-    # --- nominees -----------------------------------------------------------------------------
+    # --- nominations --------------------------------------------------------------------------
 
     def test_alone_it_nominates_itself(self) -> None:
-        """A cluster of one server has nobody to ask."""
+        """The only server of a cluster nominates itself."""
         net = Electorate(self.factory, 1)
         net.suspect([1], None)
-        assert net.run_until_nominated(SECOND), f"nobody within a second; {net.tale()}"
+        assert net.run_until_nominated(SECOND), (
+            f"no nomination within a second; {net.format_trace()}"
+        )
 
     @pytest.mark.parametrize("count", [2, 3, 5, 7])
     def test_without_faults_all_nominate_the_same(self, count: int) -> None:
-        """Two nominees campaign against each other, and may both lose."""
+        """Without faults, all servers nominate the same candidate.
+
+        Two nominees would campaign against each other, and both might lose.
+        """
         net = self._leaderless(count)
         net.suspect(net.alive(), count)
-        assert net.run_until_nominated(SECOND), f"nobody within a second; {net.tale()}"
+        assert net.run_until_nominated(SECOND), (
+            f"no nomination within a second; {net.format_trace()}"
+        )
         net.run(net.now + ANSWER_US // 2)
         if not self.agrees:
             pytest.skip("this election does not promise that its servers agree")
-        assert len(net.nominated()) == 1, f"nominated are {net.nominated()}; {net.tale()}"
+        assert len(net.nominated()) == 1, (
+            f"servers nominated different candidates: {net.nominated()}; {net.format_trace()}"
+        )
 
     @pytest.mark.parametrize("loss", [0.0, 0.1, 0.3])
     @pytest.mark.parametrize("count", range(1, 8))
     def test_somebody_alive_is_nominated(self, count: int, loss: float) -> None:
-        """However many messages are lost, and though the leader and a minority are dead.
+        """A live server is nominated despite message loss and crashed servers.
 
-        Not everybody has to notice the leader's end: a single server that does is enough.
+        The leader and a minority of the other servers are down. It must be enough for a single
+        server to notice that the leader has failed.
         """
         for seed in range(6):
             net = self._leaderless(count, seed=seed, loss=loss)
@@ -97,23 +115,26 @@ class ElectionSuite(Suite):
             alive = net.alive()
             suspicious = alive if seed % 2 else alive[seed // 2 % len(alive) :]
             net.suspect(suspicious, count, within_us=300_000)
-            assert net.run_until_nominated(PATIENCE_US), (
-                f"seed {seed}: nobody that lives within {PATIENCE_US / SECOND:g} s; {net.tale()}"
+            assert net.run_until_nominated(TIMEOUT_US), (
+                f"seed {seed}: no live server was nominated within {TIMEOUT_US / SECOND:g} s; "
+                f"{net.format_trace()}"
             )
 
     def test_a_nominee_that_dies_is_followed_by_another(self) -> None:
-        """State follows events, not promises: whoever was nominated may be gone."""
+        """If the nominee crashes before taking office, another server is elected."""
         for seed in range(10):
             net = self._leaderless(5, seed=seed, elects=True)
             net.suspect(net.alive(), 5, within_us=50_000)
-            nominee = net.run_until_nominated(PATIENCE_US)
-            assert nominee is not None, f"nobody; {net.tale()}"
+            nominee = net.run_until_nominated(TIMEOUT_US)
+            assert nominee is not None, f"no server was nominated; {net.format_trace()}"
             net.kill(nominee)
-            found = net.run(net.now + PATIENCE_US, lambda: net.leader is not None)  # noqa: B023
-            assert found, f"seed {seed}: {nominee} died, and nobody else led; {net.tale()}"
+            found = net.run(net.now + TIMEOUT_US, lambda: net.leader is not None)  # noqa: B023
+            assert found, (
+                f"seed {seed}: no leader after nominee {nominee} crashed; {net.format_trace()}"
+            )
 
     def test_a_crash_in_the_middle_costs_a_round_only(self) -> None:
-        """Whoever was about to answer, or to be asked, may die at any moment."""
+        """A leader is elected even if servers crash at any point of the election."""
         for seed in range(20):
             net = self._leaderless(7, seed=seed, loss=0.1 * (seed % 3), elects=True)
             net.suspect(net.alive(), 7, within_us=100_000)
@@ -122,13 +143,13 @@ class ElectionSuite(Suite):
             net.run(400_000)
             if net.leader is None:
                 net.suspect(net.alive(), None, within_us=100_000)
-            found = net.run(net.now + PATIENCE_US, lambda: net.leader is not None)  # noqa: B023
-            assert found, f"seed {seed}: no leader; {net.tale()}"
+            found = net.run(net.now + TIMEOUT_US, lambda: net.leader is not None)  # noqa: B023
+            assert found, f"seed {seed}: no leader; {net.format_trace()}"
 
     def test_voters_come_and_go_in_the_middle(self) -> None:
-        """The voter set changes by the log, whatever an election is doing.
+        """After the voter set changes during an election, only current voters are nominated.
 
-        Who has gone is not nominated any more, and who has come may be.
+        The log can change the voter set at any time. Newly added voters are eligible.
         """
         for seed in range(10):
             net = self._leaderless(5, seed=seed, loss=0.1)
@@ -139,13 +160,17 @@ class ElectionSuite(Suite):
             for node in net.alive():
                 net.vote_with(node, voters)
             changed = net.now
-            net.run(changed + PATIENCE_US, lambda: bool(net.nominated(changed)))  # noqa: B023
+            net.run(changed + TIMEOUT_US, lambda: bool(net.nominated(changed)))  # noqa: B023
             nominees = net.nominated(changed)
-            assert nominees, f"seed {seed}: nobody after the change; {net.tale()}"
-            assert set(nominees) <= set(voters), f"seed {seed}: {nominees}; {net.tale()}"
+            assert nominees, (
+                f"seed {seed}: no nomination after the voter set changed; {net.format_trace()}"
+            )
+            assert set(nominees) <= set(voters), (
+                f"seed {seed}: non-voter among {nominees}; {net.format_trace()}"
+            )
 
     def test_one_that_does_not_vote_nominates_nobody_but_voters(self) -> None:
-        """A server is told of the voters, and may not be among them: it cannot lead."""
+        """A server that is not a voter cannot lead, so it must nominate only voters."""
         net = Electorate(self.factory, 2)
         net.join(9, (1, 2))
         net.call(9, lambda election: election.on_suspect(NodeId(1), net.now))
@@ -154,7 +179,10 @@ class ElectionSuite(Suite):
         net.run(5 * SECOND)
 
     def test_one_that_is_voted_out_in_the_middle_nominates_no_longer_itself(self) -> None:
-        """Its campaign would disturb those that still vote."""
+        """A server that loses its vote during an election stops nominating itself.
+
+        Its campaign would disrupt the remaining voters.
+        """
         for after_us in (0, ANSWER_US // 2, ANSWER_US * 3):
             net = self._leaderless(4)
             net.suspect(net.alive(), 4)
@@ -163,15 +191,18 @@ class ElectionSuite(Suite):
                 net.vote_with(node, (1, 2))
             net.run(net.now + 5 * SECOND)
 
-    # --- the end ------------------------------------------------------------------------------
+    # --- ending an election -------------------------------------------------------------------
 
     def test_a_leader_ends_it_at_once_where_it_is_heard(self) -> None:
-        """A nomination against a leader in office is a campaign that costs all a round trip."""
+        """A server stops nominating as soon as it learns of a leader.
+
+        A needless campaign against a working leader costs every server a round trip.
+        """
         for count in (1, 2, 5):
             for after_us in (0, 1_000, ANSWER_US + 1):
                 net = Electorate(self.factory, count)
                 net.call(1, lambda election: election.on_suspect(None, net.now))  # noqa: B023
-                net.kill(*range(2, count + 1))  # so that nobody suspects or answers
+                net.kill(*range(2, count + 1))  # No other server suspects or replies.
                 net.run(after_us)
                 begun = len(net.nominations)
                 net.leader = NodeId(count)
@@ -180,39 +211,49 @@ class ElectionSuite(Suite):
                     1,
                     lambda election: election.on_leader(NodeId(count), ballot, net.now),  # noqa: B023
                 )
-                net.run(net.now + PATIENCE_US)
-                assert len(net.nominations) == begun, f"it goes on all the same; {net.tale()}"
+                net.run(net.now + TIMEOUT_US)
+                assert len(net.nominations) == begun, (
+                    f"nomination after on_leader(); {net.format_trace()}"
+                )
 
     def test_under_a_leader_that_all_hear_nobody_is_nominated(self) -> None:
-        """Messages that were under way may still have consequences, but only for a short while."""
+        """Under a healthy leader, nominations and election messages stop.
+
+        Messages that were already in flight may have effects for a short while.
+        """
         for seed in range(10):
             net = self._leaderless(5, seed=seed, loss=0.1 * (seed % 3))
             net.suspect(net.alive(), 5, within_us=50_000)
             net.run(net.random.randrange(300_000))
             net.lead(4)
-            calm = net.now + CALM_US
-            net.run(calm + 5 * PATIENCE_US)
+            calm = net.now + SETTLE_US
+            net.run(calm + 5 * TIMEOUT_US)
             late = [each for each in net.nominations if each.at > calm]
-            assert not late, f"seed {seed}: {late[0]} under a healthy leader; {net.tale()}"
-            talk = [when for when, _, _ in net.sends if when > calm]
-            assert not talk, f"seed {seed}: it talks on under a healthy leader; {net.tale()}"
+            assert not late, f"seed {seed}: {late[0]} under a healthy leader; {net.format_trace()}"
+            late_sends = [when for when, _, _ in net.sends if when > calm]
+            assert not late_sends, (
+                f"seed {seed}: messages sent under a healthy leader; {net.format_trace()}"
+            )
 
-    # --- its appetite -------------------------------------------------------------------------
+    # --- resource limits ----------------------------------------------------------------------
 
     def test_one_election_takes_few_messages(self) -> None:
-        """They share the network with the leader's heartbeats, of which there are too few now."""
+        """An election needs few messages, because they compete with heartbeats for the network."""
         net = self._leaderless(7, elects=True)
         net.suspect(net.alive(), 7)
         found = net.run(2 * SECOND, lambda: net.leader is not None)
-        assert found, f"nobody leads within two seconds; {net.tale()}"
-        net.run(net.now + CALM_US)
+        assert found, f"no leader within two seconds; {net.format_trace()}"
+        net.run(net.now + SETTLE_US)
         count = len(net.sends)
-        assert count <= ROUND_SENDS_MAX, f"{count} messages of six servers; {net.tale()}"
+        assert count <= ROUND_SENDS_MAX, (
+            f"too many messages for six servers: {count}; {net.format_trace()}"
+        )
 
     def test_as_long_as_nobody_leads_it_keeps_within_its_budget(self) -> None:
-        """The core executes 64 messages, ten deadlines and one nomination per heartbeat interval.
+        """While there is no leader, the plugin stays within the core's rate limits.
 
-        Whatever is beyond that is dropped, so an election that needs more does not work.
+        Per heartbeat interval, the core executes at most 64 messages, ten deadlines and one
+        nomination. It drops the rest, so an election that needs more does not work.
         """
         net = self._leaderless(7)
         net.suspect(net.alive(), 7, within_us=50_000)
@@ -221,17 +262,20 @@ class ElectionSuite(Suite):
         nominations = [(each.at, each.by) for each in net.nominations]
         for what, events, most in (
             ("messages", sends, SENDS_PER_HEARTBEAT),
-            ("deadlines", net.reminders, REMINDERS_PER_HEARTBEAT),
+            ("deadlines", net.deadlines_fired, DEADLINES_PER_HEARTBEAT),
             ("nominations", nominations, 1),
         ):
             count, node, when = _busiest(events)
             assert count <= most, (
-                f"{node} has {count} {what} within the {TIMING.heartbeat_us / 1000:g} ms "
-                f"from {when / 1000:g} ms on, of which the core executes {most}"
+                f"server {node} produced {count} {what} in the {TIMING.heartbeat_us / 1000:g} ms "
+                f"starting at {when / 1000:g} ms, but the core executes at most {most}"
             )
 
     def test_after_a_deadline_comes_a_later_one(self) -> None:
-        """One that stays due keeps a server busy with nothing; also when it was called late."""
+        """After `on_deadline()`, the next deadline is in the future, even if the call was late.
+
+        A deadline that stays due would make the server spin.
+        """
         for late_us in (0, 1_000, 10 * SECOND):
             net = self._leaderless(3, loss=1.0)
             net.suspect([1], 3)
@@ -241,17 +285,18 @@ class ElectionSuite(Suite):
                 if due is None:
                     break
                 net.now = max(net.now, due + late_us)
-                net.remind(NodeId(1))
+                net.fire_deadline(NodeId(1))
 
-    # --- bytes of anybody ---------------------------------------------------------------------
+    # --- malformed messages -------------------------------------------------------------------
 
     def test_garbage_is_ignored(self) -> None:
-        """A body is whatever a peer sent: another version's, another election's, or nobody's.
+        """Malformed messages do not raise exceptions.
 
-        What is raised is logged and costs nothing else, but the message it spoils is lost.
+        A peer may run another version or another election plugin, or send garbage. The server logs
+        an exception and carries on, but the message is lost.
         """
         random = Random(11)
-        for state in ("at rest", "in the middle", "led"):
+        for state in ("idle", "electing", "following"):
             net = self._in_state(state)
             for body in noise(random, self._bodies()):
                 try:
@@ -260,10 +305,10 @@ class ElectionSuite(Suite):
                     raise
                 except Exception as error:
                     start = f"{body[:40]!r}{'…' if len(body) > 40 else ''} ({len(body)} bytes)"
-                    raise AssertionError(f"{state}, {start} made it raise {error!r}") from error
+                    raise AssertionError(f"in state {state!r}, {start} raised {error!r}") from error
 
     def test_garbage_is_not_remembered(self) -> None:
-        """A server runs for months, and what it remembers of each message fills its memory."""
+        """Malformed messages do not make memory grow, because a server runs for months."""
         random = Random(12)
         net = Electorate(self.factory, 3)
         election = net.machines[NodeId(2)]
@@ -277,13 +322,16 @@ class ElectionSuite(Suite):
             try:
                 list(election.on_message(NodeId(1 if number % 4 else 3), body, number))
             except Exception:
-                pass  # that is another test's affair
+                pass  # Exceptions are covered by another test.
 
         grown = growth_of(election, feed)
-        assert grown <= STATE_GROWTH_BYTES_MAX, f"3,000 more messages, {grown} more bytes"
+        assert grown <= STATE_GROWTH_BYTES_MAX, f"state grew by {grown} bytes in 3,000 messages"
 
     def test_a_message_does_not_start_a_storm(self) -> None:
-        """Answers that are answered circulate for ever, and more with every lost datagram."""
+        """Stray messages do not cause an endless exchange of replies.
+
+        Replies to replies would circulate forever, and multiply with every lost datagram.
+        """
         random = Random(13)
         real = self._bodies()
         net = Electorate(self.factory, 5)
@@ -292,40 +340,45 @@ class ElectionSuite(Suite):
             for to in (1, 2, 3, 4, 5):
                 net.send(1 if to != 1 else 2, to, body[:BODY_BYTES_MAX])
         sent = len(net.sends)
-        net.run(CALM_US)
+        net.run(SETTLE_US)
         net.lead(5)
-        net.run(net.now + CALM_US)
+        net.run(net.now + SETTLE_US)
         calm = net.now
-        net.run(calm + PATIENCE_US)
+        net.run(calm + TIMEOUT_US)
         late = [when for when, _, _ in net.sends[sent:] if when > calm]
-        assert not late, f"{len(late)} messages are still sent; {net.tale()}"
+        assert not late, (
+            f"{len(late)} messages were sent long after the election; {net.format_trace()}"
+        )
 
-    # --- everything together ------------------------------------------------------------------
+    # --- whole clusters -----------------------------------------------------------------------
 
     @pytest.mark.parametrize("seed", range(SEEDS))
     def test_clusters_under_faults_are_safe_and_live(self, seed: int) -> None:
-        """Whole clusters with their clients in the simulator (docs/simulator.md).
+        """Simulated clusters that use the plugin stay safe and make progress.
 
-        Servers crash, datagrams are lost, networks are cut; then all is healed, and every call
-        has to end.
+        The simulator (docs/verification.md) crashes servers, drops datagrams and partitions the
+        network. Once all faults are healed, every client call must complete.
         """
         outcome = simulate(seed, election=self.factory)
         assert outcome.failure == "", f"seed {seed}: {outcome.failure}; {outcome.plan.describe()}"
 
-    # --- scenes -------------------------------------------------------------------------------
+    # --- helpers ------------------------------------------------------------------------------
 
     def _leaderless(
         self, count: int, *, seed: int = 0, loss: float = 0.0, elects: bool = False
     ) -> Electorate:
-        """The server with the highest id led, and has just died; alone it lives."""
+        """Return a cluster whose leader, the highest id, has just crashed.
+
+        If `count` is 1, the only server stays alive.
+        """
         net = Electorate(self.factory, count, seed=seed, loss=loss, elects=elects)
         if count > 1:
             net.lead(count)
             net.kill(count)
         return net
 
-    def _a_bad_day(self, *, seed: int) -> Electorate:
-        """A little of everything."""
+    def _run_with_faults(self, *, seed: int) -> Electorate:
+        """Run a scenario with message loss, crashes and a change of voters."""
         net = self._leaderless(5, seed=seed, loss=0.2, elects=True)
         net.suspect(net.alive(), 5, within_us=50_000)
         net.at(150_000, net.kill, 4)
@@ -340,7 +393,7 @@ class ElectionSuite(Suite):
         return net
 
     def _bodies(self) -> list[bytes]:
-        """What it really sends, each body once."""
+        """Return up to 200 distinct message bodies that the plugin sends in an election."""
         net = self._leaderless(4, seed=5)
         net.suspect(net.alive(), 4)
         net.run(SECOND)
@@ -348,15 +401,15 @@ class ElectionSuite(Suite):
 
     def _in_state(self, state: str) -> Electorate:
         net = Electorate(self.factory, 3)
-        if state == "in the middle":
+        if state == "electing":
             net.call(2, lambda election: election.on_suspect(NodeId(3), 0))
-        elif state == "led":
+        elif state == "following":
             net.lead(3)
         return net
 
 
 def _busiest(events: list[tuple[int, NodeId]]) -> tuple[int, int, int]:
-    """The most that one server did within a heartbeat interval: how often, who, and since when."""
+    """Return (count, server, start time) of the heartbeat interval with most events per server."""
     worst = (0, 0, 0)
     recent: dict[NodeId, list[int]] = {}
     for when, node in events:

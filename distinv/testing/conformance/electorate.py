@@ -1,8 +1,8 @@
-"""A handful of servers and a bad network for elections: no sockets, no real time, one seed.
+"""Test harness for election plugins: a few servers on a seeded, lossy network in virtual time.
 
-It does to an election what the core does: suspects again while nobody leads, passes on messages
-of voters only, and lets a nominee campaign, who wins if he lives (when the electorate `elects`).
-Whatever an election returns is checked at once against what it may return.
+The harness drives a plugin as the core does. It repeats `on_suspect` while there is no leader, and
+delivers messages from voters only. If `elects` is set, a nominee that is still alive wins its
+campaign. Every action that the plugin returns is validated immediately.
 """
 
 from __future__ import annotations
@@ -22,17 +22,17 @@ from distinv.election.api import (
     SendElection,
 )
 from distinv.entry import Ballot, NodeId
-from distinv.testing.conformance.machines import Machines, shown
+from distinv.testing.conformance.machines import Machines, format_body
 
 TIMING = Timing()
 ANSWER_US = TIMING.election_answer_us
 
 ACTIONS_MAX = 64
-"""What the core executes of one call."""
+"""Maximum number of actions that the core executes per call."""
 BODY_BYTES_MAX = 1_000
-"""A message is one datagram, which is never split."""
+"""Maximum size of an election message, which must fit in one datagram."""
 CAMPAIGN_US = 20_000
-"""Two exchanges and two writes to disk."""
+"""Duration of a campaign: two round trips and two disk writes."""
 
 
 @frozen
@@ -43,10 +43,10 @@ class Nomination:
 
 
 class Electorate(Machines[Election, ElectionAction]):
-    """Servers with the ids 1..`count`, all of them voters, alive and at rest at time 0.
+    """A simulated cluster of voters with the ids 1 to `count`, all alive and idle at time 0.
 
-    They suspect again while nobody leads, unless they are not `insistent`: then it is left to the
-    elections themselves to get on.
+    If `insistent` is true, servers repeat `on_suspect` while there is no leader. Otherwise the
+    plugin has to make progress on its own.
     """
 
     def __init__(
@@ -68,10 +68,10 @@ class Electorate(Machines[Election, ElectionAction]):
         self.leader: NodeId | None = None
         self.nominations: list[Nomination] = []
         self.sends: list[tuple[int, NodeId, SendElection]] = []
-        self.reminders: list[tuple[int, NodeId]] = []
-        """Deadlines that came."""
+        self.deadlines_fired: list[tuple[int, NodeId]] = []
+        """Time and server of each `on_deadline` call."""
         self.voters: dict[NodeId, tuple[NodeId, ...]] = {}
-        """Of whom each server has been told."""
+        """The voter set that each server was last given."""
         self._dead: dict[NodeId, None] = {}
         self._suspicious: dict[NodeId, None] = {}
         self._term = 0
@@ -80,70 +80,71 @@ class Electorate(Machines[Election, ElectionAction]):
         for node in ids:
             self.join(node, ids)
 
-    # --- what happens -------------------------------------------------------------------------
+    # --- events -------------------------------------------------------------------------------
 
     def join(self, node: int, voters: Sequence[int]) -> None:
-        """`node` starts and is told who votes."""
-        chance = Random(self.random.getrandbits(64))
-        self.machines[NodeId(node)] = self._factory(ElectionContext(NodeId(node), chance, TIMING))
+        """Start `node` with the given voter set."""
+        random = Random(self.random.getrandbits(64))
+        self.machines[NodeId(node)] = self._factory(ElectionContext(NodeId(node), random, TIMING))
         self.vote_with(node, voters)
 
     def vote_with(self, node: int, voters: Sequence[int]) -> None:
-        """`node` is told who votes from now on."""
-        told = tuple(NodeId(voter) for voter in sorted(voters))
-        self.voters[NodeId(node)] = told
-        self.note(f"{node} is told that {list(told)} vote")
-        self.call(node, lambda election: election.on_members(told, self.now))
+        """Give `node` a new voter set."""
+        voter_ids = tuple(NodeId(voter) for voter in sorted(voters))
+        self.voters[NodeId(node)] = voter_ids
+        self.note(f"{node} learns that the voters are {list(voter_ids)}")
+        self.call(node, lambda election: election.on_members(voter_ids, self.now))
 
     def lead(self, leader: int) -> None:
-        """`leader` takes office, and everybody alive hears so."""
+        """Make `leader` the leader, and notify every live server."""
         self.leader = NodeId(leader)
         self._term += 1
         ballot = Ballot(self._term, leader)
         self._suspicious.clear()
-        self.note(f"{leader} leads")
+        self.note(f"{leader} becomes leader")
         for node in self.alive():
             self.call(node, lambda election: election.on_leader(NodeId(leader), ballot, self.now))
 
     def kill(self, *nodes: int) -> None:
         for node in nodes:
-            self.note(f"{node} dies")
+            self.note(f"{node} crashes")
             self._dead[NodeId(node)] = None
             if self.leader == node:
                 self.leader = None
 
     def suspect(self, nodes: Iterable[int], leader: int | None, within_us: int = 1) -> None:
-        """These servers miss the leader, each of them at some time of its own."""
+        """Make each of `nodes` suspect the leader at a random time within `within_us`."""
         for node in nodes:
             self.after(self.random.randrange(within_us), self._suspect, NodeId(node), leader)
 
     def send(self, source: int, to: int, body: bytes) -> None:
-        """A message that may be lost or late; it gets through to living voters only."""
-        self.note(f"{source} sends {to} {shown(body)}")
+        """Send a message that may be lost or delayed. Only messages from voters are delivered."""
+        self.note(f"{source} sends {format_body(body)} to {to}")
         if self.random.random() >= self.loss:
             self.after(self.random.choice(self.delays_us), self._deliver, source, to, body)
 
     def run_until_nominated(self, within_us: int) -> NodeId | None:
-        """The first that lives and is nominated, None when nobody is in time."""
+        """Run until a live server is nominated, and return it. Return None on timeout."""
         self.run(self.now + within_us, lambda: bool(self.nominated()))
         return next(iter(self.nominated()), None)
 
-    # --- what is known ------------------------------------------------------------------------
+    # --- state --------------------------------------------------------------------------------
 
     def alive(self) -> list[NodeId]:
         return [node for node in super().alive() if node not in self._dead]
 
     def nominated(self, since: int = 0) -> list[NodeId]:
-        """The living among those nominated at or after a time, in order, each once."""
+        """Return the distinct live servers nominated at or after `since`, in order."""
         whom = [each.whom for each in self.nominations if each.at >= since]
         return [node for node in dict.fromkeys(whom) if node not in self._dead]
 
-    # --- how it happens -----------------------------------------------------------------------
+    # --- executing actions --------------------------------------------------------------------
 
     def act(self, source: NodeId, actions: list[ElectionAction]) -> None:
         count = len(actions)
         assert count <= ACTIONS_MAX, (
-            f"{count} actions of one call, of which the core executes {ACTIONS_MAX}; {self.tale()}"
+            f"one call returned {count} actions, but the core executes at most {ACTIONS_MAX}; "
+            f"{self.format_trace()}"
         )
         for action in actions:
             if isinstance(action, Nominate):
@@ -154,8 +155,8 @@ class Electorate(Machines[Election, ElectionAction]):
     def _nominate(self, by: NodeId, whom: NodeId) -> None:
         self.note(f"{by} nominates {whom}")
         assert whom in self.voters[by], (
-            f"{by} nominates {whom}, but has been told that {list(self.voters[by])} vote; "
-            + self.tale()
+            f"server {by} nominated {whom}, which is not among the voters "
+            f"{list(self.voters[by])}; " + self.format_trace()
         )
         self.nominations.append(Nomination(self.now, by, whom))
         if self.elects:
@@ -163,29 +164,31 @@ class Electorate(Machines[Election, ElectionAction]):
 
     def _send(self, source: NodeId, action: object) -> None:
         assert isinstance(action, SendElection), (
-            f"{action!r} is neither Nominate nor SendElection; {self.tale()}"
+            f"invalid action {action!r}: expected Nominate or SendElection; {self.format_trace()}"
         )
         body = action.body
-        assert isinstance(body, bytes), f"a message's body is bytes, not {body!r}; {self.tale()}"
+        assert isinstance(body, bytes), (
+            f"a message body must be bytes, not {body!r}; {self.format_trace()}"
+        )
         assert len(body) <= BODY_BYTES_MAX, (
-            f"a message of {len(body)} bytes: more than {BODY_BYTES_MAX} need not fit a datagram; "
-            + self.tale()
+            f"a message of {len(body)} bytes exceeds {BODY_BYTES_MAX} and may not fit in a "
+            "datagram; " + self.format_trace()
         )
         self.sends.append((self.now, source, action))
-        if action.to in self.voters[source] and action.to != source:  # the core drops others
+        if action.to in self.voters[source] and action.to != source:  # As in the core.
             self.send(source, action.to, body)
 
     def _deliver(self, source: NodeId, to: NodeId, body: bytes) -> None:
         if to not in self._dead and source in self.voters[to]:
-            self.note(f"{to} gets {shown(body)} of {source}")
+            self.note(f"{to} receives {format_body(body)} from {source}")
             self.call(to, lambda election: election.on_message(source, body, self.now))
 
     def _suspect(self, node: NodeId, leader: int | None) -> None:
-        """As the core does: again after a while, and then there was no leader any more."""
+        """Call `on_suspect` and, like the core, schedule another call that names no leader."""
         if node in self._dead or self.leader is not None or node not in self.voters[node]:
             return
         self._suspicious[node] = None
-        self.note(f"{node} misses {'a leader' if leader is None else leader}")
+        self.note(f"{node} suspects {'that there is no leader' if leader is None else leader}")
         missed = None if leader is None else NodeId(leader)
         self.call(node, lambda election: election.on_suspect(missed, self.now))
         if self.insistent:
@@ -200,6 +203,6 @@ class Electorate(Machines[Election, ElectionAction]):
         if nominee not in self._dead and self.leader is None:
             self.lead(nominee)
 
-    def remind(self, node: NodeId) -> None:
-        self.reminders.append((self.now, node))
-        super().remind(node)
+    def fire_deadline(self, node: NodeId) -> None:
+        self.deadlines_fired.append((self.now, node))
+        super().fire_deadline(node)

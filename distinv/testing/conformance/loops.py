@@ -1,4 +1,4 @@
-"""For the suites of what does I/O: their tests run on both event loops, without any setting up."""
+"""Base class for the suites of plugins that do I/O. It runs each test on asyncio and trio."""
 
 from __future__ import annotations
 
@@ -10,23 +10,23 @@ import pytest
 from distinv.testing.conformance.suite import Suite
 
 DEADLINE_S = 20
-"""For a machine that does other things as well; nothing takes a second by itself."""
+"""Timeout of a test. It allows for a busy machine; normally no step takes even a second."""
 ATTEMPT_S = 0.2
-"""How long an answer is waited for before a datagram counts as lost, and is sent again."""
+"""Time to wait for a datagram before assuming that it was lost and resending it."""
 ATTEMPTS = 50
 
 ENDED = anyio.ClosedResourceError
-"""What ends the wait for something that is closed meanwhile."""
+"""Exception raised when a resource is closed while a task is waiting on it."""
 
 
 class LoopSuite(Suite):
-    """A suite whose tests are async."""
+    """Base class of suites with async tests."""
 
     pytestmark = pytest.mark.anyio
 
     @pytest.fixture(params=["asyncio", "trio"])
     def anyio_backend(self, request: pytest.FixtureRequest) -> str:
-        """Both, however the project around this chooses its own."""
+        """Run each test on asyncio and trio, overriding the project's own choice of backend."""
         if find_spec(request.param) is None:
             pytest.skip(f"{request.param} is not installed")
         return str(request.param)

@@ -1,7 +1,7 @@
-"""A handful of machines in virtual time, under one seed: no sockets, no clock.
+"""Base of the election and multicast harnesses: state machines in seeded virtual time.
 
-What is common to the scenes of the suites (`Assembly`, `Electorate`): a queue of what is to
-happen, deadlines that are kept in the order of time, and a tale of it all for a failure's message.
+The base class provides an event queue, fires deadlines in time order, and keeps a trace for failure
+messages. It uses no sockets and no clock.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ from distinv.entry import NodeId
 from distinv.testing.virtual_network import EventQueue
 
 _STEPS_MAX = 50_000
-"""Of one run, which takes some hundreds: beyond that something circulates."""
-_TALE_LINES = 16
+"""Step limit of one run. A normal run takes a few hundred; more suggests a message loop."""
+_TRACE_LINES = 16
 
 
 class Machine(Protocol):
-    """What a multicast and an election have in common."""
+    """The interface shared by multicast and election plugins."""
 
     def deadline(self) -> int | None: ...
 
@@ -34,7 +34,7 @@ ActionT = TypeVar("ActionT")
 
 
 class Machines(EventQueue, ABC, Generic[MachineT, ActionT]):
-    """Machines by the id of their server; whoever derives from this fills `machines`."""
+    """A set of state machines, keyed by server id. Subclasses populate `machines`."""
 
     def __init__(self, seed: int) -> None:
         super().__init__()
@@ -44,16 +44,18 @@ class Machines(EventQueue, ABC, Generic[MachineT, ActionT]):
 
     @abstractmethod
     def act(self, source: NodeId, actions: list[ActionT]) -> None:
-        """Check what the machine of `source` returned from one call, and carry it out."""
+        """Validate and execute the actions that the machine of `source` returned from one call."""
 
     def alive(self) -> list[NodeId]:
-        """Those whose deadlines are kept."""
+        """Return the servers whose deadlines still fire."""
         return list(self.machines)
 
-    def call(self, node: int, ask: Callable[[MachineT], Iterable[ActionT]]) -> list[ActionT]:
-        """Call one machine as a server does, and carry out what it returns."""
-        returned = ask(self.machines[NodeId(node)])
-        assert returned is not None, f"it returned None instead of no actions; {self.tale()}"
+    def call(self, node: int, method: Callable[[MachineT], Iterable[ActionT]]) -> list[ActionT]:
+        """Call one machine as a server would, and execute the actions that it returns."""
+        returned = method(self.machines[NodeId(node)])
+        assert returned is not None, (
+            f"the plugin must return actions, not None; {self.format_trace()}"
+        )
         actions = list(returned)
         self.act(NodeId(node), actions)
         return actions
@@ -61,15 +63,15 @@ class Machines(EventQueue, ABC, Generic[MachineT, ActionT]):
     def run(
         self, until: int, stop: Callable[[], bool] = lambda: False, *, late_us: int = 0
     ) -> bool:
-        """Step what waits and deadlines, these `late_us` after their time, up to `until`.
+        """Process events and deadlines up to the time `until`, or until `stop()` is true.
 
-        It ends as soon as `stop`, which is returned.
+        Deadlines fire `late_us` late. Return whether `stop` ended the run.
         """
         steps = 0
         while not (stopped := stop()) and (step := self._next(late_us)) and step[0] <= until:
             steps += 1
             assert steps <= _STEPS_MAX, (
-                f"more than {_STEPS_MAX} messages and deadlines; {self.tale()}"
+                f"the run exceeded {_STEPS_MAX} messages and deadlines; {self.format_trace()}"
             )
             self.now = max(self.now, step[0])
             step[1]()
@@ -78,35 +80,35 @@ class Machines(EventQueue, ABC, Generic[MachineT, ActionT]):
         return stopped
 
     def resting(self) -> bool:
-        """Nothing is to happen, and nobody alive has a deadline."""
+        """Return whether no event is queued and no live server has a deadline."""
         return self._next(0) is None
 
-    def remind(self, node: NodeId) -> None:
-        """A deadline has come. One that stays due would be called again and again."""
+    def fire_deadline(self, node: NodeId) -> None:
+        """Fire the deadline of `node`, and assert that its next deadline is in the future."""
         self.call(node, lambda machine: machine.on_deadline(self.now))
         due = self.machines[node].deadline()
         assert due is None or due > self.now, (
-            f"{node}'s deadline is {due} after on_deadline({self.now}): it is due for ever; "
-            + self.tale()
+            f"the deadline of server {node} is {due} after on_deadline({self.now}), but must be "
+            "later; " + self.format_trace()
         )
 
     def note(self, line: str) -> None:
         self.lines.append(f"  {self.now / 1000:9.3f} ms  {line}")
 
-    def tale(self) -> str:
-        """The end of the story, for a failure's message."""
-        return "\n".join(["what happened:", *self.lines[-_TALE_LINES:]])
+    def format_trace(self) -> str:
+        """Return the last lines of the trace, for a failure message."""
+        return "\n".join(["trace:", *self.lines[-_TRACE_LINES:]])
 
     def _next(self, late_us: int) -> tuple[int, Callable[[], None]] | None:
-        """When the next thing happens, and what makes it happen."""
+        """Return the time and callback of the next event or deadline, or None."""
         best: tuple[int, Callable[[], None]] | None = None
         for node in self.alive():
             due = self.machines[node].deadline()
             assert due is None or isinstance(due, int), (
-                f"a deadline is an int of microseconds or None, not {due!r}; {self.tale()}"
+                f"deadline() must return an int or None, not {due!r}; {self.format_trace()}"
             )
             if due is not None and (best is None or due + late_us < best[0]):
-                best = (due + late_us, partial(self.remind, node))
+                best = (due + late_us, partial(self.fire_deadline, node))
         if self._heap and (best is None or self._heap[0][0] <= best[0]):
             return self._heap[0][0], self._call_first
         return best
@@ -116,5 +118,5 @@ class Machines(EventQueue, ABC, Generic[MachineT, ActionT]):
         call(*arguments)
 
 
-def shown(body: bytes) -> str:
+def format_body(body: bytes) -> str:
     return repr(body) if len(body) <= 32 else f"{body[:24]!r}… ({len(body)} bytes)"

@@ -1,4 +1,4 @@
-"""`MulticastSuite`: FIFO per sender, gap-free or stalled, and nothing else."""
+"""Conformance suite for multicast plugins: delivery is FIFO per sender, without gaps."""
 
 from __future__ import annotations
 
@@ -11,76 +11,77 @@ from distinv.config import SECOND
 from distinv.entry import NodeId
 from distinv.multicast.api import MulticastFactory
 from distinv.testing.conformance.assembly import Assembly
-from distinv.testing.conformance.suite import Suite, growth_of, noise, watched
+from distinv.testing.conformance.suite import Suite, growth_of, noise, record_impure_calls
 from distinv.testing.simulator.simulation import simulate
 
-PATIENCE_US = 5 * SECOND
+TIMEOUT_US = 5 * SECOND
 MESSAGES = 40
-ANSWERS_MAX = 64
+ACTIONS_MAX = 64
 STATE_GROWTH_BYTES_MAX = 200_000
-"""What is kept for repairs is bounded; garbage may fill it, and not more."""
+"""Allowed memory growth. Garbage may fill the plugin's bounded repair buffers, but no more."""
 SEEDS = 10
 
 
 class MulticastSuite(Suite):
-    """Properties of a multicast.
+    """Conformance tests for a multicast plugin.
 
-    The core verifies whatever is delivered, so a multicast costs time and never safety. But it
-    relies on the promise: a message out of place is taken for a log that went astray, and
-    repaired at the cost of a round trip or more.
+    The core verifies every delivered message, so a faulty multicast can delay a cluster but cannot
+    make it unsafe. The core does expect FIFO order without gaps: it treats a misordered message as
+    a diverged log, and the repair costs at least one round trip.
     """
 
     factory: ClassVar[MulticastFactory]
 
     @classmethod
     def of(cls, factory: MulticastFactory) -> type[Self]:
-        """The suite for the multicasts that `factory` makes."""
+        """Return a test class for the multicast plugin that `factory` creates."""
         return cls._of(factory=staticmethod(factory))
 
-    # --- the promise --------------------------------------------------------------------------
+    # --- delivery -----------------------------------------------------------------------------
 
     @pytest.mark.parametrize("count", [1, 2, 3, 5])
     def test_without_faults_everything_arrives(self, count: int) -> None:
-        """In the order in which it was sent, once, at every peer, and at nobody else."""
+        """Without faults, each message is delivered once and in order, to its recipients only."""
         net = Assembly(self.factory, count)
         net.send_many(MESSAGES)
-        net.run(PATIENCE_US)
+        net.run(TIMEOUT_US)
         net.check()
         net.check_complete()
 
     def test_bodies_of_any_size_arrive(self) -> None:
-        """A body is a message of the core: a heartbeat has 50 bytes, a batch a megabyte."""
+        """Messages of any size are delivered, from a 50-byte heartbeat to a 1 MiB batch."""
         net = Assembly(self.factory, 3)
         for size in (0, 1, 50, 1_200, 40_000, 1 << 20):
             net.send(1, b"%d " % size + bytes(size))
-        net.run(PATIENCE_US)
+        net.run(TIMEOUT_US)
         net.check()
         net.check_complete()
 
     def test_equal_bodies_are_different_messages(self) -> None:
-        """The core repeats itself: a heartbeat equals the one before, and both count."""
+        """Equal messages are not deduplicated, because consecutive heartbeats can be identical."""
         net = Assembly(self.factory, 3)
         for _ in range(10):
             net.send(1, b"still here")
-        net.run(PATIENCE_US)
+        net.run(TIMEOUT_US)
         net.check()
         net.check_complete()
 
     def test_with_bad_datagrams_it_is_in_order_and_without_gaps_or_it_stalls(self) -> None:
-        """Datagrams to the group are lost, repeated and overtake each other; links do not.
+        """Delivery stays in order when group datagrams are lost, duplicated or reordered.
 
-        What cannot be delivered in its place is not delivered.
+        Links remain reliable. The plugin may stall, but must not skip a message.
         """
         for seed in range(12):
             net = Assembly(self.factory, 4, seed=seed, loss=0.1 * (seed % 4), reordering=True)
             net.send_many(MESSAGES)
-            net.run(PATIENCE_US)
+            net.run(TIMEOUT_US)
             net.check()
 
     def test_after_a_lost_link_nothing_old_is_delivered(self) -> None:
-        """A reset drops what was under way to a peer, and the multicast is told.
+        """After a link reset, older messages are not delivered twice or out of order.
 
-        The messages before may end in a gap there, and those after it follow each other again.
+        A reset drops the messages in flight to a peer, and the plugin is notified. There may be a
+        gap at that point, but later messages must again be consecutive.
         """
         for seed in range(12):
             net = Assembly(self.factory, 3, seed=seed, loss=0.1 * (seed % 3), reordering=True)
@@ -88,11 +89,11 @@ class MulticastSuite(Suite):
                 net.send_many(MESSAGES // 4)
                 net.run(net.now + net.random.randrange(3_000))
                 net.reset(1 + net.random.randrange(3), 1 + net.random.randrange(3))
-            net.run(net.now + PATIENCE_US)
+            net.run(net.now + TIMEOUT_US)
             net.check()
 
     def test_after_a_lost_link_it_goes_on(self) -> None:
-        """The peer is repaired by the core, and from then on wants to hear what all hear."""
+        """Delivery to a peer resumes after a link reset. The core repairs the gap."""
         net = Assembly(self.factory, 3)
         net.send_many(5)
         net.run(SECOND)
@@ -100,54 +101,64 @@ class MulticastSuite(Suite):
         net.run(net.now + SECOND)
         for number in range(5):
             net.send(1, b"later %d" % number)
-        net.run(net.now + PATIENCE_US)
+        net.run(net.now + TIMEOUT_US)
         net.check()
         net.check_arrived(1, 2, [b"later %d" % number for number in range(5)])
 
     def test_a_peer_that_comes_later_hears_all_from_then_on(self) -> None:
-        """Servers join, and the core multicasts to those that it knows at the time."""
+        """A peer that joins later receives every message sent to it from then on."""
         net = Assembly(self.factory, 4)
         for number in range(6):
             net.send(1, b"to two %d" % number, peers=(2, 3))
         net.run(SECOND)
         for number in range(6):
             net.send(1, b"to three %d" % number, peers=(2, 3, 4))
-        net.run(net.now + PATIENCE_US)
+        net.run(net.now + TIMEOUT_US)
         net.check()
         net.check_complete()
 
-    # --- pure ---------------------------------------------------------------------------------
+    # --- determinism --------------------------------------------------------------------------
 
     def test_the_same_calls_give_the_same_actions(self) -> None:
-        """A run of the simulator is its seed: what a multicast does may depend on nothing else."""
-        first, second = (self._a_bad_day(seed=3).lines for _ in range(2))
+        """The plugin is deterministic, so that a seed reproduces a simulator run."""
+        first, second = (self._run_with_faults(seed=3).lines for _ in range(2))
         for one, other in zip(first, second, strict=False):
-            assert one == other, f"once{one}\nand with the same chance{other}"
-        assert len(first) == len(second), "the same calls once led further than the other time"
+            assert one == other, f"two runs with the same seed differ:\n{one}\n{other}"
+        assert len(first) == len(second), "two runs with the same seed differ in length"
 
     def test_it_has_no_clock_no_chance_of_its_own_and_no_io(self) -> None:
-        """It is called between two datagrams: what waits for the world stops the server."""
-        self._a_bad_day(seed=4)  # what is imported or cached at first use is no matter
-        with watched() as calls:
-            self._a_bad_day(seed=4)
-        assert calls == [], f"it called {', '.join(calls)}"
+        """The plugin uses no clock, I/O or randomness of its own.
+
+        The server calls it between datagrams, so a blocking call would stall the server.
+        """
+        self._run_with_faults(seed=4)  # Warm up imports and caches.
+        with record_impure_calls() as calls:
+            self._run_with_faults(seed=4)
+        assert calls == [], f"the plugin must not call {', '.join(calls)}"
 
     def test_after_a_deadline_comes_a_later_one(self) -> None:
-        """One that stays due keeps a server busy with nothing; also when it was called late."""
+        """After `on_deadline()`, the next deadline is in the future, even if the call was late.
+
+        A deadline that stays due would make the server spin.
+        """
         for loss in (0.0, 0.5, 1.0):
             net = Assembly(self.factory, 3, loss=loss)
             net.send_many(MESSAGES)
-            net.run(PATIENCE_US, late_us=SECOND)  # asserts it at each deadline
+            net.run(TIMEOUT_US, late_us=SECOND)  # The harness checks each deadline.
             net.check()
 
-    # --- bytes of anybody ---------------------------------------------------------------------
+    # --- malformed messages -------------------------------------------------------------------
 
     def test_garbage_does_no_harm(self) -> None:
-        """Groups hear what anybody with the key sends: another version, another multicast."""
+        """Malformed messages cause neither an exception nor a flood of actions.
+
+        Any process with the key can send to the group, even if it runs another version or another
+        multicast plugin.
+        """
         random = Random(11)
         net = Assembly(self.factory, 3)
         net.send_many(5)
-        net.run(PATIENCE_US)
+        net.run(TIMEOUT_US)
         for body in noise(random, net.bodies()):
             try:
                 actions = net.call(2, lambda each: each.on_message(NodeId(1), body, net.now))  # noqa: B023
@@ -155,15 +166,15 @@ class MulticastSuite(Suite):
                 raise
             except Exception as error:
                 start = f"{body[:40]!r}{'…' if len(body) > 40 else ''} ({len(body)} bytes)"
-                raise AssertionError(f"{start} made it raise {error!r}") from error
-            assert len(actions) <= ANSWERS_MAX, f"{len(actions)} actions for {body[:40]!r}"
+                raise AssertionError(f"{start} raised {error!r}") from error
+            assert len(actions) <= ACTIONS_MAX, f"{body[:40]!r} caused {len(actions)} actions"
 
     def test_garbage_is_not_remembered_without_bound(self) -> None:
-        """A server runs for months, and what it keeps of each message fills its memory."""
+        """Malformed messages use only bounded memory, because a server runs for months."""
         random = Random(12)
         net = Assembly(self.factory, 3)
         net.send_many(5)
-        net.run(PATIENCE_US)
+        net.run(TIMEOUT_US)
         multicast, real = net.machines[NodeId(2)], net.bodies()
 
         def feed(number: int) -> None:
@@ -173,22 +184,22 @@ class MulticastSuite(Suite):
             try:
                 list(multicast.on_message(NodeId(1 if number % 4 else 3), body, net.now + number))
             except Exception:
-                pass  # that is another test's affair
+                pass  # Exceptions are covered by another test.
 
         grown = growth_of(multicast, feed)
-        assert grown <= STATE_GROWTH_BYTES_MAX, f"3,000 more messages, {grown} more bytes"
+        assert grown <= STATE_GROWTH_BYTES_MAX, f"state grew by {grown} bytes in 3,000 messages"
 
-    # --- everything together ------------------------------------------------------------------
+    # --- whole clusters -----------------------------------------------------------------------
 
     @pytest.mark.parametrize("seed", range(SEEDS))
     def test_clusters_under_faults_are_safe_and_live(self, seed: int) -> None:
-        """Whole clusters with their clients in the simulator (docs/simulator.md)."""
+        """Simulated clusters that use the plugin stay safe and make progress under faults."""
         outcome = simulate(seed, multicast=self.factory)
         assert outcome.failure == "", f"seed {seed}: {outcome.failure}; {outcome.plan.describe()}"
 
-    # --- scenes -------------------------------------------------------------------------------
+    # --- helpers ------------------------------------------------------------------------------
 
-    def _a_bad_day(self, *, seed: int) -> Assembly:
+    def _run_with_faults(self, *, seed: int) -> Assembly:
         net = Assembly(self.factory, 4, seed=seed, loss=0.2, reordering=True)
         net.send_many(MESSAGES)
         net.run(SECOND)

@@ -1,4 +1,4 @@
-"""`StorageSuite`: what a server may promise others depends on what its storage promises it."""
+"""Conformance suite for storage plugins."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ from distinv.testing.conformance.suite import Suite
 from distinv.testing.conformance.written import (
     BALLOT,
     BIRTH,
-    BLANK,
+    EMPTY,
     IDENTITY,
     PROMISE,
     Contents,
-    agreeing,
+    assert_rejected,
     base_at,
-    brief_of,
     commits,
+    common_prefix_length,
     compacting,
     compare,
     contents_of,
@@ -47,96 +47,100 @@ from distinv.testing.conformance.written import (
     killed_after,
     log_of,
     misfits,
-    must_refuse,
     records_of,
+    summarize,
     written_blocks,
 )
 
 LARGE_BYTES = 3 << 20
-"""A turn's records may be many batches of a megabyte."""
+"""Size of a large commit. One turn may write several batches of 1 MiB each."""
 FLIPS = 80
 CUTS = 40
 
 _needs_fork = pytest.mark.skipif(
-    not hasattr(os, "fork"), reason="the writer that is killed is a forked process"
+    not hasattr(os, "fork"), reason="the test kills a forked writer process"
 )
 
 
 class StorageSuite(Suite):
-    """Properties of a storage.
+    """Conformance tests for a storage plugin.
 
-    A storage is the one plugin that can break promises: what it calls durable and then forgets
-    was counted as a vote, or as a copy of somebody's order. So most properties are about ends
-    that nobody chose.
+    Storage is the only kind of plugin that can make a cluster unsafe. A record that it reports as
+    durable counts as a vote or as a replica of a client's write, and must never be lost. The tests
+    therefore concentrate on crashes and other failures.
     """
 
     factory: ClassVar[StorageFactory]
 
     @classmethod
     def of(cls, factory: StorageFactory) -> type[Self]:
-        """The suite for the storages that `factory` makes.
+        """Return a test class for the storage plugin that `factory` creates.
 
-        One that keeps nothing on disk has to return the same storage for the same directory:
-        that is how it "survives". The properties of files are skipped for it.
+        If the plugin keeps nothing on disk, `factory` must return the same instance for the same
+        directory, so that data survives a simulated restart. Tests that need files are then
+        skipped.
         """
         return cls._of(factory=staticmethod(factory))
 
-    # --- what is kept -------------------------------------------------------------------------
+    # --- persistence --------------------------------------------------------------------------
 
     def test_a_blank_directory_holds_nothing(self, tmp_path: Path) -> None:
-        """A server without an identity is a new one, and draws an id of its own.
+        """A new directory recovers as empty, so that the server generates a new id.
 
-        Its directory need not exist before, nor the one above it.
+        Neither the directory nor its parent has to exist beforehand.
         """
         directory = tmp_path / "not" / "there"
         with self._open(directory) as (_, recovered):
-            assert not recovered.torn, "nothing was ever written, so nothing is torn"
-            compare("a blank directory", contents_of(recovered), BLANK)
+            assert not recovered.torn, "a new directory must not be reported as torn"
+            compare("in a new directory", contents_of(recovered), EMPTY)
 
     def test_what_is_committed_is_there_after_a_restart(self, tmp_path: Path) -> None:
-        """The identity, the promise and the log are what a server must not forget."""
+        """The identity, promise, bootstrap record and log all survive a restart."""
         entries = log_of(b"", b"one", b"x" * 700, "größer".encode())
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY])
             storage.commit([PROMISE, *records_of(entries[:2])])
             storage.commit([BIRTH, *records_of(entries[2:])])
         whole = Contents(7, "shop «süd»", BALLOT, tuple(entries), BIRTH, None)
-        compare("after a restart", self._look(tmp_path), whole)
+        compare("after a restart", self._recover(tmp_path), whole)
 
     def test_the_last_promise_and_the_last_birth_count(self, tmp_path: Path) -> None:
-        """A server that remembers an older promise votes twice. A ballot takes 64 and 63 bits."""
+        """The latest promise and the latest bootstrap record replace earlier ones.
+
+        A server that recovered an older promise could vote twice. The largest ballot must fit too.
+        """
         highest = Ballot(2**63 - 1, 2**63 - 1)
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, PROMISE, PromiseRecord(highest), BIRTH])
             storage.commit([BirthRecord(None, (1,))])
-        found = self._look(tmp_path)
-        assert found.promised == highest, f"{highest} was promised last, not {found.promised}"
-        assert found.birth == BirthRecord(None, (1,)), f"an older birth is there: {found.birth}"
+        found = self._recover(tmp_path)
+        assert found.promised == highest, f"recovered {found.promised}, expected promise {highest}"
+        assert found.birth == BirthRecord(None, (1,)), f"recovered outdated {found.birth}"
 
     def test_what_was_committed_goes_on_after_every_restart(self, tmp_path: Path) -> None:
-        """Opening writes nothing over what is there, however often."""
+        """Reopening the storage never overwrites committed entries."""
         entries: list[Entry] = []
         for number in range(12):
             with self._open(tmp_path) as (storage, recovered):
-                assert list(recovered.entries) == entries, f"after {number} restarts"
+                assert list(recovered.entries) == entries, f"wrong entries after {number} restarts"
                 more = log_of(bytes([number]) * number * 50, after=end_of(entries))
                 storage.commit(records_of(more))
                 entries += more
-        self._look_for(tmp_path, entries)
+        self._assert_recovers(tmp_path, entries)
 
     def test_a_truncated_tail_is_replaced(self, tmp_path: Path) -> None:
-        """A follower drops what its new leader's log does not have, and takes the leader's."""
+        """A truncated tail can be replaced, as when a follower adopts a new leader's log."""
         old = log_of(b"a", b"b", b"c", b"d")
         new = log_of(b"B", b"C", after=old[0].position, ballot=Ballot(4, 8))
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, *records_of(old)])
             storage.commit([TruncateRecord(1), *records_of(new)])
-            assert storage.read(1, 3, 10_000) == [old[0], *new], "reading gives another log"
-            must_refuse(storage, "an entry that was truncated", lambda: storage.read(4, 4, 100))
-        self._look_for(tmp_path, [old[0], *new])
+            assert storage.read(1, 3, 10_000) == [old[0], *new], "read() returned wrong entries"
+            assert_rejected(storage, "reading a truncated entry", lambda: storage.read(4, 4, 100))
+        self._assert_recovers(tmp_path, [old[0], *new])
 
     def test_one_commit_may_truncate_and_write_repeatedly(self, tmp_path: Path) -> None:
-        """A commit is a turn's records, of any kind, and takes effect in their order."""
+        """The records of a commit take effect in order, including repeated truncations."""
         old = log_of(b"a", b"b", b"c")
         middle = log_of(b"x", b"y", b"z", after=old[1].position)
         new = log_of(b"Y", after=middle[0].position)
@@ -148,35 +152,41 @@ class StorageSuite(Suite):
                     *records_of(log_of(b"brief", after=old[1].position)),
                     TruncateRecord(2),
                     *records_of(middle),
-                    TruncateRecord(5),  # nothing lies behind it
-                    TruncateRecord(3),  # into what this commit wrote
+                    TruncateRecord(5),  # Removes nothing.
+                    TruncateRecord(3),  # Removes entries of this same commit.
                     *records_of(new),
                 ]
             )
             whole = [*old[:2], middle[0], *new]
-            assert storage.read(1, 4, 10_000) == whole, "reading gives another log"
+            assert storage.read(1, 4, 10_000) == whole, "read() returned wrong entries"
             storage.commit([TruncateRecord(1), TruncateRecord(0), *records_of(log_of(b"other"))])
-        self._look_for(tmp_path, log_of(b"other"))
+        self._assert_recovers(tmp_path, log_of(b"other"))
 
     def test_a_commit_of_nothing_changes_nothing(self, tmp_path: Path) -> None:
-        """A turn may have nothing to write, and still wants to know when it is durable."""
+        """An empty commit succeeds and changes nothing.
+
+        A turn with nothing to write may still need to know when it is durable.
+        """
         with self._open(tmp_path) as (storage, _):
             storage.commit([])
             storage.commit([IDENTITY])
             storage.commit([])
-        named = BLANK._replace(node=7, cluster_name="shop «süd»")
-        compare("after an identity and nothing else", self._look(tmp_path), named)
+        named = EMPTY._replace(node=7, cluster_name="shop «süd»")
+        compare("after committing only an identity", self._recover(tmp_path), named)
 
     def test_a_large_commit_is_one(self, tmp_path: Path) -> None:
-        """Group commit makes commits as large as the load is."""
+        """A commit of several megabytes succeeds, because group commits grow with the load."""
         entries = log_of(*(os.urandom(LARGE_BYTES // 3) for _ in range(3)), b"end")
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, PROMISE, *records_of(entries)])
-            assert storage.read(1, 4, 2 * LARGE_BYTES) == entries, "reading gives another log"
-        self._look_for(tmp_path, entries)
+            assert storage.read(1, 4, 2 * LARGE_BYTES) == entries, "read() returned wrong entries"
+        self._assert_recovers(tmp_path, entries)
 
     def test_what_was_recovered_stays_what_it_was(self, tmp_path: Path) -> None:
-        """The core reads the recovered entries while the log goes on; they are a sequence."""
+        """The recovered entries are a sequence that later commits do not change.
+
+        The core reads them while the log keeps growing.
+        """
         old = log_of(b"a", b"b", b"c")
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(old))
@@ -184,18 +194,18 @@ class StorageSuite(Suite):
             entries = recovered.entries
             storage.commit(records_of(log_of(b"d", after=old[-1].position)))
             assert len(entries) == 3, (
-                f"three entries were recovered, and now they are {len(entries)}"
+                f"the recovered entries grew from 3 to {len(entries)} after a commit"
             )
-            assert (entries[0], entries[-1]) == (old[0], old[2]), "they are others by now"
-            assert list(entries[1:]) == old[1:], "a part of them is another"
-            assert list(entries) == old, "they are others by now"
+            assert (entries[0], entries[-1]) == (old[0], old[2]), "indexing returned wrong entries"
+            assert list(entries[1:]) == old[1:], "slicing returned wrong entries"
+            assert list(entries) == old, "iteration returned wrong entries"
 
-    # --- the base -----------------------------------------------------------------------------
+    # --- base records -------------------------------------------------------------------------
 
     def test_a_base_that_is_in_the_log_forgets_what_lies_before(self, tmp_path: Path) -> None:
-        """Compaction: what is in the store, safe and sound, need not be in the log as well.
+        """A base inside the log discards the entries up to it (compaction).
 
-        What lies behind it stays, can be truncated down to the base, and goes on.
+        Later entries are kept, can be truncated down to the base, and can be appended to.
         """
         entries = log_of(*(bytes([number]) * 700 for number in range(9)))
         with self._open(tmp_path) as (storage, _):
@@ -203,26 +213,26 @@ class StorageSuite(Suite):
                 storage.commit(records_of([entry]))
             storage.commit([base_at(entries[1].position)])
             storage.commit([base_at(entries[3].position)])
-            assert storage.read(5, 7, 10_000) == entries[4:7], "what lies behind the base"
+            assert storage.read(5, 7, 10_000) == entries[4:7], "wrong entries after the base"
             storage.commit([TruncateRecord(5), *records_of(entries[5:])])
-            assert storage.read(5, 9, 10_000) == entries[4:], "the log goes on behind a base"
-        self._look_for(tmp_path, entries[4:], base_at(entries[3].position))
+            assert storage.read(5, 9, 10_000) == entries[4:], "wrong entries after an append"
+        self._assert_recovers(tmp_path, entries[4:], base_at(entries[3].position))
         with self._open(tmp_path) as (storage, _):
-            storage.commit([base_at(entries[3].position)])  # the same again
-            assert storage.read(5, 9, 10_000) == entries[4:], "the same base changes nothing"
+            storage.commit([base_at(entries[3].position)])  # Repeat the current base.
+            assert storage.read(5, 9, 10_000) == entries[4:], "repeating a base changed the log"
             storage.commit([TruncateRecord(4)])
-        self._look_for(tmp_path, [], base_at(entries[3].position))
+        self._assert_recovers(tmp_path, [], base_at(entries[3].position))
 
-    @pytest.mark.parametrize("what", ["above the end", "of another history", "at the end"])
+    @pytest.mark.parametrize("what", ["past the end", "diverged history", "at the end"])
     def test_a_base_that_is_not_in_the_log_forgets_everything(
         self, tmp_path: Path, what: str
     ) -> None:
-        """A snapshot is installed: the log begins anew behind it."""
+        """A base that does not match the log discards all entries (snapshot installation)."""
         old = log_of(*(bytes([number]) * 700 for number in range(6)))
         other = log_of(b"A", b"B", b"C", ballot=Ballot(4, 8))[2].position
         positions = {
-            "above the end": other._replace(index=50),
-            "of another history": other,
+            "past the end": other._replace(index=50),
+            "diverged history": other,
             "at the end": other._replace(index=6),
         }
         base = base_at(positions[what], 2)
@@ -233,17 +243,17 @@ class StorageSuite(Suite):
             for entry in old:
                 storage.commit(records_of([entry]))
             storage.commit([base])
-            must_refuse(storage, "an entry of the old log", lambda: storage.read(4, 6, 100))
-        self._look_for(tmp_path, [], base)
+            assert_rejected(storage, "reading a discarded entry", lambda: storage.read(4, 6, 100))
+        self._assert_recovers(tmp_path, [], base)
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(new[:2]))
             storage.commit([TruncateRecord(first), *records_of(new[1:])])
-            assert storage.read(first, first + 2, 10_000) == new, "reading gives another log"
+            assert storage.read(first, first + 2, 10_000) == new, "read() returned wrong entries"
         whole = Contents(7, "shop «süd»", BALLOT, tuple(new), BIRTH, base)
-        compare("behind a base", self._look(tmp_path), whole)
+        compare("after a new base", self._recover(tmp_path), whole)
 
     def test_one_commit_may_move_the_base_among_other_records(self, tmp_path: Path) -> None:
-        """Records take effect in their order, bases too."""
+        """Base records take effect in order with the other records of a commit."""
         old = log_of(b"a", b"b", b"c", b"d")
         new = log_of(b"C", b"D", b"E", b"F", after=old[1].position)
         last = base_at(new[3].position._replace(index=30), 4)
@@ -255,56 +265,74 @@ class StorageSuite(Suite):
                     base_at(old[0].position),
                     TruncateRecord(2),
                     *records_of(new),
-                    base_at(new[1].position),  # into what this commit wrote
+                    base_at(new[1].position),  # An entry of this same commit.
                     TruncateRecord(5),
                 ]
             )
-            assert storage.read(5, 5, 10_000) == new[2:3], "reading gives another log"
-        self._look_for(tmp_path, new[2:3], base_at(new[1].position))
+            assert storage.read(5, 5, 10_000) == new[2:3], "read() returned wrong entries"
+        self._assert_recovers(tmp_path, new[2:3], base_at(new[1].position))
         with self._open(tmp_path) as (storage, _):
             storage.commit([*records_of(new[3:]), last, *records_of(end)])
-            assert storage.read(31, 31, 10_000) == end, "reading gives another log"
-        self._look_for(tmp_path, end, last)
+            assert storage.read(31, 31, 10_000) == end, "read() returned wrong entries"
+        self._assert_recovers(tmp_path, end, last)
 
     @pytest.mark.parametrize(("first", "last"), [(1, 1), (3, 3), (3, 5), (1, 4), (6, 6)])
     def test_reading_what_a_base_forgot_is_refused(
         self, tmp_path: Path, first: int, last: int
     ) -> None:
-        """A laggard that needs it is sent a snapshot, not an answer that begins later."""
+        """Reading compacted entries raises `StorageError` instead of returning later ones.
+
+        A follower that needs those entries must be sent a snapshot.
+        """
         entries = log_of(b"a", b"b", b"c", b"d", b"e")
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(entries))
             storage.commit([base_at(entries[2].position)])
-            must_refuse(storage, f"read({first}, {last})", lambda: storage.read(first, last, 100))
-            assert storage.read(4, 5, 1_000) == entries[3:], "after a refused read"
+            assert_rejected(
+                storage, f"read({first}, {last})", lambda: storage.read(first, last, 100)
+            )
+            assert storage.read(4, 5, 1_000) == entries[3:], "wrong entries after a failed read"
 
     # --- reading ------------------------------------------------------------------------------
 
     def test_reading_gives_the_range_up_to_about_the_bytes_asked_for(self, tmp_path: Path) -> None:
-        """A laggard is sent its entries in messages of bounded size, and always gets on."""
+        """`read()` returns a prefix of the range: about `max_bytes`, but at least one entry.
+
+        This bounds the messages to a lagging follower and guarantees that it makes progress.
+        """
         entries = log_of(*(bytes([number]) * 1_000 for number in range(9)))
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(entries))
-            assert storage.read(1, 9, 1 << 20) == entries, "all of them were asked for"
-            assert storage.read(3, 7, 1 << 20) == entries[2:7], "3..7 were asked for"
-            assert storage.read(2, 9, 0) == entries[1:2], "at least one entry, whatever its size"
+            assert storage.read(1, 9, 1 << 20) == entries, "expected entries 1..9"
+            assert storage.read(3, 7, 1 << 20) == entries[2:7], "expected entries 3..7"
+            assert storage.read(2, 9, 0) == entries[1:2], "expected one entry for max_bytes=0"
             some = storage.read(2, 9, 3_500)
-            assert some == entries[1 : 1 + len(some)], "from the front, without gaps"
-            assert 2 <= len(some) <= 4, f"{len(some)} entries of 1,000 bytes, asked for 3,500"
+            assert some == entries[1 : 1 + len(some)], "expected a prefix of the range"
+            assert 2 <= len(some) <= 4, (
+                f"max_bytes=3500 returned {len(some)} entries of 1,000 bytes"
+            )
 
     @pytest.mark.parametrize(("first", "last"), [(0, 1), (2, 1), (1, 3), (3, 3), (-1, -1)])
     def test_reading_what_is_not_there_is_refused(
         self, tmp_path: Path, first: int, last: int
     ) -> None:
-        """An answer with fewer entries would look like the end of the log. It does no harm."""
+        """Reading outside the log raises `StorageError` and leaves the storage usable.
+
+        A short result would look like the end of the log.
+        """
         entries = log_of(b"a", b"b")
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(entries))
-            must_refuse(storage, f"read({first}, {last})", lambda: storage.read(first, last, 100))
-            assert storage.read(1, 2, 1_000) == entries, "after a refused read"
+            assert_rejected(
+                storage, f"read({first}, {last})", lambda: storage.read(first, last, 100)
+            )
+            assert storage.read(1, 2, 1_000) == entries, "wrong entries after a failed read"
 
     def test_other_threads_read_while_one_commits(self, tmp_path: Path) -> None:
-        """`recover` and `commit` have threads of their own; whoever needs entries reads them."""
+        """`read()` works from any thread, also during a commit.
+
+        A server calls `recover()` and `commit()` in separate worker threads.
+        """
         entries = log_of(*(b"%d" % number * 100 for number in range(60)))
         problems: list[str] = []
         committed = 1
@@ -315,7 +343,7 @@ class StorageSuite(Suite):
                 is_last, last = done.is_set(), committed
                 try:
                     if storage.read(1, last, 1 << 20) != entries[:last]:
-                        problems.append(f"read other entries than 1..{last}")
+                        problems.append(f"reading 1..{last} returned wrong entries")
                 except Exception as error:
                     problems.append(f"reading 1..{last} raised {error!r}")
                 if is_last:
@@ -336,87 +364,96 @@ class StorageSuite(Suite):
                     reader.join()
         assert not problems, problems[0]
 
-    # --- refusing -----------------------------------------------------------------------------
+    # --- invalid use --------------------------------------------------------------------------
 
     @pytest.mark.parametrize(
         "what",
         [
             "a gap in the log",
-            "an entry that is there",
+            "a duplicate entry",
             "a wrong hash",
-            "truncated above the end",
-            "truncated below the start",
-            "truncated below the base",
+            "a truncation past the end",
+            "a truncation before the start",
+            "a truncation below the base",
             "an entry below the base",
-            "a base below the base",
-            "a base beside the base",
-            "another base in its place",
+            "a base below the current base",
+            "a base with a different hash",
+            "a different base at the same position",
             "a base before the first entry",
-            "another identity",
+            "a different identity",
         ],
     )
     def test_a_commit_that_does_not_fit_ends_it_and_leaves_nothing(
         self, tmp_path: Path, what: str
     ) -> None:
-        """A bug above must not reach the disk, nor must what comes after it.
+        """An inconsistent commit fails atomically, and the storage rejects all later calls.
 
-        The commit fails as a whole, and a failed one is never tried again: every later call is
-        refused until the directory is opened anew, and then it is as it was before.
+        This keeps a bug in the server from reaching the disk. A failed commit is never retried.
+        Reopening the directory recovers the state from before that commit.
         """
         first = log_of(b"a")
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY, *records_of(first)])
-            must_refuse(storage, what, lambda: storage.commit([PROMISE, *misfits()[what]]))
-            must_refuse(storage, "a commit after a failed one", lambda: storage.commit([PROMISE]))
-            must_refuse(storage, "reading after a failed commit", lambda: storage.read(1, 1, 100))
-        found = self._look(tmp_path)
-        assert found.promised == NO_BALLOT, "a part of the failed commit was kept"
+            assert_rejected(storage, what, lambda: storage.commit([PROMISE, *misfits()[what]]))
+            assert_rejected(
+                storage, "a commit after a failed one", lambda: storage.commit([PROMISE])
+            )
+            assert_rejected(
+                storage, "reading after a failed commit", lambda: storage.read(1, 1, 100)
+            )
+        found = self._recover(tmp_path)
+        assert found.promised == NO_BALLOT, "part of the failed commit was kept"
         assert list(found.entries) == first, "the failed commit changed the log"
 
     def test_it_is_used_between_recover_and_close(self, tmp_path: Path) -> None:
-        """Whoever writes before having read writes over something. Closing twice does no harm."""
+        """Calls before `recover()` or after `close()` are rejected, and `close()` is idempotent.
+
+        A commit before recovery could overwrite existing data.
+        """
         storage = self.factory(StorageContext(tmp_path / "node"))
         try:
-            must_refuse(storage, "a commit before recover", lambda: storage.commit([IDENTITY]))
+            assert_rejected(
+                storage, "commit() before recover()", lambda: storage.commit([IDENTITY])
+            )
             storage.recover()
-            must_refuse(storage, "a second recover", storage.recover)
+            assert_rejected(storage, "a second recover()", storage.recover)
             storage.commit([IDENTITY, *records_of(log_of(b"a"))])
         finally:
             storage.close()
         storage.close()
-        must_refuse(storage, "a commit after close", lambda: storage.commit([PROMISE]))
-        must_refuse(storage, "reading after close", lambda: storage.read(1, 1, 100))
+        assert_rejected(storage, "commit() after close()", lambda: storage.commit([PROMISE]))
+        assert_rejected(storage, "read() after close()", lambda: storage.read(1, 1, 100))
 
     def test_a_directory_is_locked_while_it_is_open(self, tmp_path: Path) -> None:
-        """Two servers on one directory are two servers with one vote."""
+        """An open directory is locked, because two servers using it would share one vote."""
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY])
             second = self.factory(StorageContext(tmp_path / "node"))
             try:
-                must_refuse(second, "recover while another has the directory", second.recover)
+                assert_rejected(second, "recover() on a locked directory", second.recover)
             finally:
                 if second is not storage:
                     second.close()
             storage.commit([PROMISE])
-        kept = self._look(tmp_path).promised
-        assert kept == BALLOT, f"what the first one promised is gone: {kept}"
+        kept = self._recover(tmp_path).promised
+        assert kept == BALLOT, f"the lock holder's promise was lost; recovered {kept}"
 
-    # --- ends that nobody chose ---------------------------------------------------------------
+    # --- crashes and corruption ---------------------------------------------------------------
 
     def test_a_commit_that_returned_is_on_disk(self, tmp_path: Path) -> None:
-        """A copy of the directory at that moment holds it: nothing waits in this process."""
-        node, story = tmp_path / "node", commits()
+        """When `commit()` returns, its records are in the files and not buffered in the process."""
+        node, history = tmp_path / "node", commits()
         with self._open(tmp_path) as (storage, _):
-            for number, (records, _) in enumerate(story):
+            for number, (records, _) in enumerate(history):
                 storage.commit(records)
                 if node.exists():
                     copy_live(node, tmp_path / f"copy-{number}" / "node")
         self._skip_without_files(node)
-        for number, (_, expected) in enumerate(story):
-            found = self._look(tmp_path / f"copy-{number}")
+        for number, (_, expected) in enumerate(history):
+            found = self._recover(tmp_path / f"copy-{number}")
             assert found == expected, (
-                f"after commit {number} the directory holds {brief_of(found)} instead of "
-                f"{brief_of(expected)}"
+                f"after commit {number}, a copy of the directory contains {summarize(found)}; "
+                f"expected {summarize(expected)}"
             )
 
     @_needs_fork
@@ -424,59 +461,61 @@ class StorageSuite(Suite):
     def test_a_killed_process_loses_nothing_that_was_acknowledged(
         self, tmp_path: Path, acknowledged: int
     ) -> None:
-        """A process that commits as fast as it can is killed: what it said was durable is there.
+        """Acknowledged commits survive when the writing process is killed.
 
-        The one under way may be there or not, but not in part: each commit is a promise and two
-        entries.
+        The commit in progress, a promise and two entries, must be either complete or absent.
         """
         with self._open(tmp_path) as (storage, _):
             storage.commit([IDENTITY])
         self._skip_without_files(tmp_path / "node")
-        last = killed_after(acknowledged, lambda say: self._commit_for_ever(tmp_path, say))
-        found = self._look(tmp_path)
+        last = killed_after(acknowledged, lambda report: self._commit_forever(tmp_path, report))
+        found = self._recover(tmp_path)
         count = len(found.entries)
-        assert found.node == IDENTITY.node, "its identity is gone"
+        assert found.node == IDENTITY.node, "the identity record was lost"
         assert count in (2 * last, 2 * last + 2), (
-            f"{last} commits of two entries were acknowledged, {count} entries are there"
+            f"{last} commits of two entries were acknowledged, but {count} entries were recovered"
         )
-        assert found.promised.term == count // 2, "half of a commit is there"
+        assert found.promised.term == count // 2, "a partial commit was recovered"
         with self._open(tmp_path) as (storage, recovered):
             storage.commit(records_of(log_of(b"on", after=end_of(recovered.entries))))
-        again = len(self._look(tmp_path).entries)
-        assert again == count + 1, f"{count} entries and one more are {again}"
+        again = len(self._recover(tmp_path).entries)
+        assert again == count + 1, f"appending one entry to {count} resulted in {again}"
 
     @_needs_fork
     @pytest.mark.parametrize("acknowledged", [12, 60])
     def test_a_killed_process_that_forgets_loses_nothing_else(
         self, tmp_path: Path, acknowledged: int
     ) -> None:
-        """What a base makes superfluous goes when the base is durable, and it may go slowly."""
-        story = compacting(400)
+        """Acknowledged commits survive when the process is killed during compaction.
+
+        Compacted entries may be deleted lazily, but only after the new base is durable.
+        """
+        history = compacting(400)
         with self._open(tmp_path) as (storage, _):
-            storage.commit(story[0][0])
+            storage.commit(history[0][0])
         self._skip_without_files(tmp_path / "node")
 
-        def commit_them(say: Callable[[int], None]) -> None:
+        def commit_them(report: Callable[[int], None]) -> None:
             with self._open(tmp_path) as (storage, _):
-                for number, (records, _) in enumerate(story[1:], 1):
+                for number, (records, _) in enumerate(history[1:], 1):
                     storage.commit(records)
-                    say(number)
+                    report(number)
 
         last = killed_after(acknowledged, commit_them)
-        found = self._look(tmp_path)
-        possible = [expected for _, expected in story[last : last + 2]]
+        found = self._recover(tmp_path)
+        possible = [expected for _, expected in history[last : last + 2]]
         assert found in possible, (
-            f"{last} commits were acknowledged, which leaves {brief_of(possible[0])}; there are "
-            f"{brief_of(found)}"
+            f"after {last} acknowledged commits, recovered {summarize(found)}; expected "
+            f"{summarize(possible[0])}"
         )
         with self._open(tmp_path) as (storage, _):
             storage.commit(records_of(log_of(b"on", after=end_of(found.entries))))
-        again = len(self._look(tmp_path).entries)
-        assert again == len(found.entries) + 1, "it does not go on behind what is there"
+        again = len(self._recover(tmp_path).entries)
+        assert again == len(found.entries) + 1, "an entry appended after recovery was lost"
 
     def test_files_that_end_early_give_whole_commits_or_an_error(self, tmp_path: Path) -> None:
-        """A crash may leave a file shorter than it was to be; half a commit is applied never."""
-        states = self._written(tmp_path)
+        """A file truncated by a crash recovers to a commit boundary or raises `StorageError`."""
+        states = self._write_samples(tmp_path)
         random = Random(5)
         for _ in range(CUTS):
             copy = self._copy(tmp_path)
@@ -485,19 +524,19 @@ class StorageSuite(Suite):
             ends = [random.randrange(size), size - 1, size - 1 - random.randrange(min(size, 600))]
             end = random.choice([max(0, end) for end in ends])
             os.truncate(path, end)
-            found = self._look_at_damage(copy)
+            found = self._recover_damaged(copy)
             assert found is None or found in states, (
-                f"{path.name} cut from {size} to {end} bytes: what was recovered was never there: "
-                f"{brief_of(found)}"
+                f"truncating {path.name} from {size} to {end} bytes recovered a state that never "
+                f"existed: {summarize(found)}"
             )
 
     def test_a_flipped_bit_is_never_served(self, tmp_path: Path) -> None:
-        """Disks damage data in silence. A server with a damaged log must not vote.
+        """A flipped bit is either harmless or detected, so a server with a corrupt log never votes.
 
-        Either everything is there as it was (the bit mattered to nobody), or recovering or
-        reading raises. Losing the last commits is no way out: they had been acknowledged.
+        Either all data is intact, or `recover()` or `read()` raises `StorageError`. Dropping the
+        last commits is not acceptable, because they were acknowledged.
         """
-        *_, whole = self._written(tmp_path)
+        *_, whole = self._write_samples(tmp_path)
         random = Random(6)
         places = [place for path in files_in(tmp_path / "node") for place in written_blocks(path)]
         for _ in range(FLIPS):
@@ -505,13 +544,13 @@ class StorageSuite(Suite):
             name, start, length = random.choice(places)
             at, bit = start + random.randrange(length), random.randrange(8)
             flip_bit(copy / name, at, bit)
-            found = self._look_at_damage(copy)
+            found = self._recover_damaged(copy)
             assert found is None or found == whole, (
-                f"bit {bit} of byte {at} of {name} was flipped, and nobody noticed: "
-                f"{brief_of(found)} instead of {brief_of(whole)}"
+                f"bit {bit} of byte {at} of {name} was flipped without being detected: recovered "
+                f"{summarize(found)}; expected {summarize(whole)}"
             )
 
-    # --- scenes -------------------------------------------------------------------------------
+    # --- helpers ------------------------------------------------------------------------------
 
     @contextmanager
     def _open(self, directory: Path) -> Iterator[tuple[Storage, Recovered]]:
@@ -523,41 +562,41 @@ class StorageSuite(Suite):
 
     @contextmanager
     def _open_in_a_thread(self, directory: Path) -> Iterator[tuple[Storage, Recovered]]:
-        """`recover` runs in a worker thread, as in a server; the rest does not."""
+        """Open the storage, calling `recover()` in a worker thread as a server does."""
         storage = self.factory(StorageContext(directory / "node"))
         found: list[Recovered] = []
         thread = threading.Thread(target=lambda: found.append(storage.recover()))
         try:
             thread.start()
             thread.join()
-            assert found, "recover failed in a thread"
+            assert found, "recover() failed in a worker thread"
             yield storage, found[0]
         finally:
             storage.close()
 
-    def _look(self, directory: Path) -> Contents:
+    def _recover(self, directory: Path) -> Contents:
         with self._open(directory) as (_, recovered):
             return contents_of(recovered)
 
-    def _look_for(
+    def _assert_recovers(
         self, directory: Path, entries: Sequence[Entry], base: BaseRecord | None = None
     ) -> None:
-        _, _, _, found, _, found_base = self._look(directory)
-        assert found_base == base, f"after a restart the base is {found_base!r}, not {base!r}"
+        _, _, _, found, _, found_base = self._recover(directory)
+        assert found_base == base, f"after a restart, the base is {found_base!r}; expected {base!r}"
         assert found == tuple(entries), (
-            f"after a restart there are {len(found)} entries, not the {len(entries)} written: the "
-            f"first {agreeing(found, entries)} agree"
+            f"after a restart, the {len(found)} recovered entries differ from the {len(entries)} "
+            f"written; the first {common_prefix_length(found, entries)} match"
         )
 
-    def _look_at_damage(self, node: Path) -> Contents | None:
-        """What is recovered and read, None when that is refused; the copy is removed."""
+    def _recover_damaged(self, node: Path) -> Contents | None:
+        """Return the contents of a damaged copy, or None on `StorageError`. Delete the copy."""
         storage = self.factory(StorageContext(node))
         try:
             found = contents_of(storage.recover())
             before = found.base.position.index if found.base else 0
             end = before + len(found.entries)
             if found.entries and tuple(storage.read(before + 1, end, 1 << 30)) != found.entries:
-                return found._replace(entries=())  # two stories: neither was ever there
+                return found._replace(entries=())  # `recover()` and `read()` disagree.
             return found
         except StorageError:
             return None
@@ -565,9 +604,9 @@ class StorageSuite(Suite):
             storage.close()
             shutil.rmtree(node.parent)
 
-    def _written(self, directory: Path) -> list[Contents]:
-        """Write the story; what is there after each commit, nothing first."""
-        states = [BLANK]
+    def _write_samples(self, directory: Path) -> list[Contents]:
+        """Write the sample commits. Return the empty state, then the state after each commit."""
+        states = [EMPTY]
         with self._open(directory) as (storage, _):
             for records, expected in commits():
                 storage.commit(records)
@@ -580,7 +619,7 @@ class StorageSuite(Suite):
         shutil.copytree(directory / "node", node)
         return node
 
-    def _commit_for_ever(self, directory: Path, say: Callable[[int], None]) -> None:
+    def _commit_forever(self, directory: Path, report: Callable[[int], None]) -> None:
         with self._open(directory) as (storage, _):
             end, number = ORIGIN, 0
             while True:
@@ -588,9 +627,9 @@ class StorageSuite(Suite):
                 entries = log_of(b"x" * (number * 37 % 1_500), b"y", after=end)
                 ballot = PromiseRecord(Ballot(number, 7))
                 storage.commit([records_of(entries)[0], ballot, records_of(entries)[1]])
-                say(number)
+                report(number)
                 end = entries[-1].position
 
     def _skip_without_files(self, node: Path) -> None:
         if not files_in(node):
-            pytest.skip("it keeps nothing on disk")
+            pytest.skip("the storage keeps nothing on disk")

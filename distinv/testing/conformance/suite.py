@@ -1,4 +1,4 @@
-"""What the suites share: how one is made for a factory, and what is asked of pure code."""
+"""Base class of the conformance suites, and shared checks for purity and memory growth."""
 
 from __future__ import annotations
 
@@ -13,17 +13,19 @@ from types import BuiltinFunctionType, FrameType, FunctionType, ModuleType
 from typing import Any, Self
 
 NOISE_BYTES = (0, 1, 2, 7, 64, 1_000, 10_000)
-"""The lengths of the garbage that is sent; a message of the wire may well be 10 kB."""
+"""Lengths of the garbage messages. A real message can easily be 10 kB."""
 
-_OUTSIDE = frozenset({"time", "posix", "nt", "_socket", "select", "_io", "_thread", "_asyncio"})
-"""Modules in C that are a clock, an operating system, or a thread."""
-_CALLS_OUTSIDE = frozenset({builtins.print, builtins.input, builtins.open})
+_IMPURE_MODULES = frozenset(
+    {"time", "posix", "nt", "_socket", "select", "_io", "_thread", "_asyncio"}
+)
+"""C modules that give access to clocks, the operating system or threads."""
+_IMPURE_BUILTINS = frozenset({builtins.print, builtins.input, builtins.open})
 _TIMES = frozenset({"now", "today", "utcnow"})
-"""Of `datetime` and `date`."""
+"""Methods of `datetime` and `date` that read the clock."""
 
 
 class Suite:
-    """Tests of what a factory makes; which one is an attribute of the class."""
+    """Base class of the conformance suites. The factory under test is a class attribute."""
 
     @classmethod
     def _of(cls, **settings: Any) -> type[Self]:
@@ -32,21 +34,21 @@ class Suite:
 
 
 @contextmanager
-def watched() -> Iterator[list[str]]:
-    """What is called in here that pure code may not call; each name once.
+def record_impure_calls() -> Iterator[list[str]]:
+    """Collect the distinct names of impure functions called inside the block.
 
-    Seen are calls into the interpreter's C code, however they were imported: clocks, files,
-    sockets, threads, and any chance but that of a `Random` that was handed in.
+    The profiler sees calls into C code however they were imported. Impure calls are those to
+    clocks, files, sockets, threads, and any source of randomness except a seeded `Random`.
     """
     seen: dict[str, None] = {}
 
     def watch(frame: FrameType, event: str, called: Any) -> None:
-        if event == "c_call" and (_is_outside(called) or _seeds_by_chance(frame, called)):
+        if event == "c_call" and (_is_impure(called) or _seeds_from_os(frame, called)):
             seen[f"{_name_of(called)} in {frame.f_code.co_qualname}"] = None
 
     found: list[str] = []
     before, collecting = sys.getprofile(), gc.isenabled()
-    gc.disable()  # others have callbacks there, which may well look at a clock
+    gc.disable()  # GC callbacks of other libraries might read a clock.
     sys.setprofile(watch)
     try:
         yield found
@@ -54,23 +56,23 @@ def watched() -> Iterator[list[str]]:
         sys.setprofile(before)
         if collecting:
             gc.enable()
-        found.extend(name for name in seen if "in watched" not in name)
+        found.extend(name for name in seen if "in record_impure_calls" not in name)
 
 
-def _is_outside(called: Any) -> bool:
+def _is_impure(called: Any) -> bool:
     owner = getattr(called, "__self__", None)
     if isinstance(owner, Random):
         shared: Random = random_module.random.__self__  # type: ignore[attr-defined]
         return owner is shared or isinstance(owner, SystemRandom)
     if isinstance(owner, type):
         return owner.__module__ == "datetime" and called.__name__ in _TIMES
-    if isinstance(called, BuiltinFunctionType) and called in _CALLS_OUTSIDE:
+    if isinstance(called, BuiltinFunctionType) and called in _IMPURE_BUILTINS:
         return True
-    return getattr(called, "__module__", None) in _OUTSIDE and isinstance(owner, ModuleType)
+    return getattr(called, "__module__", None) in _IMPURE_MODULES and isinstance(owner, ModuleType)
 
 
-def _seeds_by_chance(frame: FrameType, called: Any) -> bool:
-    """`Random()` asks the operating system for its seed, from C."""
+def _seeds_from_os(frame: FrameType, called: Any) -> bool:
+    """Return whether this call is `Random()` taking its seed from the operating system."""
     is_seeding = isinstance(getattr(called, "__self__", None), Random) and (
         called.__name__ == "seed" and frame.f_code.co_name == "seed"
     )
@@ -85,7 +87,7 @@ def _name_of(called: Any) -> str:
 
 
 def size_of(root: object) -> int:
-    """The bytes of everything that `root` holds on to, code and modules apart."""
+    """Return the size in bytes of all objects reachable from `root`, except code and modules."""
     total, waiting = 0, [root]
     known = {id(root)}
     while waiting:
@@ -99,7 +101,7 @@ def size_of(root: object) -> int:
 
 
 def noise(random: Random, real: list[bytes]) -> Iterator[bytes]:
-    """Bodies that nobody meant: random bytes, and real ones cut, grown and with a bit flipped."""
+    """Yield malformed bodies: random bytes, and real bodies truncated, extended or corrupted."""
     for length in NOISE_BYTES:
         yield bytes(length)
         yield b"\xff" * length
@@ -118,7 +120,9 @@ def noise(random: Random, real: list[bytes]) -> Iterator[bytes]:
 def growth_of(
     holder: object, feed: Callable[[int], None], *, first: int = 300, more: int = 3_000
 ) -> int:
-    """By how many bytes `holder` grows when `feed` goes on after it has been fed `first` times."""
+    """Return how many bytes `holder` grows in `more` calls of `feed`, after `first` warm-up
+    calls.
+    """
     for number in range(first):
         feed(number)
     before = size_of(holder)

@@ -1,4 +1,4 @@
-"""What the storage suite writes into storages, and what it does to their files."""
+"""Sample records for the storage suite, and helpers that damage files and kill writers."""
 
 from __future__ import annotations
 
@@ -42,11 +42,11 @@ BIRTH = BirthRecord(VOTERS, (5, 6))
 BLOCK_BYTES = 512
 COPY_TRIES = 100
 STEPS_BEFORE_KILL = 10
-"""A process that is to be killed may take so many more steps: it should die within one."""
+"""Extra steps that a writer may take before it blocks, so that the kill lands mid-step."""
 
 
 class Contents(NamedTuple):
-    """All that is recovered, but for whether the end was torn."""
+    """The fields of `Recovered`, except `torn`, in a form that can be compared."""
 
     node: int | None
     cluster_name: str | None
@@ -56,14 +56,14 @@ class Contents(NamedTuple):
     base: BaseRecord | None
 
 
-BLANK = Contents(None, None, NO_BALLOT, (), BirthRecord(None, ()), None)
+EMPTY = Contents(None, None, NO_BALLOT, (), BirthRecord(None, ()), None)
 
 
 # --- logs and records -------------------------------------------------------------------------
 
 
 def log_of(*payloads: bytes, after: Position = ORIGIN, ballot: Ballot = BALLOT) -> list[Entry]:
-    """Entries that continue the log at `after`, one per payload."""
+    """Return one entry per payload, continuing the log from `after`."""
     entries: list[Entry] = []
     for payload in payloads:
         entries.append(make_entry(after, ballot, after.index * 10, 2, payload))
@@ -95,58 +95,58 @@ def contents_of(recovered: Recovered) -> Contents:
 
 
 def compare(when: str, found: Contents, expected: Contents) -> None:
-    for name, is_there, should_be in zip(Contents._fields, found, expected, strict=True):
-        assert is_there == should_be, f"{when}: {name} is {is_there!r} instead of {should_be!r}"
+    for name, actual, wanted in zip(Contents._fields, found, expected, strict=True):
+        assert actual == wanted, f"{when}: {name} is {actual!r}, expected {wanted!r}"
 
 
-def agreeing(one: Sequence[Entry], other: Sequence[Entry]) -> int:
+def common_prefix_length(one: Sequence[Entry], other: Sequence[Entry]) -> int:
     pairs = zip(one, other, strict=False)
     return next((at for at, (a, b) in enumerate(pairs) if a != b), min(len(one), len(other)))
 
 
-def brief_of(found: Contents | None) -> str:
+def summarize(found: Contents | None) -> str:
     if found is None:
         return "an error"
-    birth = "blank" if found.birth == BLANK.birth else "a birth"
+    birth = "no bootstrap record" if found.birth == EMPTY.birth else "bootstrap record set"
     after = f" after {found.base.position.index}" if found.base else ""
     entries = f"{len(found.entries)} entries{after}"
     return f"node {found.node}, promise {found.promised}, {entries}, {birth}"
 
 
 def commits() -> list[tuple[list[Record], Contents]]:
-    """Commits of every kind, and what is there after each."""
+    """Return commits with every kind of record, each with the expected contents afterwards."""
     entries = log_of(b"one", b"two" * 100, b"", b"four" * 200)
     other = log_of(b"2", b"3" * 900, after=entries[0].position, ballot=Ballot(4, 8))
     after, ballot = other[-1].position, Ballot(4, 8)
     later = log_of(*(bytes([number]) * 300 for number in range(6)), after=after, ballot=ballot)
-    now = BLANK._replace(node=7, cluster_name="shop «süd»")
-    story: list[tuple[list[Record], Contents]] = [([IDENTITY], now)]
+    now = EMPTY._replace(node=7, cluster_name="shop «süd»")
+    history: list[tuple[list[Record], Contents]] = [([IDENTITY], now)]
     now = now._replace(birth=BIRTH)
-    story.append(([BIRTH], now))
+    history.append(([BIRTH], now))
     now = now._replace(promised=BALLOT, entries=tuple(entries[:2]))
-    story.append(([PROMISE, *records_of(entries[:2])], now))
+    history.append(([PROMISE, *records_of(entries[:2])], now))
     now = now._replace(entries=tuple(entries))
-    story.append((records_of(entries[2:]), now))
+    history.append((records_of(entries[2:]), now))
     now = now._replace(promised=Ballot(4, 8), entries=(entries[0], *other))
-    story.append(([PromiseRecord(Ballot(4, 8)), TruncateRecord(1), *records_of(other)], now))
+    history.append(([PromiseRecord(Ballot(4, 8)), TruncateRecord(1), *records_of(other)], now))
     for start in range(0, len(later), 2):
         now = now._replace(entries=(*now.entries, *later[start : start + 2]))
-        story.append((records_of(later[start : start + 2]), now))
+        history.append((records_of(later[start : start + 2]), now))
     base = base_at(now.entries[4].position)
     now = now._replace(base=base, entries=now.entries[5:])
-    story.append(([base], now))
+    history.append(([base], now))
     base = base_at(Position(20, Ballot(5, 8), b"h" * HASH_BYTES), 17)
     fresh = log_of(b"on", b"and on", after=base.position, ballot=Ballot(5, 8))
     now = now._replace(base=base, entries=tuple(fresh))
-    story.append(([base, *records_of(fresh)], now))
-    return story
+    history.append(([base, *records_of(fresh)], now))
+    return history
 
 
 def compacting(count: int) -> list[tuple[list[Record], Contents]]:
-    """Commits that drop, every now and then, what lies more than seven entries back."""
+    """Return commits that periodically compact all but the last seven entries."""
     entries = log_of(*(b"x" * (number * 37 % 700) for number in range(1, count + 1)))
-    now = BLANK._replace(node=7, cluster_name="shop «süd»")
-    story: list[tuple[list[Record], Contents]] = [([IDENTITY], now)]
+    now = EMPTY._replace(node=7, cluster_name="shop «süd»")
+    history: list[tuple[list[Record], Contents]] = [([IDENTITY], now)]
     for number in range(1, count + 1):
         records = records_of(entries[number - 1 : number])
         if number > 7 and number % 3 == 0:
@@ -155,8 +155,8 @@ def compacting(count: int) -> list[tuple[list[Record], Contents]]:
             now = now._replace(base=base)
         first = now.base.position.index if now.base else 0
         now = now._replace(entries=tuple(entries[first:number]))
-        story.append((records, now))
-    return story
+        history.append((records, now))
+    return history
 
 
 def misfits() -> dict[str, list[Record]]:
@@ -165,53 +165,53 @@ def misfits() -> dict[str, list[Record]]:
     base = base_at(third.position)
     return {
         "a gap in the log": [EntryRecord(third)],
-        "an entry that is there": [EntryRecord(first)],
+        "a duplicate entry": [EntryRecord(first)],
         "a wrong hash": [EntryRecord(altered)],
-        "truncated above the end": [TruncateRecord(2)],
-        "truncated below the start": [TruncateRecord(-1)],
-        "truncated below the base": [base, TruncateRecord(2)],
+        "a truncation past the end": [TruncateRecord(2)],
+        "a truncation before the start": [TruncateRecord(-1)],
+        "a truncation below the base": [base, TruncateRecord(2)],
         "an entry below the base": [base, EntryRecord(second)],
-        "a base below the base": [base, base_at(second.position)],
-        "a base beside the base": [base, base_at(third.position._replace(hash=second.hash))],
-        "another base in its place": [base, base_at(third.position, 2)],
+        "a base below the current base": [base, base_at(second.position)],
+        "a base with a different hash": [base, base_at(third.position._replace(hash=second.hash))],
+        "a different base at the same position": [base, base_at(third.position, 2)],
         "a base before the first entry": [base_at(ORIGIN)],
-        "another identity": [IdentityRecord(8, "shop")],
+        "a different identity": [IdentityRecord(8, "shop")],
     }
 
 
-def must_refuse(storage: Storage, what: str, call: Callable[[], object]) -> None:
+def assert_rejected(storage: Storage, what: str, call: Callable[[], object]) -> None:
     try:
         call()
     except StorageError:
         return
     except Exception as error:
-        raise AssertionError(f"{what} raises {error!r} instead of StorageError") from error
-    raise AssertionError(f"{what} is not refused by {type(storage).__name__}")
+        raise AssertionError(f"{what} raised {error!r} instead of StorageError") from error
+    raise AssertionError(f"{type(storage).__name__} must reject {what} with StorageError")
 
 
 # --- files ------------------------------------------------------------------------------------
 
 
 def files_in(directory: Path) -> list[Path]:
-    """Those with something in them, in alphabetical order."""
+    """Return the non-empty files under `directory`, sorted by path."""
     found = directory.rglob("*") if directory.exists() else ()
     return sorted(path for path in found if path.is_file() and path.stat().st_size)
 
 
 def copy_live(directory: Path, copy: Path) -> None:
-    """Copy what is in the directory, although a thread of the storage may rename files in it."""
+    """Copy a directory, retrying if a storage thread renames a file during the copy."""
     for tries_left in reversed(range(COPY_TRIES)):
         try:
             shutil.copytree(directory, copy)
             return
-        except shutil.Error:  # a name that was listed is gone: it has another one by now
+        except shutil.Error:  # A file was renamed after it had been listed.
             if not tries_left:
                 raise
             shutil.rmtree(copy)
 
 
 def written_blocks(path: Path) -> Iterator[tuple[Path, int, int]]:
-    """Blocks that are not all zeros, and the first one of those that are: where, and how long."""
+    """Yield (path, offset, length) of each non-zero block and of the first all-zero block."""
     node = next(parent for parent in path.parents if parent.name == "node")
     data = path.read_bytes()
     blank = False
@@ -231,32 +231,32 @@ def flip_bit(path: Path, at: int, bit: int) -> None:
 
 
 def killed_after(count: int, work: Callable[[Callable[[int], None]], None]) -> int:
-    """Kill a process soon after its report number `count`, and return its last report.
+    """Run `work` in a child process, kill it after `count` steps, and return its last step.
 
-    If the signal is late, the process waits for it: it never finishes and closes its storage.
+    If the signal is late, the child blocks until it arrives, so it never closes its storage.
     """
     reading, writing = os.pipe()
     with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)  # a fork beside threads, at one's risk
+        warnings.simplefilter("ignore", DeprecationWarning)  # Forking with threads running warns.
         child = os.fork()
     if child == 0:
         try:
-            work(lambda number: _say(writing, number, count))
+            work(lambda number: _report(writing, number, count))
         finally:
             os._exit(1)
     os.close(writing)
     last = 0
-    with os.fdopen(reading, "rb") as said:
-        while last < count and (line := said.readline()):
+    with os.fdopen(reading, "rb") as reports:
+        while last < count and (line := reports.readline()):
             last = int(line)
         os.kill(child, signal.SIGKILL)
-        last = max([last, *map(int, said.read().split())])
+        last = max([last, *map(int, reports.read().split())])
     os.waitpid(child, 0)
-    assert last >= count, "the process ended by itself"
+    assert last >= count, "the writer process exited before it was killed"
     return last
 
 
-def _say(writing: int, number: int, count: int) -> None:
+def _report(writing: int, number: int, count: int) -> None:
     os.write(writing, b"%d\n" % number)
     while number >= count + STEPS_BEFORE_KILL:
         signal.pause()
