@@ -1,6 +1,6 @@
-"""Imports point one way: whoever reads a layer needs to know only those below it.
+"""Tests of the package's layering: each layer may import only the layers below it.
 
-`FORBIDDEN` states the layers; docs/architecture.md explains them.
+`FORBIDDEN` defines the layers, and docs/architecture.md explains them.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ MODULES = frozenset(map(module_of, FILES))
 
 class Import(NamedTuple):
     name: str
-    """A module, or `module.name`."""
+    """The imported module, or `module.name`."""
     is_deferred: bool
-    """The statement is in a function or a block, such as `if TYPE_CHECKING:`."""
+    """Whether the import is inside a function or a block such as `if TYPE_CHECKING:`."""
     is_explained: bool
-    """It is deferred, and its line or that of its `if` has a comment."""
+    """Whether the import is deferred and has a comment on its own line or on its `if` line."""
 
 
 @cache
@@ -59,7 +59,7 @@ def all_imports(path: Path) -> Sequence[Import]:
 
 
 def imports_of(path: Path, *, lazy: bool = True) -> list[str]:
-    """Return the names that a file imports; without `lazy`, only those loaded with the file."""
+    """Return the names that a file imports. If `lazy` is false, omit deferred imports."""
     return [each.name for each in all_imports(path) if lazy or not each.is_deferred]
 
 
@@ -73,7 +73,7 @@ def under(module: str, *prefixes: str) -> bool:
 
 
 def importers(*of: str, lazy: bool = True) -> set[str]:
-    """Modules of the package that import any of these."""
+    """Return the modules of the package that import any of the given modules."""
     return {
         module_of(path)
         for path in FILES
@@ -93,11 +93,11 @@ IMPLEMENTATIONS = [
 ]
 
 
-def test_only_the_plugins_folder_imports_pluggy() -> None:
+def test_only_the_plugins_package_imports_pluggy() -> None:
     assert allowed(importers("pluggy"), "distinv.plugins") == set()
 
 
-def test_anyio_is_at_the_edge_only() -> None:
+def test_only_io_layers_import_async_libraries() -> None:
     edge = (
         "_util.eventloop",
         "runtime",
@@ -118,8 +118,8 @@ def test_anyio_is_at_the_edge_only() -> None:
     assert allowed(importers("anyio", "asyncio", "trio"), *prefixes) == set()
 
 
-def test_the_simulated_world_has_no_event_loop_and_no_clock() -> None:
-    running = ("__init__", "campaign", "story")  # they count seconds and start processes
+def test_simulator_imports_no_event_loop_clock_or_io() -> None:
+    running = ("__init__", "campaign", "story")  # These measure time and start processes.
     world = [
         module_of(path)
         for path in FILES
@@ -131,7 +131,7 @@ def test_the_simulated_world_has_no_event_loop_and_no_clock() -> None:
 
 
 @pytest.mark.parametrize("world", ["time", "random", "socket", "threading", "os", "secrets"])
-def test_the_core_has_no_clock_no_chance_and_no_io(world: str) -> None:
+def test_core_imports_no_clock_randomness_or_io(world: str) -> None:
     named = {
         name
         for path in FILES
@@ -139,21 +139,21 @@ def test_the_core_has_no_clock_no_chance_and_no_io(world: str) -> None:
         for name in imports_of(path)
         if under(name, world)
     }
-    # Chance is handed in as a `random.Random`: only its type is named.
+    # Randomness is injected as a `random.Random`, so only that type may be imported.
     assert named <= ({"random", "random.Random"} if world == "random" else set())
 
 
-def test_the_core_knows_no_implementation() -> None:
+def test_core_imports_no_plugin_implementation() -> None:
     for module in importers(*IMPLEMENTATIONS):
         assert not under(module, "distinv.core", "distinv.server"), module
 
 
-def test_an_extension_point_knows_no_implementation() -> None:
+def test_plugin_apis_import_no_implementation() -> None:
     apis = {module for module in importers(*IMPLEMENTATIONS) if module.endswith(".api")}
     assert apis == set()
 
 
-def test_nothing_but_the_command_line_imports_the_test_kit_and_that_lazily() -> None:
+def test_only_the_cli_imports_the_testing_package_and_only_lazily() -> None:
     assert allowed(importers("distinv.testing"), "distinv.testing", "distinv.cli") == set()
     assert allowed(importers("distinv.testing", lazy=False), "distinv.testing") == set()
 
@@ -174,7 +174,7 @@ FORBIDDEN = {
     "runtime": "partitions web cli",
     "web": "core server runtime cli",
 }
-"""Parts of the package, and the parts that they must not import: not even in a function."""
+"""Layers, and the layers that they must not import, even inside a function."""
 EXCEPTIONS = {"distinv.inventory.calls"}
 """Deprecated modules, which only forward to their replacements."""
 
@@ -193,12 +193,12 @@ def test_util_imports_only_errors_and_ids() -> None:
     assert allowed(imported, "distinv._util", "distinv.errors", "distinv.entry") == set()
 
 
-def test_the_package_has_at_most_ten_loose_modules() -> None:
+def test_package_has_at_most_ten_top_level_modules() -> None:
     loose = [path.stem for path in PACKAGE.glob("*.py") if not path.stem.startswith("__")]
-    assert len(loose) <= 10, "put a helper into _util/, and anything else beside its users"
+    assert len(loose) <= 10, "move helpers into _util/, and other modules next to their users"
 
 
-def test_every_module_and_public_name_says_what_it_is() -> None:
+def test_every_module_and_public_class_has_a_docstring() -> None:
     silent = [path for path in FILES if path.read_bytes()[:3] not in (b"", b'"""', b'r""')]
     assert silent == []
     for name in distinv.__all__:
@@ -206,18 +206,18 @@ def test_every_module_and_public_name_says_what_it_is() -> None:
         assert not isinstance(thing, type) or thing.__doc__, name
 
 
-def test_no_file_is_imported_by_what_it_imports() -> None:
-    """When it is loaded: no comment excuses that."""
+def test_no_import_cycles_at_load_time() -> None:
+    """A comment cannot exempt a cycle among top-level imports."""
     imports = {module_of(path): modules_in(imports_of(path, lazy=False)) for path in FILES}
-    TopologicalSorter(imports).prepare()  # raises CycleError, which names the circle
+    TopologicalSorter(imports).prepare()  # Raises CycleError, which lists the cycle.
 
 
-def test_every_import_circle_has_a_comment_that_says_why() -> None:
-    """Also one that only a type checker follows, or an import inside a function."""
+def test_every_deferred_import_cycle_has_a_comment() -> None:
+    """This includes imports inside functions and imports that only a type checker follows."""
     imports = {
         module_of(path): modules_in(
             each.name for each in all_imports(path) if not each.is_explained
         )
         for path in FILES
     }
-    TopologicalSorter(imports).prepare()  # raises CycleError, which names the circle
+    TopologicalSorter(imports).prepare()  # Raises CycleError, which lists the cycle.

@@ -1,4 +1,4 @@
-"""The oldest dependencies that CI installs are those of pyproject.toml."""
+"""Tests of tools/lower_bounds.py, which gives CI the oldest supported dependency versions."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ test = ["shop[cli,trio]", "pytest-xdist{bound}"]
 """
 
 
-def test_they_are_read_from_all_that_the_tests_need() -> None:
+def test_lower_bounds_include_dependencies_and_test_extras() -> None:
     assert lower_bounds(PYPROJECT.replace("{bound}", ">=3.6")) == {
         "anyio": "4.10",
         "rich": "13",
@@ -30,6 +30,6 @@ def test_they_are_read_from_all_that_the_tests_need() -> None:
     )
 
 
-def test_a_requirement_without_one_is_refused() -> None:
+def test_requirement_without_lower_bound_is_rejected() -> None:
     with pytest.raises(ValueError, match="pytest-xdist has no lower bound"):
         lower_bounds(PYPROJECT.replace("{bound}", ""))

@@ -1,22 +1,22 @@
-"""The last release's interface still holds; and the check notices each way of breaking it."""
+"""The last release's public API still works, and the check detects each kind of breakage."""
 
 from __future__ import annotations
 
 import inspect
 
 import pytest
-from public_api import LISTING, accepts, broken_promises, entries, make_listing
+from public_api import LISTING, accepts, breaking_changes, entries, make_listing
 
 
-def test_everything_released_is_still_there() -> None:
+def test_released_api_is_still_supported() -> None:
     released = entries(LISTING.read_text("utf-8"))
     assert len(released) > 1_000
-    assert broken_promises(released) == []
+    assert breaking_changes(released) == []
 
 
-def test_a_new_listing_holds_and_keeps_deprecated_names() -> None:
+def test_new_listing_passes_the_check_and_keeps_deprecated_names() -> None:
     listing = entries(make_listing("distinv.inventory.calls.MAIN\ndistinv.Removed\n"))
-    assert broken_promises(listing) == []
+    assert breaking_changes(listing) == []
     assert "distinv.inventory.calls.MAIN" in listing
     assert "distinv.Removed" not in listing
     (ship,) = (line for line in listing if line.startswith("distinv.InventoryClient.ship("))
@@ -26,21 +26,21 @@ def test_a_new_listing_holds_and_keeps_deprecated_names() -> None:
 @pytest.mark.parametrize(
     ("line", "problem"),
     [
-        ("distinv.Warehouse", "distinv.Warehouse is gone"),
-        ("distinv.warehouse.open()", "distinv.warehouse.open is gone"),
-        ("distinv.InventoryClient.burn(lines)", "distinv.InventoryClient.burn is gone"),
-        ("distinv.InventoryClient.ship(lines, *, colour=...)", "has become"),
-        ("distinv.Level: colour on_hand", "distinv.Level.colour is gone"),
-        ("$ distinv burn: --json", "$ distinv burn is gone"),
-        ("$ distinv items: --cluster! put paint", "$ distinv items: paint is gone"),
-        ("$ distinv transfer: --cluster! --from! --to", "--to has become required"),
-        ("GET /colours:", "GET /colours is gone"),
-        ("GET /items: colour limit", "GET /items: colour is gone"),
-        ("schema Level: colour", "schema Level: colour is gone"),
+        ("distinv.Warehouse", "distinv.Warehouse was removed"),
+        ("distinv.warehouse.open()", "distinv.warehouse.open was removed"),
+        ("distinv.InventoryClient.burn(lines)", "distinv.InventoryClient.burn was removed"),
+        ("distinv.InventoryClient.ship(lines, *, colour=...)", "changed to"),
+        ("distinv.Level: colour on_hand", "distinv.Level.colour was removed"),
+        ("$ distinv burn: --json", "$ distinv burn was removed"),
+        ("$ distinv items: --cluster! put paint", "$ distinv items: paint was removed"),
+        ("$ distinv transfer: --cluster! --from! --to", "--to is now required"),
+        ("GET /colours:", "GET /colours was removed"),
+        ("GET /items: colour limit", "GET /items: colour was removed"),
+        ("schema Level: colour", "schema Level: colour was removed"),
     ],
 )
-def test_a_broken_promise_is_reported(line: str, problem: str) -> None:
-    (reported,) = broken_promises([line])
+def test_breaking_change_is_reported(line: str, problem: str) -> None:
+    (reported,) = breaking_changes([line])
     assert problem in reported
 
 
@@ -62,6 +62,6 @@ def test_a_broken_promise_is_reported(line: str, problem: str) -> None:
         ("a, **options", "a", False),
     ],
 )
-def test_compatibility_of_signatures(old: str, new: str, compatible: bool) -> None:
+def test_signature_compatibility(old: str, new: str, compatible: bool) -> None:
     before, after = (inspect.signature(eval(f"lambda {each}: None")) for each in (old, new))
     assert accepts(after, before) is compatible

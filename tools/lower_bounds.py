@@ -1,9 +1,9 @@
-"""The oldest dependencies that pyproject.toml promises, as constraints for pip.
+"""Print the oldest dependency versions that pyproject.toml allows, as pip constraints.
 
     python tools/lower_bounds.py pyproject.toml > oldest.txt
     python -m pip install --constraint oldest.txt '.[test]'
 
-`.ci/run` uses this before anything is installed, so it needs only the standard library.
+`.ci/run` runs this script before anything is installed, so it uses only the standard library.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ import tomllib
 from pathlib import Path
 
 EXTRAS = ("cli", "trio", "test")
-"""What the tests are run with."""
+"""Extras that the test suite needs."""
 _BOUND = re.compile(r"([\w-]+)>=([\w.]+)")
 
 
 def lower_bounds(pyproject: str) -> dict[str, str]:
-    """By name. Raises ValueError for a requirement without a lower bound."""
+    """Return each requirement's minimum version by name. Raise ValueError if it has none."""
     project = tomllib.loads(pyproject)["project"]
     wanted = list(project["dependencies"])
     for extra in EXTRAS:
@@ -27,7 +27,7 @@ def lower_bounds(pyproject: str) -> dict[str, str]:
     bounds: dict[str, str] = {}
     for requirement in wanted:
         if requirement.startswith(f"{project['name']}["):
-            continue  # other extras of its own
+            continue  # A reference to the project's own extras.
         found = _BOUND.match(requirement)
         if found is None:
             raise ValueError(f"{requirement} has no lower bound")

@@ -1,9 +1,9 @@
 """Record the public interface of a release, and check that later code still offers it.
 
-    python tools/public_api.py            report what docs/public-api.txt has and the code lacks
-    python tools/public_api.py --write    at a release: record the present interface in that file
+    python tools/public_api.py            report breaking changes against docs/public-api.txt
+    python tools/public_api.py --write    record the current interface in that file (at a release)
 
-Additions need no change here, except for a new public module. Needs the extra `test`.
+This script needs updating only when a public module is added. It requires the `test` extra.
 """
 
 from __future__ import annotations
@@ -82,7 +82,7 @@ def names_in(module: ModuleType) -> list[str]:
 
 
 def look_up(path: str) -> Any:
-    """Return the object at a dotted path, or `_MISSING`. A deprecated alias counts."""
+    """Return the object at a dotted path, or `_MISSING`. Deprecated aliases are resolved."""
     with warnings.catch_warnings(action="ignore", category=DeprecationWarning):
         try:
             return resolve_name(path)
@@ -91,7 +91,7 @@ def look_up(path: str) -> Any:
 
 
 def signature_of(path: str) -> Signature | None:
-    """Return the names and kinds of a callable's parameters, with `**Unpack[...]` spelt out."""
+    """Return the names and kinds of a callable's parameters, with `**Unpack[...]` expanded."""
     value = look_up(path)
     try:
         parameters = list(inspect.signature(value).parameters.values())
@@ -130,7 +130,7 @@ def describe(path: str) -> Iterator[str]:
             for base in value.__mro__
             if base.__module__.startswith("distinv")
             for name in vars(base)
-            if not name.startswith(("_", "test_"))  # the tests of a suite may be renamed
+            if not name.startswith(("_", "test_"))  # Suite tests are not listed.
         }
         methods = {name for name in members if inspect.isroutine(getattr(value, name, None))}
         if members - methods:
@@ -139,7 +139,7 @@ def describe(path: str) -> Iterator[str]:
 
 
 def accepts(new: Signature, old: Signature) -> bool:
-    """Return whether every call that fits `old` also fits `new`, with the same meaning."""
+    """Return whether every call that is valid for `old` is valid and equivalent for `new`."""
     parameters = old.parameters.values()
     positional = [each for each in parameters if each.kind <= Parameter.POSITIONAL_OR_KEYWORD]
     keyword = [each for each in parameters if each.kind is Parameter.KEYWORD_ONLY]
@@ -212,7 +212,7 @@ def entries(listing: str) -> list[str]:
 
 
 def make_listing(previous: str) -> str:
-    """Return the listing of the present code. Deprecated names stay in it while they work."""
+    """Return the listing for the current code, keeping deprecated names that still work."""
     sections: dict[str, list[str]] = {}
     described: set[int] = set()
     for title, modules in PUBLIC.items():
@@ -244,31 +244,33 @@ def _check_name(line: str) -> list[str]:
     path = _subject(line)
     rest = line.removeprefix(path)
     if look_up(path) is _MISSING:
-        return [f"{path} is gone"]
+        return [f"{path} was removed"]
     if rest.startswith("("):
         old = inspect.signature(eval(f"lambda {rest[1:-1]}: None"))
         new = signature_of(path)
         if new is None or not accepts(new, old):
-            return [f"{line} has become {_with_signature(path)}"]
+            return [f"{line} changed to {_with_signature(path)}"]
         return []
-    return [f"{path}.{name} is gone" for name in rest[1:].split() if name not in dir(look_up(path))]
+    return [
+        f"{path}.{name} was removed" for name in rest[1:].split() if name not in dir(look_up(path))
+    ]
 
 
 def _check_words(line: str, present: dict[str, list[str]]) -> list[str]:
     subject = _subject(line)
     if subject not in present:
-        return [f"{subject} is gone"]
+        return [f"{subject} was removed"]
     old, new = line.removeprefix(f"{subject}:").split(), present[subject]
     gone = {word.rstrip("!") for word in old} - {word.rstrip("!") for word in new}
     required = [word[:-1] for word in new if word.endswith("!") and word not in old]
     return [
-        *(f"{subject}: {word} is gone" for word in sorted(gone)),
-        *(f"{subject}: {word} has become required" for word in required),
+        *(f"{subject}: {word} was removed" for word in sorted(gone)),
+        *(f"{subject}: {word} is now required" for word in required),
     ]
 
 
-def broken_promises(lines: Iterable[str]) -> list[str]:
-    """Return a message for each thing in these lines that is gone or has changed incompatibly."""
+def breaking_changes(lines: Iterable[str]) -> list[str]:
+    """Return a message for each listed name that was removed or changed incompatibly."""
     present = {k: v for subjects in commands_and_routes().values() for k, v in subjects.items()}
     return [
         problem
@@ -281,10 +283,10 @@ def broken_promises(lines: Iterable[str]) -> list[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    parser.add_argument("--write", action="store_true", help="record the present interface")
-    os.environ.pop("DISTINV_CLUSTER", None)  # it would make --cluster optional
+    parser.add_argument("--write", action="store_true", help="record the current interface")
+    os.environ.pop("DISTINV_CLUSTER", None)  # If set, it makes --cluster optional.
     write, listing = parser.parse_args().write, LISTING.read_text("utf-8")
-    if problems := broken_promises(entries(listing)):
+    if problems := breaking_changes(entries(listing)):
         sys.exit("\n".join([*problems, f"To break these on purpose, delete them from {LISTING}."]))
     if write:
         LISTING.write_text(make_listing(listing), "utf-8")

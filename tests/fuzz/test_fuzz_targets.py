@@ -1,4 +1,4 @@
-"""Untrusted bytes: every way in has a target, and a little of the campaign runs here."""
+"""Tests of the fuzzer, including a short campaign against every target."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.queries import Query
 from distinv.testing.fuzzing import __main__ as command
 from distinv.testing.fuzzing import campaign, files, inbox
-from distinv.testing.fuzzing.corpus import captured, questions, work
+from distinv.testing.fuzzing.corpus import captured, sample_queries, work
 from distinv.testing.fuzzing.inbox import Outsider
 from distinv.testing.fuzzing.registry import TARGETS, chosen, untrusted_functions
 from distinv.testing.fuzzing.target import Fuzz
@@ -34,11 +34,11 @@ LITTLE = settings(
     suppress_health_check=[HealthCheck.too_slow, HealthCheck.data_too_large],
 )
 NAMES = sorted(TARGETS)
-SCENES = [name for name in NAMES if TARGETS[name].remembers]
-DECODERS = [name for name in NAMES if not TARGETS[name].remembers and TARGETS[name].cost == 1]
+STATEFUL = [name for name in NAMES if TARGETS[name].stateful]
+DECODERS = [name for name in NAMES if not TARGETS[name].stateful and TARGETS[name].cost == 1]
 
 
-def test_every_function_for_untrusted_bytes_has_a_target() -> None:
+def test_every_untrusted_function_has_a_fuzz_target() -> None:
     functions = untrusted_functions()
     covered = {function for target in TARGETS.values() for function in target.covers}
     assert "wire.codec.decode_untrusted" in functions
@@ -47,7 +47,7 @@ def test_every_function_for_untrusted_bytes_has_a_target() -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("inputs", sweep([100, 600], default=1))
-def test_a_short_campaign(name: str, inputs: int) -> None:
+def test_short_campaign_finds_no_failure(name: str, inputs: int) -> None:
     count = max(1, inputs // TARGETS[name].cost)
     report = campaign.run_seed(name, inputs + 1, count)
     assert [failure.problem for failure in report.failures] == []
@@ -58,8 +58,8 @@ def test_a_short_campaign(name: str, inputs: int) -> None:
 @pytest.mark.parametrize("name", DECODERS)
 @settings(LITTLE, max_examples=60)
 @given(data=st.binary(max_size=300))
-def test_any_bytes_to_a_decoder(name: str, data: bytes) -> None:
-    scene(name).feed(data)
+def test_decoder_survives_arbitrary_bytes(name: str, data: bytes) -> None:
+    shared_fuzz(name).feed(data)
 
 
 @pytest.mark.sweep
@@ -70,22 +70,22 @@ def test_any_bytes_to_a_decoder(name: str, data: bytes) -> None:
     edits=st.lists(st.tuples(st.integers(0, 2_000), st.binary(max_size=9)), max_size=4),
     cut=st.integers(0, 50),
 )
-def test_an_edited_example_to_a_decoder(
+def test_decoder_survives_edited_examples(
     name: str, which: int, edits: list[tuple[int, bytes]], cut: int
 ) -> None:
     examples = examples_of(name)
     data = examples[which % len(examples)]
-    for at, piece in edits:
+    for at, chunk in edits:
         at %= len(data) + 1
-        data = data[:at] + piece + data[at + len(piece) :]
-    scene(name).feed(data[: len(data) - cut] if cut < len(data) else data)
+        data = data[:at] + chunk + data[at + len(chunk) :]
+    shared_fuzz(name).feed(data[: len(data) - cut] if cut < len(data) else data)
 
 
 @pytest.mark.sweep
-@pytest.mark.parametrize("name", SCENES)
+@pytest.mark.parametrize("name", STATEFUL)
 @settings(LITTLE, max_examples=6)
 @given(inputs=st.lists(st.binary(max_size=120), max_size=40))
-def test_any_bytes_to_a_scene(name: str, inputs: list[bytes]) -> None:
+def test_stateful_target_survives_arbitrary_bytes(name: str, inputs: list[bytes]) -> None:
     fuzz = TARGETS[name].make(1)
     for data in inputs:
         fuzz.feed(data)
@@ -93,7 +93,7 @@ def test_any_bytes_to_a_scene(name: str, inputs: list[bytes]) -> None:
 
 
 @cache
-def scene(name: str) -> Fuzz:
+def shared_fuzz(name: str) -> Fuzz:
     return TARGETS[name].make(0)
 
 
@@ -127,7 +127,7 @@ FIELDS: dict[Any, st.SearchStrategy[Any]] = {
 
 
 def values(owner: type, name: str, hint: Any) -> st.SearchStrategy[Any]:
-    """Values that a field may have on the wire."""
+    """Return a strategy for the values that a field may have on the wire."""
     if (owner, name) == (ReadIndexReply, "index"):
         return numbers | st.just(-1)
     if name in ("hash", "digest", "fingerprint", "key", "mark") and hint is bytes:
@@ -154,17 +154,17 @@ def whole(kind: type) -> st.SearchStrategy[Any]:
 @pytest.mark.parametrize("kind", get_args(Message), ids=lambda kind: str(kind.__name__))
 @settings(LITTLE, max_examples=20)
 @given(data=st.data())
-def test_every_message_survives_the_wire(kind: type, data: st.DataObject) -> None:
-    """The default run has one example of each, in tests/wire/test_codec.py."""
+def test_every_message_type_survives_a_round_trip(kind: type, data: st.DataObject) -> None:
+    """The default test run covers one example of each type, in tests/wire/test_codec.py."""
     message = data.draw(whole(kind))
     assert decode_untrusted(encode(message)) == message
 
 
-# --- the campaign itself ------------------------------------------------------------------------
+# --- the fuzzer itself --------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("name", ["links", "outsider", "insider", "client", "messages"])
-def test_a_seed_is_a_run(name: str) -> None:
+def test_same_seed_gives_same_inputs_and_outcomes(name: str) -> None:
     first, second = TARGETS[name].make(3), TARGETS[name].make(3)
     for _ in range(200):
         data = first.generate()
@@ -176,15 +176,15 @@ def test_a_seed_is_a_run(name: str) -> None:
 @pytest.mark.parametrize(
     ("role", "theme", "tables"),
     [
-        ("leader", inbox._FROM_CLIENTS, {"sessions", "reads"}),
-        ("leader", inbox._OF_MEMBERS, {"admin requests", "wishes"}),
-        ("follower", inbox._OF_SNAPSHOTS, {"takers", "snapshot bytes"}),
+        ("leader", inbox._CLIENT_MESSAGES, {"sessions", "reads"}),
+        ("leader", inbox._MEMBERSHIP_MESSAGES, {"admin requests", "wishes"}),
+        ("follower", inbox._SNAPSHOT_MESSAGES, {"takers", "snapshot bytes"}),
     ],
 )
-def test_the_insider_reaches_what_lies_behind_the_seal(
+def test_insider_inputs_reach_the_server_tables(
     role: str, theme: tuple[type, ...], tables: set[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Seeds are tried until each table was filled once. The rarest needs about 1,000 inputs."""
+    """Try seeds until each table has been used. The rarest needs about 1,000 inputs."""
     assert theme in inbox._THEMES
     monkeypatch.setattr(inbox, "_THEMES", (theme,))
     monkeypatch.setattr(inbox, "_ROLES", (role,))
@@ -200,7 +200,7 @@ def test_the_insider_reaches_what_lies_behind_the_seal(
     assert outcomes["taken"] > outcomes["dropped"]
 
 
-def test_what_an_outsider_sends_takes_up_no_memory() -> None:
+def test_outsider_datagrams_do_not_grow_memory() -> None:
     fuzz = Outsider(4)
     inputs = [fuzz.generate() for _ in range(3_000)]
     for data in inputs[:1_000]:
@@ -217,7 +217,7 @@ def test_what_an_outsider_sends_takes_up_no_memory() -> None:
     assert peak - before < 4 << 20
 
 
-def test_the_file_targets_interrupt_an_input_at_their_limits(
+def test_file_targets_enforce_cpu_and_memory_limits(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(files, "CPU_SECONDS", 0.05)
@@ -227,7 +227,7 @@ def test_the_file_targets_interrupt_an_input_at_their_limits(
         bytes(2 * files.MEMORY_BYTES)
 
 
-def test_a_failure_is_told_with_what_repeats_it(
+def test_failure_report_includes_a_reproducer(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def take(data: bytes) -> str:
@@ -242,9 +242,9 @@ def test_a_failure_is_told_with_what_repeats_it(
     messages = TARGETS["messages"]
     monkeypatch.setitem(TARGETS, "messages", evolve(messages, make=make))
     assert campaign.run(target="messages", datagrams=500, seed=3, directory=tmp_path) == 1
-    said = capsys.readouterr().out
-    assert "an array of four" in said
-    assert "--target messages --seed 3 --datagrams" in said
+    output = capsys.readouterr().out
+    assert "an array of four" in output
+    assert "--target messages --seed 3 --datagrams" in output
     with pytest.raises(AssertionError, match="an array of four"):
         campaign.replay(tmp_path / "fuzz-messages-3.hex")
 
@@ -252,16 +252,16 @@ def test_a_failure_is_told_with_what_repeats_it(
 @pytest.mark.parametrize(
     ("content", "complaint"),
     [
-        (b"zz", "fuzz.hex:1: give a target and its seed, such as 'insider 512'"),
-        (b"", "fuzz.hex:1: give a target and its seed"),
-        (b"messages", "fuzz.hex:1: give a target and its seed"),
-        (b"messages three\n", "fuzz.hex:1: give a target and its seed"),
-        (b"messages 3\n00\nzz\n", "fuzz.hex:3: an input is a line of hex, or -"),
-        (b"\xff\n", "it is not lines of hex"),
-        (None, "cannot be read: No such file or directory"),
+        (b"zz", "fuzz.hex:1: expected a target and a seed, such as 'insider 512'"),
+        (b"", "fuzz.hex:1: expected a target and a seed"),
+        (b"messages", "fuzz.hex:1: expected a target and a seed"),
+        (b"messages three\n", "fuzz.hex:1: expected a target and a seed"),
+        (b"messages 3\n00\nzz\n", "fuzz.hex:3: expected a line of hex, or '-'"),
+        (b"\xff\n", "is not a reproducer: expected lines of hex"),
+        (None, "fuzz.hex: No such file or directory"),
     ],
 )
-def test_what_is_no_reproducer_is_wrong_usage(
+def test_invalid_reproducer_is_a_usage_error(
     content: bytes | None, complaint: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     path = tmp_path / "fuzz.hex"
@@ -272,22 +272,26 @@ def test_what_is_no_reproducer_is_wrong_usage(
     assert complaint in capsys.readouterr().err.splitlines()[-1]
 
 
-def test_atheris_takes_one_target(capsys: pytest.CaptureFixture[str]) -> None:
+def test_atheris_requires_a_single_target(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit, match="2"):
         command.main(["--atheris"])
-    assert "--atheris takes one target: give --target NAME" in capsys.readouterr().err
+    assert "--atheris requires a single target: pass --target NAME" in capsys.readouterr().err
 
 
-def test_a_directory_is_no_reproducer(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_replaying_a_directory_is_a_usage_error(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     with pytest.raises(SystemExit, match="2"):
         command.main(["--replay", str(tmp_path)])
-    assert "cannot be read: Is a directory" in capsys.readouterr().err
+    assert f"cannot read {tmp_path}: Is a directory" in capsys.readouterr().err
 
 
-def test_a_reproducer_is_fed_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_replay_runs_the_inputs_of_a_reproducer(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     path = campaign.Failure("messages", 3, 2, "", (b"", b"\x94")).write(tmp_path)
     assert command.main(["--replay", str(path)]) == 0
-    assert capsys.readouterr().out == "messages, seed 3: 2 BadDatagram; nothing is wrong\n"
+    assert capsys.readouterr().out == "messages, seed 3: 2 BadDatagram; no failure\n"
 
 
 @pytest.mark.parametrize(
@@ -297,16 +301,16 @@ def test_a_reproducer_is_fed_again(tmp_path: Path, capsys: pytest.CaptureFixture
         *(("--per-seed", "-1", 1), ("--seed", "-1", 0)),
     ],
 )
-def test_a_wrong_number_is_refused_in_words(
+def test_invalid_number_is_a_usage_error(
     option: str, value: str, least: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
     with pytest.raises(SystemExit, match="2"):
         command.main([option, value])
-    said = f"argument {option}: {value!r} is no whole number of at least {least}"
-    assert said in capsys.readouterr().err
+    output = f"argument {option}: expected an integer of at least {least}, got {value!r}"
+    assert output in capsys.readouterr().err
 
 
-def test_a_campaign_is_cut_into_seeds() -> None:
+def test_campaign_is_split_into_seeds() -> None:
     (target,) = chosen("insider")
     shares = campaign.seeds_of(target, 7, 2 * target.per_seed + 5, 0)
     assert shares == [(7, target.per_seed), (8, target.per_seed), (9, 5)]
@@ -314,13 +318,13 @@ def test_a_campaign_is_cut_into_seeds() -> None:
         chosen("outsiders")
 
 
-def test_every_operation_and_every_question_has_an_example() -> None:
+def test_corpus_covers_every_operation_and_query() -> None:
     made = {type(operation) for call in work() for operation in call.operations}
     assert made == set(get_args(Operation))
-    assert {type(ask.query) for ask in questions()} == set(get_args(Query))
+    assert {type(ask.query) for ask in sample_queries()} == set(get_args(Query))
 
 
-def test_examples_are_of_every_part_of_a_clusters_life() -> None:
+def test_corpus_covers_the_cluster_life_cycle() -> None:
     corpus = captured(True)
     kinds = {type(decode_untrusted(body)).__name__ for body in corpus.messages}
     assert kinds >= {"BirthOffer", "Promise", "Append", "Request", "Answer", "AppendMismatch"}

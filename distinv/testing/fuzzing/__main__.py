@@ -1,4 +1,4 @@
-"""`python -m distinv.testing.fuzzing`: see docs/fuzzing.md."""
+"""Command line of the fuzzer, `python -m distinv.testing.fuzzing` (docs/verification.md)."""
 
 from __future__ import annotations
 
@@ -16,38 +16,66 @@ def _at_least(least: int) -> Callable[[str], int]:
         except ValueError:
             number = least - 1
         if number < least:
-            raise argparse.ArgumentTypeError(f"{text!r} is no whole number of at least {least}")
+            raise argparse.ArgumentTypeError(
+                f"expected an integer of at least {least}, got {text!r}"
+            )
         return number
 
     return convert
 
 
 def make_parser() -> argparse.ArgumentParser:
-    """The parser of the command line."""
     parser = argparse.ArgumentParser(
         prog="python -m distinv.testing.fuzzing",
-        description="Feed untrusted bytes to everything that takes them.",
+        description="Fuzz every part of distinv that handles untrusted input.",
     )
-    parser.add_argument("--target", default="all", help="a target's name, or all (the default)")
-    parser.add_argument("--list", action="store_true", help="name the targets")
-    parser.add_argument("--datagrams", type=_at_least(1), default=10_000, help="inputs per target")
-    parser.add_argument("--seed", type=_at_least(0), default=0, help="the first seed")
-    parser.add_argument("--per-seed", type=_at_least(1), default=0, help="inputs to one scene")
-    parser.add_argument("--jobs", type=_at_least(1), default=1, help="processes")
-    parser.add_argument("--out", type=Path, default=Path(), help="where reproducers are written")
-    parser.add_argument("--json", action="store_true", help="a line of JSON per target")
-    parser.add_argument("--replay", type=Path, metavar="FILE", help="feed a reproducer again")
-    parser.add_argument("--atheris", action="store_true", help="guided by coverage; one target")
+    parser.add_argument(
+        "--target", default="all", help="name of the target to fuzz, or 'all' (default: all)"
+    )
+    parser.add_argument("--list", action="store_true", help="list the targets and exit")
+    parser.add_argument(
+        "--datagrams",
+        type=_at_least(1),
+        default=10_000,
+        help="number of inputs per target (default: %(default)s)",
+    )
+    parser.add_argument(
+        "--seed", type=_at_least(0), default=0, help="first seed (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--per-seed",
+        type=_at_least(1),
+        default=0,
+        help="number of inputs per seed (default: depends on the target)",
+    )
+    parser.add_argument(
+        "--jobs", type=_at_least(1), default=1, help="number of processes (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--out",
+        type=Path,
+        default=Path(),
+        help="directory for reproducer files (default: the current directory)",
+    )
+    parser.add_argument("--json", action="store_true", help="print one line of JSON per target")
+    parser.add_argument(
+        "--replay", type=Path, metavar="FILE", help="replay the inputs in a reproducer file"
+    )
+    parser.add_argument(
+        "--atheris",
+        action="store_true",
+        help="use coverage-guided fuzzing with atheris; requires --target",
+    )
     return parser
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Returns the exit status: 1 for a failure. Wrong usage raises SystemExit(2)."""
+    """Run the fuzzer and return the exit status, 1 on failure. Usage errors raise SystemExit(2)."""
     parser = make_parser()
     options = parser.parse_args(arguments)
     if options.atheris:
         if options.target == "all":
-            parser.error("--atheris takes one target: give --target NAME")
+            parser.error("--atheris requires a single target: pass --target NAME")
         return _guided(parser, options)
 
     from distinv.errors import ConfigError
@@ -75,7 +103,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _guided(parser: argparse.ArgumentParser, options: argparse.Namespace) -> int:
-    """Load everything anew, instrumented, and let atheris choose the inputs."""
+    """Reimport the package with coverage instrumentation, and let atheris choose the inputs."""
     try:
         atheris = import_module("atheris")
     except ImportError:

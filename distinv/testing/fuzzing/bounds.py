@@ -1,4 +1,4 @@
-"""What a server and a client keep, by table, and how much of it there may be."""
+"""Sizes of the in-memory tables of servers and clients, and the limits that they must respect."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from distinv.server.engine import Engine
 from distinv.wire.endpoint import Endpoint
 
 SLACK = 64
-"""What one batch of datagrams may add to a table before the turn that bounds it."""
+"""Number of entries that one batch of datagrams may add before the next turn enforces a limit."""
 
 
 def endpoint_sizes(endpoint: Endpoint) -> dict[str, int]:
-    """Of the links of one process."""
+    """Return the table sizes of an endpoint and its links."""
     kept = urgent = unasked = 0
     for peer in endpoint._peers.values():
         urgent = max(urgent, len(peer.urgent))
@@ -55,7 +55,7 @@ def endpoint_bounds(limits: Limits) -> dict[str, int]:
 
 
 def engine_sizes(engine: Engine) -> dict[str, int]:
-    """Of a whole server, between two turns."""
+    """Return the table sizes of a server. Call this between turns."""
     node, front = engine.consensus, engine.front
     sizes = {
         "clients": len(front._clients),
@@ -133,7 +133,7 @@ def engine_bounds(limits: Limits) -> dict[str, int]:
 
 
 def session_sizes(session: ClientSession) -> dict[str, int]:
-    """Of a client."""
+    """Return the table sizes of a client session."""
     stream: Any = session._stream
     return {
         "calls": len(session._calls),
@@ -159,7 +159,9 @@ def session_bounds(limits: Limits) -> dict[str, int]:
 
 
 def check(sizes: dict[str, int], bounds: dict[str, int]) -> None:
-    """Assert that no table has outgrown its bound."""
+    """Assert that no table exceeds its limit by more than `SLACK`."""
     for name, size in sizes.items():
         bound = bounds.get(name)
-        assert bound is None or size <= bound + SLACK, f"{name}: {size} of at most {bound}"
+        assert bound is None or size <= bound + SLACK, (
+            f"{name}: size {size} exceeds the limit {bound}"
+        )

@@ -1,4 +1,4 @@
-"""Many inputs to many targets, and what to type to see a failing one again."""
+"""Run fuzzing campaigns, and report each failure with a command that reproduces it."""
 
 from __future__ import annotations
 
@@ -18,29 +18,29 @@ from distinv.testing.fuzzing.registry import TARGETS, chosen
 from distinv.testing.fuzzing.target import Fuzz, Target
 
 SLOW_US = 3_000_000
-"""CPU that no single input may take, together with the turns that follow it."""
+"""CPU time limit for a single input, including the turns that it triggers."""
 GROWTH_BYTES = 256 << 20
-"""A process may not have grown by more since its first seed: scenes come and go."""
+"""Allowed memory growth after the first seed. Each seed's state should be freed when it ends."""
 SAMPLE_EVERY = 256
-_RSS_UNIT_BYTES = 1_024  # of ru_maxrss, on Linux
+_RSS_UNIT_BYTES = 1_024  # Unit of ru_maxrss on Linux.
 
 
 @define
 class Report:
-    """What came of some inputs to one target."""
+    """Results of fuzzing one target."""
 
     target: str
     inputs: int = 0
     seconds: float = 0.0
-    """Spent feeding, without drawing the inputs."""
+    """Time spent processing inputs, excluding their generation."""
     outcomes: Counter[str] = field(factory=Counter)
     slowest_us: int = 0
     slowest: str = ""
-    """The input that took longest, where it stands and how it begins."""
+    """Description of the slowest input: its seed, number, size and first bytes."""
     sizes: dict[str, int] = field(factory=dict)
-    """The most that was seen in each table."""
+    """Largest observed size of each table."""
     peak_bytes: int = 0
-    """Of the process."""
+    """Peak resident memory of the process."""
     failures: list[Failure] = field(factory=list)
 
     def add(self, other: Report) -> None:
@@ -60,25 +60,25 @@ class Report:
 
 @frozen
 class Failure:
-    """An input after which something was wrong."""
+    """A failure, with the inputs that reproduce it."""
 
     target: str
     seed: int
     number: int
-    """How many inputs of the seed were fed, this one included."""
+    """Number of inputs processed for this seed, including the failing input."""
     problem: str
     inputs: tuple[bytes, ...]
-    """The last one; of a scene that remembers, all of the seed, in order."""
+    """The failing input or, for a stateful target, all inputs of the seed in order."""
 
     @property
-    def again(self) -> str:
+    def rerun_command(self) -> str:
         return (
             f"python -m distinv.testing.fuzzing --target {self.target} --seed {self.seed}"
             f" --datagrams {self.number}"
         )
 
     def write(self, directory: Path) -> Path:
-        """Write the inputs as lines of hex, behind a line that names target and seed."""
+        """Write a reproducer file: a line with the target and seed, then one hex line per input."""
         path = directory / f"fuzz-{self.target}-{self.seed}.hex"
         lines = [f"{self.target} {self.seed}", *(data.hex() or "-" for data in self.inputs)]
         directory.mkdir(parents=True, exist_ok=True)
@@ -91,7 +91,7 @@ def _peak_bytes() -> int:
 
 
 def run_seed(name: str, seed: int, count: int) -> Report:
-    """The first `count` inputs of a seed."""
+    """Run the first `count` inputs of a seed against the named target."""
     target = TARGETS[name]
     report = Report(name)
     fuzz = target.make(seed)
@@ -100,10 +100,10 @@ def run_seed(name: str, seed: int, count: int) -> Report:
         _feed(target, fuzz, seed, count, fed, report)
         fuzz.check()
         report.note_sizes(fuzz.sizes())
-    except Exception as problem:  # whatever it was, it is what is looked for
+    except Exception as problem:  # Any exception is a finding.
         text = f"{type(problem).__name__}: {problem}"[:500]
         inputs = report.inputs
-        report.failures.append(Failure(name, seed, inputs, text + _place(problem), tuple(fed)))
+        report.failures.append(Failure(name, seed, inputs, text + _raised_at(problem), tuple(fed)))
     report.peak_bytes = _peak_bytes()
     return report
 
@@ -111,12 +111,12 @@ def run_seed(name: str, seed: int, count: int) -> Report:
 def _feed(
     target: Target, fuzz: Fuzz, seed: int, count: int, fed: list[bytes], report: Report
 ) -> None:
-    # What passes on the clock may be another process's; CPU time takes long to ask for.
+    # Wall-clock time includes other processes, but CPU time is slow to read, so it is sampled.
     outcomes, clock, spent_ns, slowest_ns = report.outcomes, time.perf_counter_ns, 0, 0
     cpu_ns = time.thread_time_ns()
     for number in range(1, count + 1):
         data = fuzz.generate()
-        if not target.remembers:
+        if not target.stateful:
             fed.clear()
         fed.append(data)
         report.inputs = number
@@ -137,16 +137,16 @@ def _feed(
             fuzz.check()
 
 
-def _place(problem: BaseException) -> str:
-    """Where it was raised."""
+def _raised_at(problem: BaseException) -> str:
+    """Return the file and line where the exception was raised."""
     frame = traceback.extract_tb(problem.__traceback__)[-1]
     return f" ({'/'.join(Path(frame.filename).parts[-2:])}:{frame.lineno})"
 
 
 def replay(path: Path) -> int:
-    """Feed what `Failure.write` wrote, to a scene of the same seed. The exit status.
+    """Replay a reproducer file written by `Failure.write`, and return the exit status.
 
-    Raises ConfigError for a file that is none of those.
+    Raise ConfigError if the file is not a valid reproducer.
     """
     target, seed, inputs = _read_reproducer(path)
     fuzz = target.make(seed)
@@ -156,7 +156,7 @@ def replay(path: Path) -> int:
         if number % target.check_every == 0:
             fuzz.check()
     fuzz.check()
-    print(f"{target.name}, seed {seed}: {_counted(outcomes)}; nothing is wrong")
+    print(f"{target.name}, seed {seed}: {_counted(outcomes)}; no failure")
     return 0
 
 
@@ -164,18 +164,18 @@ def _read_reproducer(path: Path) -> tuple[Target, int, list[bytes]]:
     try:
         first, *lines = path.read_text("ascii").splitlines() or [""]
     except OSError as error:
-        raise ConfigError(f"the inputs in {path} cannot be read: {error.strerror}") from error
+        raise ConfigError(f"cannot read {path}: {error.strerror}") from error
     except UnicodeDecodeError:
-        raise ConfigError(f"{path} holds no inputs: it is not lines of hex") from None
+        raise ConfigError(f"{path} is not a reproducer: expected lines of hex") from None
     name, _, seed = first.partition(" ")
     if name not in TARGETS or not seed.isdecimal():
-        raise ConfigError(f"{path}:1: give a target and its seed, such as 'insider 512'")
+        raise ConfigError(f"{path}:1: expected a target and a seed, such as 'insider 512'")
     inputs = []
     for number, line in enumerate(lines, 2):
         try:
             inputs.append(b"" if line == "-" else bytes.fromhex(line))
         except ValueError:
-            raise ConfigError(f"{path}:{number}: an input is a line of hex, or -") from None
+            raise ConfigError(f"{path}:{number}: expected a line of hex, or '-'") from None
     return TARGETS[name], int(seed), inputs
 
 
@@ -183,7 +183,7 @@ def _read_reproducer(path: Path) -> tuple[Target, int, list[bytes]]:
 
 
 def seeds_of(target: Target, seed: int, datagrams: int, per_seed: int) -> list[tuple[int, int]]:
-    """(seed, inputs) until there are `datagrams`."""
+    """Split `datagrams` inputs into (seed, number of inputs) pairs."""
     size = per_seed or target.per_seed
     whole, rest = divmod(datagrams, size)
     shares = [(seed + number, size) for number in range(whole)]
@@ -210,9 +210,9 @@ def run(
     directory: Path = Path(),
     as_json: bool = False,
 ) -> int:
-    """Feed `datagrams` inputs to each target chosen. Returns the exit status: 1 for a failure.
+    """Run `datagrams` inputs against each selected target. Return the exit status, 1 on failure.
 
-    Raises ConfigError for an unknown target.
+    Raise ConfigError for an unknown target.
     """
     failed = False
     for each in chosen(target):
@@ -224,25 +224,25 @@ def run(
             total.add(report)
             first_peak = first_peak or report.peak_bytes
             for failure in report.failures:
-                _tell_failure(failure, directory, as_json)
+                _print_failure(failure, directory, as_json)
         grown = total.peak_bytes - first_peak
         if grown > GROWTH_BYTES:
-            print(f"{each.name}: the process has grown by {grown >> 20} MiB")
+            print(f"{each.name}: memory use grew by {grown >> 20} MiB")
         failed |= bool(total.failures) or grown > GROWTH_BYTES
         seconds = time.perf_counter() - started
-        _tell(total, grown, seconds, shares[-1][0] + 1 if shares else seed, as_json)
+        _print_report(total, grown, seconds, shares[-1][0] + 1 if shares else seed, as_json)
     return 1 if failed else 0
 
 
-def _tell_failure(failure: Failure, directory: Path, as_json: bool) -> None:
+def _print_failure(failure: Failure, directory: Path, as_json: bool) -> None:
     path = failure.write(directory)
     if not as_json:
         print(f"{failure.target}, seed {failure.seed}, input {failure.number}: {failure.problem}")
-        print(f"  again: {failure.again}")
+        print(f"  rerun: {failure.rerun_command}")
         print(f"  or:    python -m distinv.testing.fuzzing --replay {path}", flush=True)
 
 
-def _tell(total: Report, grown: int, seconds: float, next_seed: int, as_json: bool) -> None:
+def _print_report(total: Report, grown: int, seconds: float, next_seed: int, as_json: bool) -> None:
     if as_json:
         print(
             json.dumps(
@@ -260,7 +260,8 @@ def _tell(total: Report, grown: int, seconds: float, next_seed: int, as_json: bo
                     "grown_mib": grown >> 20,
                     "sizes": total.sizes,
                     "failures": [
-                        {"problem": each.problem, "again": each.again} for each in total.failures
+                        {"problem": each.problem, "again": each.rerun_command}
+                        for each in total.failures
                     ],
                     "next_seed": next_seed,
                 }
@@ -276,8 +277,8 @@ def _tell(total: Report, grown: int, seconds: float, next_seed: int, as_json: bo
     print(f"{'':<10} slowest {total.slowest_us:,} µs ({total.slowest})")
     kept = ", ".join(f"{name} {size}" for name, size in total.sizes.items() if size)
     print(
-        f"{'':<10} peak {total.peak_bytes >> 20} MiB, {grown >> 20} MiB since the first seed; "
-        f"next seed {next_seed}" + (f"; at most: {kept}" if kept else ""),
+        f"{'':<10} peak {total.peak_bytes >> 20} MiB, up {grown >> 20} MiB since the first seed; "
+        f"next seed {next_seed}" + (f"; peak table sizes: {kept}" if kept else ""),
         flush=True,
     )
 

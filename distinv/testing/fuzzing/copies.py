@@ -1,8 +1,8 @@
-"""Copies of stores: ones that nobody asked for, and ones that are wrong in a way that adds up.
+"""Fuzz target for snapshots, including forged stores whose checksums are valid.
 
-Whoever sends a snapshot chooses its head, so size and hash say nothing about its maker. Inputs are
-whole files, spoilt as bytes, or as tables; the head is made to fit, and where the file can still be
-read, the sum of its rows as well.
+The sender of a snapshot also writes its header, so a matching size and hash prove nothing about the
+content. Each input is a whole store file, mutated at the byte or table level. The header is
+recomputed to match, and so is the state digest if the file is still readable.
 """
 
 from __future__ import annotations
@@ -39,30 +39,30 @@ from distinv.inventory.database.snapshot import DIGEST_BYTES, Snapshot, look_at_
 from distinv.inventory.protocol.outcomes import ReservationRow
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
-from distinv.testing.fuzzing.corpus import questions, work
+from distinv.testing.fuzzing.corpus import sample_queries, work
+from distinv.testing.fuzzing.fixtures import tight
 from distinv.testing.fuzzing.mutation import Mutator
-from distinv.testing.fuzzing.scene import tight
 from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.testing.virtual_hosts import CLUSTER
 from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.batch import OpenCommand, SessionCommand, encode_batch, session_id
 
-MADE_UP_ENTRIES = 400
-"""Further than any log in a scene comes."""
+FABRICATED_ENTRIES = 400
+"""Length of the fabricated log, which is longer than any real log in a fuzzing run."""
 _ENTRY_US = 150_000
-"""From one entry to the next: some of what is reserved expires meanwhile."""
+"""Time between entries, long enough for some reservations to expire."""
 DISK_EVERY = 10
-"""That takes ten times as long, and does the same."""
+"""Only every tenth input is also tried on disk, which is ten times slower and checks the same."""
 _COUNTED = {
     **{f"{name}s": name for name in ("item", "location", "level", "key", "session")},
     **{name: name for name in ("reservations", "counts", "thresholds", "reversals")},
 }
-"""The tables that the state digest counts, and what it calls each."""
+"""The tables covered by the state digest, and the label of each in the digest."""
 _PACKED = ("ledger", "expiries", "sessions", "reservations", "reservations", "counts")
 
 
 def machine_of(voter: NodeId, cluster_id: int) -> StateMachine:
-    """A store behind the first entry of a log, in which `voter` alone votes."""
+    """Return a state machine whose first log entry made `voter` the only voter."""
     machine = StateMachine(MEMORY, tight().limits)
     voters = VoterSet(CLUSTER, cluster_id, (Voter(voter, "usurper"),))
     _apply(machine, EntryKind.VOTERS, encode_voters(voters))
@@ -77,10 +77,10 @@ def _apply(machine: StateMachine, kind: EntryKind, payload: bytes) -> None:
 
 
 @cache
-def made_up_copy(cluster_id: int, voter: NodeId) -> Snapshot:
-    """A sound snapshot of a log that never was."""
+def fabricated_snapshot(cluster_id: int, voter: NodeId) -> Snapshot:
+    """Return a valid snapshot of a fabricated log."""
     machine = machine_of(voter, cluster_id)
-    for _ in range(MADE_UP_ENTRIES):
+    for _ in range(FABRICATED_ENTRIES):
         _apply(machine, EntryKind.NOOP, b"")
     made = machine.snapshot_writer(Path())()
     machine.close()
@@ -89,7 +89,7 @@ def made_up_copy(cluster_id: int, voter: NodeId) -> Snapshot:
 
 @cache
 def worked_copy() -> bytes:
-    """The file of a store that has been used."""
+    """Return the file contents of a store that has run the sample workload."""
     machine = machine_of(NodeId(1), 7)
     _work(machine)
     made = machine.snapshot_writer(Path())()
@@ -98,7 +98,7 @@ def worked_copy() -> bytes:
 
 
 def _work(machine: StateMachine) -> None:
-    """Every command, and every question, by a new session."""
+    """Run every sample command and query in a new session."""
     session = session_id(machine.position.index + 1, 0)
     _apply(machine, EntryKind.COMMANDS, encode_batch([OpenCommand(session, "fuzz")]))
     commands = [
@@ -107,24 +107,24 @@ def _work(machine: StateMachine) -> None:
     ]
     for first in range(0, len(commands), 10):
         _apply(machine, EntryKind.COMMANDS, encode_batch([*commands[first : first + 10]]))
-    for ask in questions():
+    for ask in sample_queries():
         machine.query(ask.encode())
 
 
-# --- what is wrong with it ----------------------------------------------------------------------
+# --- forging stores -----------------------------------------------------------------------------
 
 
 def opened(data: bytes) -> sqlite3.Connection:
-    """A store's file, in memory. Raises sqlite3.Error."""
+    """Load a store file into an in-memory database. May raise sqlite3.Error."""
     database = sqlite3.connect(MEMORY, isolation_level=None)
     plain = bytearray(data)
-    plain[18:20] = b"\1\1"  # there is no write-ahead log in memory
+    plain[18:20] = b"\1\1"  # In-memory databases do not support WAL mode.
     database.deserialize(bytes(plain))
     return database
 
 
 def _values(random: Random) -> Iterable[Any]:
-    """What no row should hold, or not there."""
+    """Return values that are invalid in at least some columns."""
     return (
         *(None, 0, -1, 1, 2**63 - 1, -(2**63), 1.5, "", "main", "apple", "\0", "x" * 300),
         *(b"", b"\x93\x01\x02", b"\xc1", random.randbytes(16), b"\x81\xa1a\xc0", True, "7"),
@@ -132,17 +132,17 @@ def _values(random: Random) -> Iterable[Any]:
 
 
 def forged(data: bytes, change: Callable[[sqlite3.Connection], None], **state: Any) -> bytes:
-    """The same store with something changed, and sums that are right all the same."""
+    """Return the store with `change` applied and its digest recomputed to match."""
     with closing(opened(data)) as database:
         change(database)
         try:
-            _balance(database, state)
+            _recompute_state(database, state)
         except (sqlite3.Error, StorageError, OverflowError, TypeError):
-            pass  # then it is as wrong as it is
+            pass  # The store is too damaged to recompute its digest.
         return database.serialize()
 
 
-def _spoil(database: sqlite3.Connection, random: Random, mutator: Mutator) -> None:
+def _corrupt(database: sqlite3.Connection, random: Random, mutator: Mutator) -> None:
     for _ in range(1 + int(random.random() * 3)):
         if random.random() < 0.5:
             _change_inside(database, random, mutator)
@@ -150,9 +150,9 @@ def _spoil(database: sqlite3.Connection, random: Random, mutator: Mutator) -> No
             _change(database, random)
     if random.random() < 0.7:
         try:
-            _set_aside(database)
+            _recompute_reserved(database)
         except (msgspec.MsgspecError, IndexError, sqlite3.Error, OverflowError, TypeError):
-            pass  # then they do not fit
+            pass  # Leave the levels inconsistent with the reservations.
 
 
 def _change(database: sqlite3.Connection, random: Random) -> None:
@@ -169,22 +169,22 @@ def _change(database: sqlite3.Connection, random: Random) -> None:
         else:
             database.execute(f"UPDATE OR IGNORE {table} SET {column} = ? WHERE {where}", (value,))
     except sqlite3.Error:
-        pass  # a constraint of the table's: then it stays as it was
+        pass  # The change violates a constraint, so the table stays unchanged.
 
 
 def _change_inside(database: sqlite3.Connection, random: Random, mutator: Mutator) -> None:
-    """Most of what there is to know of some rows is packed in one value."""
+    """Mutate the MessagePack `body` column, which holds most of the data of some tables."""
     table = random.choice(_PACKED)
     bodies = [body for (body,) in database.execute(f"SELECT body FROM {table}")]
     if bodies:
         body = random.choice(bodies)
         if isinstance(body, bytes):
-            changed = mutator.restructured(body)
+            changed = mutator.mutate_structure(body)
             database.execute(f"UPDATE {table} SET body = ? WHERE body = ?", (changed, body))
 
 
-def _set_aside(database: sqlite3.Connection) -> None:
-    """Make the levels fit the reservations, as long as those can be read."""
+def _recompute_reserved(database: sqlite3.Connection) -> None:
+    """Recompute the reserved and committed quantities from the reservations."""
     sums: dict[tuple[str, str], list[int]] = {}
     for (body,) in database.execute("SELECT body FROM reservations WHERE state < 3"):
         row = msgspec.msgpack.decode(body, type=ReservationRow)
@@ -199,8 +199,8 @@ def _set_aside(database: sqlite3.Connection) -> None:
         )
 
 
-def _balance(database: sqlite3.Connection, others: dict[str, Any]) -> None:
-    """Make the state's row fit, but for what is to be otherwise."""
+def _recompute_state(database: sqlite3.Connection, others: dict[str, Any]) -> None:
+    """Recompute the state row from the tables, then apply the overrides in `others`."""
     total = sum(
         contribution(label, *row)
         for table, label in _COUNTED.items()
@@ -212,7 +212,7 @@ def _balance(database: sqlite3.Connection, others: dict[str, Any]) -> None:
     database.execute("UPDATE state SET body = ?", (msgspec.msgpack.encode(state),))
 
 
-def _out_of_place(random: Random) -> dict[str, Any]:
+def _invalid_state_fields(random: Random) -> dict[str, Any]:
     if random.random() < 0.9:
         return {}
     name = random.choice(("index", "time_us", "seq", "voters_index", "hash"))
@@ -220,7 +220,7 @@ def _out_of_place(random: Random) -> dict[str, Any]:
 
 
 def head_of(data: bytes) -> SnapshotHead:
-    """What somebody would say of this file who wants it to be believed."""
+    """Return a snapshot header that matches the file, as a forger would write it."""
     state: StoreState | None = None
     try:
         with closing(opened(data)) as database:
@@ -243,11 +243,11 @@ def head_of(data: bytes) -> SnapshotHead:
     )
 
 
-# --- taking it ----------------------------------------------------------------------------------
+# --- installing snapshots -----------------------------------------------------------------------
 
 
 def _verify(data: bytes) -> None:
-    """As `distinv verify` does: whatever is wrong can be told."""
+    """Run the checks of `distinv verify`, which must report any damage without crashing."""
     try:
         with closing(opened(data)) as database:
             list(every_problem(database, read_state(database), LIMITS))
@@ -255,8 +255,8 @@ def _verify(data: bytes) -> None:
         pass
 
 
-class _Copies(Fuzz):
-    """Files, to a server in memory and to one on disk: refused, or used from then on."""
+class _Snapshots(Fuzz):
+    """Installs snapshots in memory and on disk. Each must be rejected or be usable."""
 
     def __init__(self, seed: int) -> None:
         self._random = Random(f"copies {seed}")
@@ -266,22 +266,22 @@ class _Copies(Fuzz):
 
     def generate(self) -> bytes:
         if self._random.random() < 0.3:
-            return self._mutator.spoilt(worked_copy())
+            return self._mutator.mutate_bytes(worked_copy())
         random = self._random
-        spoil = partial(_spoil, random=random, mutator=self._mutator)
-        return forged(worked_copy(), spoil, **_out_of_place(random))
+        corrupt = partial(_corrupt, random=random, mutator=self._mutator)
+        return forged(worked_copy(), corrupt, **_invalid_state_fields(random))
 
     def feed(self, data: bytes) -> str:
         head = head_of(data)
         self._fed += 1
-        came_to = self._take_to_memory(data, head)
+        outcome = self._install_in_memory(data, head)
         _verify(data)
         if self._fed % DISK_EVERY == 0:
-            on_disk = self._take_to_disk(data, head)
-            assert on_disk == (came_to != "refused"), "one server believes it, another does not"
-        return came_to
+            on_disk = self._install_on_disk(data, head)
+            assert on_disk == (outcome != "refused"), "memory and disk disagree on validity"
+        return outcome
 
-    def _take_to_memory(self, data: bytes, head: SnapshotHead) -> str:
+    def _install_in_memory(self, data: bytes, head: SnapshotHead) -> str:
         try:
             machine = StateMachine.from_snapshot(data, head, self._limits)
         except StorageError:
@@ -290,12 +290,12 @@ class _Copies(Fuzz):
             _work(machine)
             machine.state_digest()
             machine.close()
-        except StorageError:  # the ledger is read when somebody asks, and not before
+        except StorageError:  # Ledger damage is detected only when a query reads it.
             machine.abandon()
             return "stopped"
         return "believed"
 
-    def _take_to_disk(self, data: bytes, head: SnapshotHead) -> bool:
+    def _install_on_disk(self, data: bytes, head: SnapshotHead) -> bool:
         with tempfile.TemporaryDirectory(prefix="distinv-fuzz-") as directory:
             incoming = Path(directory) / "incoming.sqlite3"
             incoming.write_bytes(data)
@@ -310,9 +310,9 @@ class _Copies(Fuzz):
 TARGETS = (
     Target(
         "snapshots",
-        "other servers' stores, spoilt, and forged under right sums",
+        "snapshots that are corrupted, or forged with valid checksums",
         (),
-        _Copies,
+        _Snapshots,
         per_seed=1_000,
     ),
 )

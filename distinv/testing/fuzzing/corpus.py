@@ -1,4 +1,4 @@
-"""What was really sent: datagrams and their contents, taken from a short simulated run."""
+"""Seed corpus: real datagrams and their contents, captured from a short simulated run."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from distinv.api.asks import Ask
 from distinv.api.calls import Call
 from distinv.entry import Voter, VoterSet, encode_voters
 from distinv.errors import BadDatagram
-from distinv.testing.fuzzing.scene import start_cluster, start_server, tight_network
+from distinv.testing.fuzzing.fixtures import start_cluster, start_server, tight_network
 from distinv.testing.reference.model import Operation, ReferenceModel, build
 from distinv.testing.reference.operations import COMMANDS, QUERIES, Draw
 from distinv.testing.virtual_hosts import Client
@@ -33,31 +33,31 @@ from distinv.wire.seal import Seal
 from distinv.wire.stream import StreamReader
 
 PER_KIND_MAX = 60
-"""Examples kept of one kind of message; a run sends thousands of heartbeats."""
+"""Maximum number of examples per message type, because a run sends thousands of heartbeats."""
 DATAGRAMS_MAX = 2_000
 
 
 @define
 class Corpus:
-    """Examples, each once, in the order in which they were first seen."""
+    """Example inputs by layer, in the order in which they were captured."""
 
     datagrams: list[bytes] = field(factory=list)
     bodies: list[bytes] = field(factory=list)
-    """Opened bodies of datagrams: chunks."""
+    """Decrypted datagram bodies, each a sequence of chunks."""
     messages: list[bytes] = field(factory=list)
     commands: list[bytes] = field(factory=list)
     queries: list[bytes] = field(factory=list)
     outcomes: list[bytes] = field(factory=list)
     answers: list[bytes] = field(factory=list)
     elections: list[bytes] = field(factory=list)
-    """Bodies of the election's own messages."""
+    """Bodies of the election plugin's messages."""
     payloads: list[bytes] = field(factory=list)
-    """Of log entries: voter sets and batches."""
+    """Log entry payloads: voter sets and command batches."""
 
 
 @cache
 def captured(sealed: bool, election: str = "bully") -> Corpus:
-    """Of a cluster's birth, work, the death and the return of its leader, and more work."""
+    """Capture the traffic of a bootstrap, a workload, a failover and membership changes."""
     net = tight_network(1, sealed=sealed)
     net.recorded = []
     servers = start_cluster(net, election)
@@ -65,9 +65,9 @@ def captured(sealed: bool, election: str = "bully") -> Corpus:
     for call in work():
         client.session.submit(call.encode(), net.now, net.now + 5_000_000)
     net.run(300_000)
-    for ask in questions():
+    for ask in sample_queries():
         client.session.query(ask.encode(), net.now, net.now + 5_000_000)
-    client.session.query(questions()[0].encode(), net.now, net.now + 1_000, min_seq=1)
+    client.session.query(sample_queries()[0].encode(), net.now, net.now + 1_000, min_seq=1)
     news = asks.history((10**6, 0), 10).encode()
     client.session.query(
         news, net.now, net.now + 5_000_000, linearizable=False, patience_us=100_000
@@ -83,11 +83,11 @@ def captured(sealed: bool, election: str = "bully") -> Corpus:
     leader.start()
     net.run(1_000_000)
     _grow_and_shrink(net, client, election)
-    return _sorted_out((data for _, _, data in net.recorded), seal_for(net.key, server=True))
+    return _build_corpus((data for _, _, data in net.recorded), seal_for(net.key, server=True))
 
 
 def _grow_and_shrink(net: VirtualNetwork, client: Client, election: str) -> None:
-    """A server comes that needs a snapshot, is wished a vote, and leaves."""
+    """Add a server that needs a snapshot, promote it, transfer leadership and remove it."""
     for _ in range(2 * net.config.limits.log_keep_entries):
         client.session.submit(calls.receive({"apple": 1}).encode(), net.now, net.now + 5_000_000)
         client.wake()
@@ -100,15 +100,15 @@ def _grow_and_shrink(net: VirtualNetwork, client: Client, election: str) -> None
         client.wake()
         net.run(3_000_000)
     if not late.engine.leaving.done:
-        raise AssertionError("a server was not let go")
+        raise AssertionError("the added server failed to leave the cluster")
 
 
 def captured_seal() -> Seal:
-    """What opens the datagrams of `captured(True)`."""
+    """Return the seal that decrypts the datagrams of `captured(True)`."""
     return seal_for(tight_network(1, sealed=True).key, server=True)
 
 
-_BEGINNING: tuple[Operation, ...] = (
+_INITIAL_STEPS: tuple[Operation, ...] = (
     ("put_location", {"name": "shelf"}),
     ("put_item", {"sku": "apple", "attributes": {"colour": "red", "n": 3, "x": None}}),
     ("put_item", {"sku": "bolt", "unit": "kg", "scale": 3}),
@@ -116,18 +116,18 @@ _BEGINNING: tuple[Operation, ...] = (
     ("set_thresholds", {"sku": "apple", "reorder_point": 50}),
     ("reserve", {"lines": {"apple": 2, "bolt": 1}, "ttl": 0.2, "reference": "cart-1"}),
 )
-"""The drawn commands name neither "apple" nor the main location, so tests can rely on those."""
+"""Fixed initial commands. Random ones avoid "apple" and the main location, which tests rely on."""
 
 
 @cache
 def work() -> list[Call[Any]]:
     """Return commands that fill every table: each operation at least once, and some rejections."""
     model, draw = ReferenceModel(), Draw(Random(0), ("bolt", "Äpfel"), ("shelf", "van"), (3_600,))
-    steps = [*_BEGINNING]
+    steps = [*_INITIAL_STEPS]
     for step in steps:
         model.execute([step])
     model.pass_time(1)
-    model.pass_time(1_000_000)  # No drawn command should depend on the reservation that expires.
+    model.pass_time(1_000_000)  # Expire the reservation before generating commands.
     for name in COMMANDS:
         kinds = [_kind((name, draw.arguments(name, model.state))) for _ in range(30)]
         for kind in dict.fromkeys(kinds):
@@ -148,7 +148,7 @@ def work() -> list[Call[Any]]:
 
 
 def _kind(operation: Operation) -> type:
-    """One builder may encode several operations, depending on its arguments."""
+    """Return the encoded operation type, which can depend on the builder's arguments."""
     return type(build([operation]).operations[0])
 
 
@@ -156,7 +156,7 @@ def _is_of(kind: type, operation: Operation) -> bool:
     return _kind(operation) is kind
 
 
-def questions() -> list[Ask[Any]]:
+def sample_queries() -> list[Ask[Any]]:
     """Return each query at least once."""
     state, draw = ReferenceModel().state, Draw(Random(0), ("apple",), ("main",))
     return [
@@ -172,14 +172,14 @@ def questions() -> list[Ask[Any]]:
 
 
 def voter_payloads() -> list[bytes]:
-    """Payloads of voter entries."""
+    """Return sample payloads of voter set entries."""
     return [
         encode_voters(VoterSet("shop", 7, tuple(Voter(node, f"s{node}") for node in nodes)))
         for nodes in ((1,), (1, 2, 3), (5, 4, 3, 2, 1), ())
     ]
 
 
-def _sorted_out(datagrams: Iterable[bytes], seal: Seal) -> Corpus:
+def _build_corpus(datagrams: Iterable[bytes], seal: Seal) -> Corpus:
     corpus = Corpus(commands=[*dict.fromkeys(call.encode() for call in work())])
     counts: dict[type, int] = {}
     streams: dict[tuple[int, int, int], StreamReader] = {}
@@ -205,11 +205,13 @@ def _sorted_out(datagrams: Iterable[bytes], seal: Seal) -> Corpus:
 
 
 def _keep(corpus: Corpus, body: bytes, counts: dict[type, int]) -> bool:
-    """Keep a message and what it carries, unless there are enough like it."""
+    """Add a message and its payloads to the corpus, unless its type has enough examples."""
     try:
         message = decode_untrusted(body)
-    except BadDatagram as problem:  # our own server sent it
-        raise AssertionError(f"a server sends {body.hex()}: {problem}") from problem
+    except BadDatagram as problem:  # A real server sent this message.
+        raise AssertionError(
+            f"a server sent the invalid message {body.hex()}: {problem}"
+        ) from problem
     counts[type(message)] = counts.get(type(message), 0) + 1
     if counts[type(message)] > PER_KIND_MAX:
         return False

@@ -1,4 +1,4 @@
-"""Targets: the functions that turn bytes into values."""
+"""Fuzz targets for the functions that decode bytes into values."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ from distinv.multicast.frames import (
 )
 from distinv.multicast.group import group
 from distinv.testing.conformance.assembly import Assembly
-from distinv.testing.fuzzing.corpus import captured, captured_seal, questions, work
-from distinv.testing.fuzzing.making import KINDS, Maker, Pool
-from distinv.testing.fuzzing.scene import tight
+from distinv.testing.fuzzing.corpus import captured, captured_seal, sample_queries, work
+from distinv.testing.fuzzing.fixtures import tight
+from distinv.testing.fuzzing.generators import KINDS, MessageGenerator, Pool
 from distinv.testing.fuzzing.target import Decoding, Fuzz, Target
 from distinv.wire.codec import decode_untrusted, encode
 from distinv.wire.frame import (
@@ -71,7 +71,7 @@ def _header(data: bytes) -> None:
 def _chunks(data: bytes) -> None:
     chunks = parse_chunks_untrusted(data)
     again = b"".join(_ENCODERS[type(chunk)](chunk) for chunk in chunks)
-    assert again == data, "what was read is what was there"
+    assert again == data, "chunks did not survive a round trip"
 
 
 _ENCODERS: dict[type, Callable[[Any], bytes]] = {
@@ -87,7 +87,7 @@ _ENCODERS: dict[type, Callable[[Any], bytes]] = {
 
 
 def _make_seals(seed: int) -> Fuzz:
-    """Datagrams of the right key, of another, and in clear; opened by both seals."""
+    """Fuzz decryption of encrypted and plain datagrams, with the right, a wrong and no key."""
     seals = (PlainSeal(), KeySeal(bytes(32)), captured_seal())
     examples = [*captured(True).datagrams, *captured(False).datagrams]
     return Decoding(seed, examples, lambda data: _open(data, seals), BadDatagram, packed=False)
@@ -105,14 +105,14 @@ def _open(data: bytes, seals: tuple[Seal, ...]) -> None:
         opened += 1
         assert seal.seal(header.sender_boot, header.counter, head, body) == sealed
     if not opened:
-        raise BadDatagram("sealed by nobody here")
+        raise BadDatagram("no seal accepts this datagram")
 
 
 _KEY = bytes(32)
 
 
 def _make_tickets(seed: int) -> Fuzz:
-    """What holders of credentials send, behind the header, and boxes with another cluster key."""
+    """Fuzz the datagram bodies of credential holders, and boxes that carry a new cluster key."""
     ring = Keyring([_KEY])
     claims = [make_claims("till-7", "till"), make_claims("x", "office", expires="2999-01-31")]
     seals = [
@@ -122,16 +122,16 @@ def _make_tickets(seed: int) -> Fuzz:
     examples = [seal.seal(7, 1, b"head", bytes(size)) for seal in seals for size in (0, 1, 60)]
     box = make_box(ring.offer(), b"k" * 32)
     examples.append(box)
-    heard_by: tuple[Seal, ...] = (
+    receivers: tuple[Seal, ...] = (
         *(ring.seals[0], ClientSeal(_KEY), seals[0]),
         *(KeySeal(_KEY), PlainSeal()),
     )
     prints = (seals[0].fingerprint, ring.seals[0].fingerprint, bytes(4))
 
     def take(data: bytes) -> None:
-        refusal = ring.add_untrusted(data)
-        assert bool(refusal) == (data != box), "only the unchanged box holds a key"
-        for each in heard_by:
+        rejection = ring.add_untrusted(data)
+        assert bool(rejection) == (data != box), "only the unmodified box may be accepted"
+        for each in receivers:
             for fingerprint in prints:
                 with suppress(BadDatagram):
                     found = each.find_untrusted(fingerprint, NodeId(5), data)
@@ -147,7 +147,7 @@ _STREAM_MESSAGE_MAX = 2_000
 
 
 def _stream(data: bytes) -> None:
-    """The first byte says in pieces of which size the rest arrives."""
+    """Feed a stream in chunks. The first byte of the input selects the chunk size."""
     size = data[0] + 1 if data else 1
     whole: list[bytes] = []
     end = StreamReader(_STREAM_MESSAGE_MAX)
@@ -160,7 +160,7 @@ def _stream(data: bytes) -> None:
         stop = end._split_untrusted(data[1:], whole)
         assert stop == sum(len(body) + 4 for body in whole)
     finally:
-        assert whole == bodies, "pieces make no difference"
+        assert whole == bodies, "the result depends on the chunk size"
 
 
 # --- messages -----------------------------------------------------------------------------------
@@ -169,13 +169,13 @@ def _stream(data: bytes) -> None:
 def _message(data: bytes) -> None:
     message = decode_untrusted(data)
     again = encode(message)
-    assert decode_untrusted(again) == message, "a message survives being sent on"
+    assert decode_untrusted(again) == message, "the message did not survive a round trip"
 
 
 def made_messages(seed: int, count: int) -> list[bytes]:
-    """Messages of every type, right in form."""
-    maker = Maker(Random(seed), Pool())
-    return [encode(maker.make(kind)) for kind in KINDS for _ in range(count)]
+    """Return `count` well-formed messages of every type."""
+    generator = MessageGenerator(Random(seed), Pool())
+    return [encode(generator.make(kind)) for kind in KINDS for _ in range(count)]
 
 
 def _make_messages(seed: int) -> Fuzz:
@@ -187,7 +187,7 @@ def _make_messages(seed: int) -> Fuzz:
 
 
 class _Election:
-    """A live election that also gets told of suspicions, leaders and deadlines."""
+    """A running election plugin that also receives suspicions, leader changes and deadlines."""
 
     def __init__(
         self, factory: ElectionFactory, decode: Callable[[bytes], object], seed: int
@@ -203,21 +203,21 @@ class _Election:
         self._now += random.randrange(30_000)
         chance = random.random()
         if chance < 0.05:
-            self._obey(election.on_suspect(NodeId(5), self._now))
+            self._check_actions(election.on_suspect(NodeId(5), self._now))
         elif chance < 0.1:
-            self._obey(election.on_leader(NodeId(4), Ballot(2, 4), self._now))
+            self._check_actions(election.on_leader(NodeId(4), Ballot(2, 4), self._now))
         due = election.deadline()
         if due is not None and due <= self._now:
-            self._obey(election.on_deadline(self._now))
-        self._obey(election.on_message(NodeId(random.randrange(1, 7)), data, self._now))
+            self._check_actions(election.on_deadline(self._now))
+        self._check_actions(election.on_message(NodeId(random.randrange(1, 7)), data, self._now))
         self._decode(data)
 
-    def _obey(self, actions: Any) -> None:
-        assert len(list(actions)) <= 16, "one message asks for a handful of others"
+    def _check_actions(self, actions: Any) -> None:
+        assert len(list(actions)) <= 16, "one event caused too many actions"
 
 
 def _small_tuples(seed: int, tags: int, fields: int) -> list[bytes]:
-    """Messages of an election, and arrays that look like them."""
+    """Return small arrays that are, or resemble, election messages."""
     random = Random(seed)
     numbers = (0, 1, 2, 3, 4, 5, 2**32, 2**63 - 1)
     return [
@@ -253,7 +253,7 @@ def _make_multicast(seed: int) -> Fuzz:
 
 
 class _Group:
-    """A live `group` between a sender and a hearer that are hostile, while it multicasts itself."""
+    """A `group` multicast that sends its own messages while two malicious peers send it input."""
 
     def __init__(self, seed: int) -> None:
         config = tight()
@@ -277,7 +277,7 @@ class _Group:
         strategy.check()
         frame = parse_frame_untrusted(data)
         if frame is None:
-            raise BadDatagram("no frame")
+            raise BadDatagram("invalid frame")
         assert encode_frame(*frame) == data
         ranges = parse_ranges_untrusted(frame.content)
         assert not ranges or encode_ranges(ranges) == frame.content
@@ -290,31 +290,35 @@ def _make_group(seed: int) -> Fuzz:
     return Decoding(seed, net.bodies(), _Group(seed).take, BadDatagram, packed=False)
 
 
-# --- what servers answer ------------------------------------------------------------------------
+# --- server responses ---------------------------------------------------------------------------
 
 
-class _Onlooker:
-    """Reads the history as a watch does, from its beginning."""
+class _WatchReader:
+    """Decodes a history result as a watch does when it starts from the beginning."""
 
     def value(self, answer: bytes) -> list[object]:
         watch = Watch(after=0)
         return list(watch.read(watch.ask().value(answer)))
 
 
-_READERS: tuple[Call[Any] | Ask[Any] | _Onlooker, ...] = (*work(), *questions(), _Onlooker())
+_READERS: tuple[Call[Any] | Ask[Any] | _WatchReader, ...] = (
+    *work(),
+    *sample_queries(),
+    _WatchReader(),
+)
 
 
 def read_everything(data: bytes) -> None:
-    """Read the bytes as the answer to every call there is. Raises DistinvError when none can."""
-    read, refusal = 0, DistinvError("there is nobody to read it")
+    """Decode `data` as the result of every command and query. Raise DistinvError if all fail."""
+    read, rejection = 0, DistinvError("no decoder was tried")
     for reader in _READERS:
         try:
             reader.value(data)
             read += 1
         except DistinvError as error:
-            refusal = error
+            rejection = error
     if not read:
-        raise refusal
+        raise rejection
 
 
 def _outcome(data: bytes) -> None:
@@ -332,19 +336,19 @@ def _answer(data: bytes) -> None:
 TARGETS = (
     Target(
         "header",
-        "the clear head of a datagram",
+        "the unencrypted header of a datagram",
         ("wire.frame.version_untrusted", "wire.frame.parse_header_untrusted"),
         lambda seed: Decoding(seed, captured(False).datagrams, _header, BadDatagram, packed=False),
     ),
     Target(
         "chunks",
-        "the opened body of a datagram",
+        "the decrypted body of a datagram",
         ("wire.frame.parse_chunks_untrusted",),
         lambda seed: Decoding(seed, captured(False).bodies, _chunks, BadDatagram, packed=False),
     ),
     Target(
         "seals",
-        "sealed bodies, without a key and with one",
+        "datagram bodies, encrypted and plain",
         (
             "wire.seal.Seal.open_untrusted",
             "wire.seal.PlainSeal.open_untrusted",
@@ -354,7 +358,7 @@ TARGETS = (
     ),
     Target(
         "tickets",
-        "sealed bodies of who has a credential, and cluster keys that are brought",
+        "datagram bodies from credential holders, and newly added cluster keys",
         (
             "wire.seal.Seal.find_untrusted",
             "wire.seal.PlainSeal.find_untrusted",
@@ -370,7 +374,7 @@ TARGETS = (
     ),
     Target(
         "stream",
-        "the byte stream of a link, in pieces of any size",
+        "the byte stream of a link, in chunks of any size",
         ("wire.stream.StreamReader._split_untrusted",),
         lambda seed: Decoding(seed, _streams(), _stream, BadDatagram, packed=False),
     ),
@@ -382,33 +386,33 @@ TARGETS = (
     ),
     Target(
         "bully",
-        "what a peer's bully election says, to a live one",
+        "messages to a running bully election",
         ("election.bully.decode_untrusted",),
         _make_bully,
     ),
     Target(
         "ring",
-        "what a peer's ring election says, to a live one",
+        "messages to a running ring election",
         ("election.ring.decode_untrusted",),
         _make_ring,
     ),
-    Target("multicast", "what a peer's multicast hands on", (), _make_multicast),
+    Target("multicast", "messages to a `fanout` multicast", (), _make_multicast),
     Target(
         "group",
-        "what a peer's `group` multicast sends, to a live one",
+        "frames to a running `group` multicast",
         ("multicast.frames.parse_frame_untrusted", "multicast.frames.parse_ranges_untrusted"),
         _make_group,
     ),
     Target(
         "outcomes",
-        "a server's outcome of a command, as every call of a client reads it",
+        "command outcomes, decoded by every client call",
         (),
         lambda seed: Decoding(seed, captured(False).outcomes, _outcome, DistinvError),
         per_seed=20_000,
     ),
     Target(
         "answers",
-        "a server's answer to a question, as every question of a client reads it",
+        "query results, decoded by every client query",
         (),
         lambda seed: Decoding(seed, captured(False).answers, _answer, DistinvError),
         per_seed=20_000,
@@ -417,7 +421,7 @@ TARGETS = (
 
 
 def _streams() -> list[bytes]:
-    """Streams of real messages, behind a byte that says how they are cut."""
+    """Return streams of real messages, each prefixed with a byte that selects the chunk size."""
     found = []
     bodies = captured(False).messages
     for start in range(0, len(bodies), 5):

@@ -1,4 +1,4 @@
-"""Files for an import: whatever they contain, the result is a report or InvalidRequest, quickly."""
+"""Fuzz targets for file import. Any file must quickly produce a report or InvalidRequest."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from distinv.testing.fuzzing.target import Fuzz, Target
 
 CPU_SECONDS = 2
 MEMORY_BYTES = 512 << 20
-"""Limits for one input. The process that loads a workbook has limits of its own."""
+"""Limits per input. The subprocess that loads workbooks has its own limits."""
 
 _KINDS = ("set", "receive", "adjust", "orders", "items")
 _OPTIONS: tuple[dict[str, Any], ...] = (
@@ -33,7 +33,7 @@ _OPTIONS: tuple[dict[str, Any], ...] = (
     *({"columns": each} for each in (["sku"], ["sku", "quantity"], {"main": "on_hand@shop"})),
     *({"decimal": ","}, {"in_units": True}, {"create": True}, {"sheet": "Stock"}),
 )
-"""The first byte of an input chooses the kind, the second the options. The rest is the file."""
+"""Import options, selected by an input's second byte. The first byte selects the import kind."""
 
 _TEXTS = (
     "sku,quantity,reference,unit,note\nMUG,12,PO-1,pcs,x\nFLOUR,1.5 kg,,kg,\nTotal,13.5,,,\n",
@@ -61,7 +61,7 @@ _WORD = re.compile(rb"\d+|[A-Za-z]+")
 
 
 class Files(Fuzz):
-    """Imports each input as a dry run, and writes the refused lines."""
+    """Imports each input as a dry run, and writes the rejected lines to a file."""
 
     def __init__(self, seed: int, *, as_workbooks: bool) -> None:
         self._texts = [text.encode() for text in _TEXTS]
@@ -84,15 +84,15 @@ class Files(Fuzz):
         cells = {**workbooks.TABLE, stray: "x"} if mutator.below(4) == 0 else workbooks.TABLE
         parts = mutator.pick(list(workbooks.FORMATS.values()))(cells)
         if mutator.below(5) == 0:
-            return mutator.spoilt(workbooks.packed(parts))
-        name = mutator.pick(list(parts)[-2:])  # the cells and their text
+            return mutator.mutate_bytes(workbooks.packed(parts))
+        name = mutator.pick(list(parts)[-2:])  # The last two parts hold the cells and their text.
         return workbooks.packed(parts | {name: self._mutated(parts[name])})
 
     def _mutated(self, data: bytes) -> bytes:
-        """Change bytes, or put a token or a long run of one next to a word or in its place."""
+        """Mutate bytes, or insert a possibly repeated token next to or in place of a word."""
         mutator = self._mutator
         if mutator.below(4) == 0:
-            return mutator.spoilt(data)
+            return mutator.mutate_bytes(data)
         for _ in range(1 + mutator.below(3)):
             start, end = mutator.pick([word.span() for word in _WORD.finditer(data)] or [(0, 0)])
             start, end = mutator.pick(((start, end), (start, start), (end, end)))
@@ -115,7 +115,7 @@ class Files(Fuzz):
                         path, dry_run=True, refused_to=Path(folder, "refused"), **arguments
                     )
             except InvalidRequest as error:
-                str(error).encode()  # the message must be printable
+                str(error).encode()  # The message must be printable.
                 return "InvalidRequest"
         json.dumps(plain(report), ensure_ascii=False).encode()
         return "refused lines" if report.errors else "taken"
@@ -153,7 +153,7 @@ TARGETS = (
     ),
     Target(
         "workbooks",
-        "xlsx, xlsb, xls and ods files, imported",
+        "xlsx, xlsb, xls and ods files to import",
         ("files.workbook_loader.load_untrusted",),
         lambda seed: Files(seed, as_workbooks=True),
         per_seed=50,

@@ -1,4 +1,4 @@
-"""The same targets under atheris: coverage decides which inputs are worth changing further."""
+"""Coverage-guided fuzzing of the same targets with atheris."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from distinv.testing.fuzzing.registry import chosen
 from distinv.testing.fuzzing.target import Fuzz, Target
 
 EXAMPLES = 300
-"""Inputs to begin with."""
+"""Number of inputs in the initial corpus."""
 
 
 class Guided:
-    """Feeds what it is given; a scene is made anew after as many inputs as a seed stands for."""
+    """Feeds inputs from atheris to a target, and resets the target every `per_seed` inputs."""
 
     def __init__(self, target: Target, seed: int, inputs: int) -> None:
         self.fuzz: Fuzz = target.make(seed)
@@ -31,37 +31,37 @@ class Guided:
     def one_input(self, data: bytes) -> None:
         if self._fed and self._fed % self._target.per_seed == 0:
             self.fuzz.check()
-            self.fuzz = self._target.make(self._seed)  # the same: inputs name its ids
+            self.fuzz = self._target.make(self._seed)  # The same seed keeps ids valid.
         self._fed += 1
         start = time.perf_counter_ns()
         self._outcomes[self.fuzz.feed(data)] += 1
         self._slowest_us = max(self._slowest_us, (time.perf_counter_ns() - start) // 1_000)
         if self._fed == self._left:
-            self._tell()
+            self._print_report()
 
-    def _tell(self) -> None:
+    def _print_report(self) -> None:
         counted = ", ".join(f"{count:,} {word}" for word, count in self._outcomes.most_common())
         name, slowest = self._target.name, f"slowest {self._slowest_us:,} µs"
         print(f"{name}: {self._fed:,} inputs; {counted}; {slowest}", flush=True)
 
 
 def run(atheris: Any, name: str, datagrams: int, seed: int, directory: Path) -> int:
-    """Feed `datagrams` inputs to one target. A failure ends the process, and leaves its input.
+    """Run `datagrams` inputs against one target. A failure saves its input and ends the process.
 
-    What was worth keeping stands in `directory`/corpus-NAME afterwards. Does not return: atheris
-    ends the process. Raises ConfigError for an unknown target.
+    Interesting inputs are kept in `directory`/corpus-NAME. This function does not return, because
+    atheris exits the process. Raise ConfigError for an unknown target.
     """
     (target,) = chosen(name)
     guided = Guided(target, seed, datagrams)
     examples = [guided.fuzz.generate() for _ in range(EXAMPLES)]
 
     def mutate(data: bytes, size_max: int, number: int) -> bytes:
-        """Half of the time by structure; the leading bytes that steer a scene may stay."""
+        """Mutate bytes or, half of the time, the structure after up to two selector bytes."""
         if number % 2:
             return bytes(atheris.Mutate(data, size_max))
         mutator = Mutator(Random(number), examples)
         steering = number // 2 % 3
-        return (data[:steering] + mutator.restructured(data[steering:]))[:size_max]
+        return (data[:steering] + mutator.mutate_structure(data[steering:]))[:size_max]
 
     corpus = directory / f"corpus-{name}"
     corpus.mkdir(parents=True, exist_ok=True)

@@ -1,8 +1,9 @@
-"""Targets: everything that a server can be sent, through its whole inbox.
+"""Fuzz targets that send datagrams through a server's complete receive path.
 
-The *outsider* has no key (or the cluster has none, and then its checksums are right): it sends
-datagrams that it saw, spoilt. The *insider* has the key and has proved to be there: what it sends
-is rightly framed, sealed and fresh, and what is inside is not what a server or client would send.
+The *outsider* has no key and sends mutated copies of captured datagrams. If the cluster has no key
+either, their checksums are valid. The *insider* has the key and has completed the handshake. Its
+datagrams are correctly framed, encrypted and fresh, but contain messages that no real server or
+client would send.
 """
 
 from __future__ import annotations
@@ -19,11 +20,11 @@ from distinv.credentials import make_claims
 from distinv.entry import ORIGIN, TERM_JUMP_MAX, Ballot, NodeId, Voter, VoterSet, encode_voters
 from distinv.errors import UpgradeNeeded
 from distinv.testing.fuzzing import bounds
-from distinv.testing.fuzzing.copies import made_up_copy
+from distinv.testing.fuzzing.copies import fabricated_snapshot
 from distinv.testing.fuzzing.corpus import Corpus, captured
-from distinv.testing.fuzzing.making import KINDS, Maker, Pool
+from distinv.testing.fuzzing.fixtures import Intruder, start_cluster, start_server, tight_network
+from distinv.testing.fuzzing.generators import KINDS, MessageGenerator, Pool
 from distinv.testing.fuzzing.mutation import Mutator
-from distinv.testing.fuzzing.scene import Intruder, start_cluster, start_server, tight_network
 from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.testing.virtual_hosts import Client, Server
 from distinv.testing.virtual_network import VirtualNetwork
@@ -58,16 +59,16 @@ from distinv.wire.messages import (
 )
 
 TURN_EVERY = 16
-"""Datagrams taken in before the victim's turn ends."""
+"""Number of datagrams that the victim receives per turn."""
 _PAUSES_US = (200, 200, 500, 500, 1_000, 5_000, 60_000)
 _LONG_PAUSE_US = 900_000
-"""Long enough for suspicions, elections and time-outs."""
+"""Long enough to trigger suspicions, elections and timeouts."""
 _PROGRESS_US = 40_000_000
 _BODY_BYTES_MAX = 60_000
 
 
 def _watch_term(node: Node) -> None:
-    """From now on no single step may raise the promised term by more than the bound."""
+    """Patch `node` to assert that no step raises the promised term by more than the limit."""
     step = node.step
     if "step" in vars(node):
         return
@@ -75,14 +76,14 @@ def _watch_term(node: Node) -> None:
     def watched(event: Event, now: int) -> list[Effect]:
         before = node.promised.term
         effects = step(event, now)
-        assert node.promised.term - before <= TERM_JUMP_MAX, "a term out of the blue"
+        assert node.promised.term - before <= TERM_JUMP_MAX, "the term jumped too far"
         return effects
 
     vars(node)["step"] = watched
 
 
-class Siege(Fuzz):
-    """What both kinds of attack on a server share: the cluster, the victim, the demands."""
+class ServerFuzz(Fuzz):
+    """Base class of the server targets: a cluster, one victim server, and the checks on it."""
 
     net: VirtualNetwork
     victim: Server
@@ -95,7 +96,7 @@ class Siege(Fuzz):
         self._probes = 0
 
     def take(self, datagram: bytes, address: tuple[str, int]) -> str:
-        """Let the victim receive it, and look at what it did."""
+        """Deliver a datagram to the victim, check its invariants, and return the outcome."""
         engine = self.victim.engine
         dropped, node = sum(engine.endpoint.dropped.values()), engine.consensus
         _watch_term(node)
@@ -103,14 +104,14 @@ class Siege(Fuzz):
         node.check()
         self._fed += 1
         if self._fed % TURN_EVERY == 0:
-            bounds.check(Siege.sizes(self), bounds.engine_bounds(self.net.config.limits))
+            bounds.check(ServerFuzz.sizes(self), bounds.engine_bounds(self.net.config.limits))
             self.victim.wake()
             long = self._pauses.random() < 0.01
             self.net.run(_LONG_PAUSE_US if long else self._pauses.choice(_PAUSES_US))
         return "dropped" if sum(engine.endpoint.dropped.values()) > dropped else "taken"
 
     def works(self) -> bool:
-        """A client that comes now writes, and reads what it wrote."""
+        """Return whether a new client can write and then read back its write."""
         self._probes += 1
         net = self.net
         client = Client(net, ("10.0.1.1", 6_000 + self._probes))
@@ -147,8 +148,8 @@ class Siege(Fuzz):
 # --- without the key ----------------------------------------------------------------------------
 
 
-class Outsider(Siege):
-    """Spoilt copies of real datagrams, headers made up, noise; sealed clusters and open ones."""
+class Outsider(ServerFuzz):
+    """Sends mutated real datagrams, forged headers and noise to clusters with or without a key."""
 
     def __init__(self, seed: int) -> None:
         super().__init__(seed)
@@ -160,13 +161,13 @@ class Outsider(Siege):
         following = [each for each in self.servers if not each.engine.consensus.serving]
         self.victim = (serving if seed % 3 else following)[0]
         assert self.works()
-        self._corpus = self._mine([data for _, _, data in self.net.recorded])
+        self._corpus = self._for_victim([data for _, _, data in self.net.recorded])
         self.net.recorded = None
         self._mutator = Mutator(self.random, self._corpus)
         self._seal = seal_for(self.net.key, server=True)
 
-    def _mine(self, datagrams: list[bytes]) -> list[bytes]:
-        """Those for the victim, and those for anybody: the latest of each length."""
+    def _for_victim(self, datagrams: list[bytes]) -> list[bytes]:
+        """Select datagrams that the victim would accept: the latest for each length and sender."""
         boots = (0, self.victim.engine.endpoint.boot)
         kept = {
             (len(data), parse_header_untrusted(data).sender): data
@@ -182,21 +183,21 @@ class Outsider(Siege):
             return mutator.noise()
         data = bytes(mutator.pick(self._corpus))
         if choice == 1:
-            return data  # a replay
+            return data  # A replay.
         if choice < 6:
-            return mutator.spoilt(data)
+            return mutator.mutate_bytes(data)
         if choice < 9:
-            return self._with_body(data, mutator.spoilt(data[HEADER_BYTES:]))
+            return self._with_body(data, mutator.mutate_bytes(data[HEADER_BYTES:]))
         return self._with_header(data)
 
     def _with_body(self, data: bytes, body: bytes) -> bytes:
-        """Another body. Without a key anybody can make the checksum right."""
+        """Replace the body. If the cluster has no key, also recompute the checksum."""
         if self.sealed:
             return data[:HEADER_BYTES] + body
         return data[:HEADER_BYTES] + self._seal.seal(1, 1, data[:HEADER_BYTES], body[:-4])
 
     def _with_header(self, data: bytes) -> bytes:
-        """Other ids, boots and counters, and in the open the same body under a right checksum."""
+        """Replace the header fields. If the cluster has no key, also recompute the checksum."""
         header, pick = parse_header_untrusted(data), self._mutator.pick
         number = self.random.getrandbits(64)
         fields: dict[str, Any] = {
@@ -222,31 +223,32 @@ class Outsider(Siege):
 
     def check(self) -> None:
         super().check()
-        assert self.works(), "the cluster does not work any more"
+        assert self.works(), "the cluster no longer serves clients"
 
 
 # --- with the key -------------------------------------------------------------------------------
 
 _MESSAGE, _SEVERAL, _MULTICAST, _STREAM, _CHUNKS, _STALE = range(6)
-"""What the first byte of an insider's input says the rest is; the second says who sends it."""
+"""Input kinds, selected by an insider input's first byte. The second byte selects the sender."""
 
-_FROM_CLIENTS = (OpenSession, Request, Query, StatusRequest, EndSession, Ping)
-_OF_SNAPSHOTS = (Behind, SnapshotPull, SnapshotPart)
-_OF_MEMBERS = (AdminRequest, Dismissed, Join, HeartbeatAck, QueryFailed)
+_CLIENT_MESSAGES = (OpenSession, Request, Query, StatusRequest, EndSession, Ping)
+_SNAPSHOT_MESSAGES = (Behind, SnapshotPull, SnapshotPart)
+_MEMBERSHIP_MESSAGES = (AdminRequest, Dismissed, Join, HeartbeatAck, QueryFailed)
 _THEMES: tuple[tuple[type, ...], ...] = (
-    *(KINDS, _FROM_CLIENTS, _OF_SNAPSHOTS, _OF_MEMBERS) * 6,
+    *(KINDS, _CLIENT_MESSAGES, _SNAPSHOT_MESSAGES, _MEMBERSHIP_MESSAGES) * 6,
     *((kind,) for kind in KINDS),
 )
 _THEME_EVERY = 400
 _ROLES = ("leader", "follower", "follower", "blank")
 
 
-class Insider(Siege):
-    """Two who have the key: a stranger, and one in the place of a voter. Nobody else is ill.
+class Insider(ServerFuzz):
+    """Two malicious peers with the key: an unknown server, and an impostor that replaces a voter.
 
-    A server may stop for good when it learns of two histories (`InvariantBroken`), since somebody
-    who speaks for a voter can tell one, or of entries of a later release (`UpgradeNeeded`), which
-    it may not pass over; the scene is then set up anew. Nothing else may stop it.
+    All other servers are correct. A server may stop permanently for only two reasons: it sees
+    conflicting histories (`InvariantBroken`), which an impostor can fabricate, or it sees entries
+    from a later release (`UpgradeNeeded`), which it must not skip. The cluster is then set up
+    again.
     """
 
     def __init__(self, seed: int) -> None:
@@ -262,15 +264,15 @@ class Insider(Siege):
         self._scenes += 1
         self._fed = 0
         self._theme: tuple[type, ...] = KINDS
-        """What most messages are for a while: floods reach what variety does not."""
+        """Message types that currently dominate. Floods reach states that a mix does not."""
         self._start_hosts(self.seed * 1_000 + self._scenes)
         for intruder in (self._voter, self._stranger):
             intruder.endpoint.cluster_id = self.victim.engine.endpoint.cluster_id
             intruder.greet(self.victim.id, self.victim.address)
         corpus = captured(False, self._election)
         self._mutator = Mutator(self.random, corpus.messages)
-        self._maker = Maker(self.random, self._pool(corpus))
-        self._copy = made_up_copy(self.victim.engine.cluster_id, self._voter.id)
+        self._generator = MessageGenerator(self.random, self._pool(corpus))
+        self._copy = fabricated_snapshot(self.victim.engine.cluster_id, self._voter.id)
         self._refresh()
 
     def _start_hosts(self, number: int) -> None:
@@ -280,27 +282,27 @@ class Insider(Siege):
         if role == "blank":
             self.victim = start_server(self.net, 1, self._election)
             start_server(self.net, 2, self._election)
-            place, node = ("10.0.0.3", 4747), None
+            address, node = ("10.0.0.3", 4747), None
             self.net.run(400_000)
         else:
             servers = start_cluster(self.net, self._election)
             leader = next(each for each in servers if each.engine.consensus.serving)
             following = [each for each in servers if each is not leader]
             self.victim = leader if role == "leader" else following[0]
-            mad = following[1] if role == "leader" or number % 3 else leader
-            mad.crash(keep_store=True)
-            place, node, self._replaced = mad.address, mad.id, mad
-        self._voter = Intruder(self.net, place, node)
+            impostor = following[1] if role == "leader" or number % 3 else leader
+            impostor.crash(keep_store=True)
+            address, node, self._replaced = impostor.address, impostor.id, impostor
+        self._voter = Intruder(self.net, address, node)
         self._stranger = Intruder(self.net, ("10.0.9.9", 9))
 
     # --- inputs -------------------------------------------------------------------------------
 
     def _pool(self, corpus: Corpus) -> Pool:
-        engine, mad = self.victim.engine, self._voter.id
-        ids = (mad, self._stranger.id, self.victim.id)
+        engine, impostor = self.victim.engine, self._voter.id
+        ids = (impostor, self._stranger.id, self.victim.id)
         sets = [
             encode_voters(VoterSet("shop", engine.cluster_id, tuple(Voter(n, "s") for n in nodes)))
-            for nodes in ((), (mad,), ids, tuple(sorted(ids)))
+            for nodes in ((), (impostor,), ids, tuple(sorted(ids)))
         ]
         return Pool(
             texts=["shop", self._election, "s1", "", "x" * 300, "no_leader", "leader"],
@@ -309,30 +311,30 @@ class Insider(Siege):
         )
 
     def _refresh(self) -> None:
-        """Draw from what the victim knows by now."""
-        engine, pool = self.victim.engine, self._maker.pool
+        """Update the value pool from the victim's current state."""
+        engine, pool = self.victim.engine, self._generator.pool
         node, machine, number = engine.consensus, self.victim.machine, self.random.getrandbits(62)
         log, promised = node.log, node.promised
-        mad, stranger = self._voter.id, self._stranger.id
+        impostor, stranger = self._voter.id, self._stranger.id
         last, commit = log.last.index, node.commit
         pool.ballots = [
             promised,
             node.leader_ballot,
-            Ballot(promised.term, mad),
-            Ballot(promised.term + 1, mad),
-            Ballot(promised.term + 1, mad),
+            Ballot(promised.term, impostor),
+            Ballot(promised.term + 1, impostor),
+            Ballot(promised.term + 1, impostor),
             Ballot(promised.term + 1, stranger),
             Ballot(promised.term + 1, node.self_id),
             log.last.ballot,
         ]
         if self.random.random() < 0.02:
             jump = self._mutator.pick((2**31, TERM_JUMP_MAX, TERM_JUMP_MAX + 1, 2**62))
-            pool.ballots.append(Ballot(min(promised.term + jump, 2**63 - 1), mad))
+            pool.ballots.append(Ballot(min(promised.term + jump, 2**63 - 1), impostor))
         places = (log.position(at) for at in (last, last, last - 1, commit, commit - 1, 1))
         pool.positions = [place for place in places if place is not None] + [ORIGIN]
         pool.numbers = [
             *(0, 1, 2, last, last + 1, commit, commit + 1, promised.term, node.now, node.clock_us),
-            *(mad, stranger, node.self_id, engine.cluster_id, (2 << 12), (3 << 12)),
+            *(impostor, stranger, node.self_id, engine.cluster_id, (2 << 12), (3 << 12)),
         ]
         sessions = [each.id for each in list(machine._sessions._sessions.values())[-4:]] or [1]
         lasts = [machine.last_number(session) or 0 for session in sessions]
@@ -354,25 +356,25 @@ class Insider(Siege):
             "mark": [b"", mark, mark[::-1], bytes(len(mark)), mark[:-1] + b"?"],
             "min_seq": [0, 0, machine.seq + 1, number],
             "what": ["promote", "remove", "leave", "transfer", "transfer", "rule"],
-            "server": [0, mad, stranger, node.self_id, *node.voters, number],
-            **self._of_snapshots(),
+            "server": [0, impostor, stranger, node.self_id, *node.voters, number],
+            **self._snapshot_fields(),
         }
 
-    def _of_snapshots(self) -> dict[str, list[Any]]:
-        """What its sender gives, what it fetches itself, and what it might be told to fetch."""
+    def _snapshot_fields(self) -> dict[str, list[Any]]:
+        """Return snapshot field values from the victim's transfers and from forged snapshots."""
         engine, node, copy = self.victim.engine, self.victim.engine.consensus, self._copy
         sender, fetch = engine._maintenance.sender._snapshot, engine._maintenance.fetch
         begun, offset = fetch._head, fetch._offset
         given = None if sender is None else sender.head
         heads = [each for each in (copy.head, begun, given) if each is not None]
-        lies = [
+        forged_heads = [
             replace(copy.head, size_bytes=self._mutator.pick((0, 1, 999, 1 << 20, 2**63 - 1))),
             replace(copy.head, digest=self.random.randbytes(16)),
             replace(copy.head, position=node.log.last),
             replace(copy.head, voters=VoterSet("shop", 7, (Voter(1, "x"),) * 999)),
         ]
         return {
-            "head": [copy.head, copy.head, *heads, begun, None, *lies],
+            "head": [copy.head, copy.head, *heads, begun, None, *forged_heads],
             "digest": [b"", *(each.digest for each in heads)],
             "offset": [0, offset, offset, 2**62, 1 << 20],
             "data": [*[copy.read(offset, 16 << 10)] * 3, b"", b"x" * 999],
@@ -385,10 +387,12 @@ class Insider(Siege):
         if choice < 2:
             body = bytes(self._mutator.pick(captured(False, self._election).messages))
         else:
-            body = encode(self._maker.any(self._theme if choice % 4 else KINDS))
+            body = encode(self._generator.any(self._theme if choice % 4 else KINDS))
         if choice < 6:
             return body
-        return self._mutator.restructured(body) if choice < 9 else self._mutator.spoilt(body)
+        return (
+            self._mutator.mutate_structure(body) if choice < 9 else self._mutator.mutate_bytes(body)
+        )
 
     def generate(self) -> bytes:
         if self._fed % TURN_EVERY == 0:
@@ -414,9 +418,9 @@ class Insider(Siege):
             encode_ack(below(5), below(99), [(below(99), below(99)) for _ in range(below(4))]),
             encode_announce(below(5), below(99)),
         )
-        return bytes([_CHUNKS, who]) + self._mutator.spoilt(bytes(self._mutator.pick(chunks)))
+        return bytes([_CHUNKS, who]) + self._mutator.mutate_bytes(bytes(self._mutator.pick(chunks)))
 
-    # --- taking them in -----------------------------------------------------------------------
+    # --- feeding inputs -----------------------------------------------------------------------
 
     def feed(self, data: bytes) -> str:
         try:
@@ -438,15 +442,15 @@ class Insider(Siege):
             intruder.endpoint.send(victim.id, body, self.net.now)
             intruder.wake()
         chunks = encode_unordered(body) if kind in (_MESSAGE, _MULTICAST) else body
-        if self._fed % 512 == 511:  # a server that lost sight of it greets anew
+        if self._fed % 512 == 511:  # Reconnect in case the victim has dropped this peer.
             intruder.greet(victim.id, victim.address)
         return self.take(intruder.forge(boot, chunks), intruder.address)
 
     def check(self) -> None:
-        """The insider goes, the voter in whose place it was comes back: what is left works?
+        """Stop the intruders, restart the replaced voter, and test whether the cluster recovers.
 
-        Who has the key may have disturbed what it could, so a cluster that is stuck is counted,
-        not condemned.
+        A peer with the key is able to disrupt a cluster, so a stuck cluster is counted but is not a
+        failure.
         """
         super().check()
         if self._replaced is not None:
@@ -464,7 +468,7 @@ class Insider(Siege):
 
 
 class Holder(Insider):
-    """Two who have credentials, and say whatever servers say to one another: that has no effect."""
+    """Two credential holders that send server-only messages, which must have no effect."""
 
     def _set_up(self) -> None:
         super()._set_up()
@@ -495,10 +499,10 @@ class Holder(Insider):
         return self._feed(data)
 
     def check(self) -> None:
-        """It has disturbed nobody: the same leader leads, and serves."""
-        Siege.check(self)
-        assert self.works(), "the cluster does not work any more"
-        assert self.victim.engine.consensus.promised.term == self._term, "there was an election"
+        """Assert that the cluster still serves clients and has held no election."""
+        ServerFuzz.check(self)
+        assert self.works(), "the cluster no longer serves clients"
+        assert self.victim.engine.consensus.promised.term == self._term, "the term changed"
 
 
 INBOX = (
@@ -508,29 +512,29 @@ INBOX = (
 TARGETS = (
     Target(
         "outsider",
-        "whole datagrams of somebody without the key, to a server",
+        "datagrams to a server from a peer without the key",
         (*INBOX, "wire.endpoint.Endpoint._take_wrong_key_untrusted"),
         Outsider,
         per_seed=8_000,
         check_every=4_000,
-        remembers=True,
+        stateful=True,
     ),
     Target(
         "holder",
-        "messages of somebody with a credential, to a server",
+        "messages to a server from a client with a credential",
         (*INBOX, "wire.endpoint.Endpoint._find_untrusted"),
         Holder,
         per_seed=8_000,
         check_every=4_000,
-        remembers=True,
+        stateful=True,
     ),
     Target(
         "insider",
-        "messages of somebody with the key, to a server",
+        "messages to a server from a peer with the key",
         (*INBOX, "wire.codec.decode_untrusted", "wire.mark.decode_mark_untrusted"),
         Insider,
         per_seed=8_000,
         check_every=4_000,
-        remembers=True,
+        stateful=True,
     ),
 )

@@ -1,4 +1,4 @@
-"""Target: a data directory whose bytes are not what was written."""
+"""Fuzz target for journal recovery from corrupted segment files."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ _IS_LAST = 0x80
 
 
 @define
-class _Shelf(Files):
-    """Segment files in memory."""
+class _MemoryFiles(Files):
+    """In-memory segment files."""
 
     contents: dict[str, bytes] = field(factory=dict)
     _opened: dict[int, bytes] = field(factory=dict)
@@ -73,9 +73,9 @@ class _Shelf(Files):
 
 @cache
 def _written(*, compacted: bool) -> dict[str, bytes]:
-    """The segments of a journal of every kind of record, in several writes and files.
+    """Return the segments of a sample journal that has every kind of record.
 
-    One that is compacted has lost its first segments, and then its history.
+    A compacted journal has first dropped its oldest segments, and later its whole log.
     """
     with TemporaryDirectory() as place:
         journal = Journal(Path(place), segment_bytes=_SEGMENT_BYTES)
@@ -94,7 +94,7 @@ def _written(*, compacted: bool) -> dict[str, bytes]:
             else:
                 last = entry.position
             if compacted and number in (5, 9):
-                # The second time the log ends below, and is forgotten.
+                # The second base lies past the end, so it discards the whole log.
                 last = last._replace(index=last.index + number - 5)
                 journal.commit([BaseRecord(last, number, 1, ballot, voters)])
         journal.close()
@@ -104,7 +104,7 @@ def _written(*, compacted: bool) -> dict[str, bytes]:
 
 
 def _writes(data: bytes) -> Iterator[tuple[int, StoredWrite, bytes]]:
-    """The complete writes of a true segment: sector, write, and the hash of the one before."""
+    """Yield (sector, write, previous hash) for each complete write in a valid segment."""
     sector, previous_hash = next_written(data, 1), NO_HASH
     while sector is not None:
         head = read_sector_head(data, sector)
@@ -120,9 +120,10 @@ def _writes(data: bytes) -> Iterator[tuple[int, StoredWrite, bytes]]:
 
 
 class Journals(Fuzz):
-    """The first byte of an input says which segment the rest is in the place of.
+    """Scans a journal in which one segment is replaced by the input.
 
-    Its highest bit says that the segments after that one are not there.
+    The input's first byte selects the segment. If its highest bit is set, all later segments are
+    removed.
     """
 
     def __init__(self, seed: int) -> None:
@@ -136,21 +137,21 @@ class Journals(Fuzz):
         segments, name = self._places[number]
         choice = mutator.below(10)
         if choice < 4:
-            return bytes([number]) + mutator.spoilt(segments[name])
+            return bytes([number]) + mutator.mutate_bytes(segments[name])
         if choice < 7:
-            return bytes([number]) + self._sealed_again(segments[name])
-        return bytes([number | _IS_LAST]) + self._written_anew(segments[name])
+            return bytes([number]) + self._mutate_sector(segments[name])
+        return bytes([number | _IS_LAST]) + self._mutate_record(segments[name])
 
-    def _sealed_again(self, data: bytes) -> bytes:
-        """One sector spoilt, under a checksum that is right."""
+    def _mutate_sector(self, data: bytes) -> bytes:
+        """Mutate one sector and recompute its checksum."""
         mutator = self._mutator
         at = SECTOR_BYTES * mutator.below(len(data) // SECTOR_BYTES)
-        content = mutator.spoilt(data[at + 4 : at + SECTOR_BYTES])
+        content = mutator.mutate_bytes(data[at + 4 : at + SECTOR_BYTES])
         content = content.ljust(SECTOR_BYTES - 4, b"\0")[: SECTOR_BYTES - 4]
         return data[:at] + crc32(content).to_bytes(4, "big") + content + data[at + SECTOR_BYTES :]
 
-    def _written_anew(self, data: bytes) -> bytes:
-        """The last write is one with a spoilt record, and everything around it right."""
+    def _mutate_record(self, data: bytes) -> bytes:
+        """End the segment with a write that has a mutated record but valid checksums."""
         mutator = self._mutator
         writes = list(_writes(data))
         if not writes:
@@ -159,9 +160,9 @@ class Journals(Fuzz):
         records = list(decode_records(write.body))
         chosen = records[mutator.below(len(records))]
         end = chosen.offset + chosen.size_bytes
-        spoilt = mutator.restructured(write.body[chosen.offset + RECORD_HEAD_BYTES : end])
-        head = len(spoilt).to_bytes(4, "big") + write.body[chosen.offset + 8 :][:16]
-        record = crc32(spoilt, crc32(head)).to_bytes(4, "big") + head + spoilt
+        mutated = mutator.mutate_structure(write.body[chosen.offset + RECORD_HEAD_BYTES : end])
+        head = len(mutated).to_bytes(4, "big") + write.body[chosen.offset + 8 :][:16]
+        record = crc32(mutated, crc32(head)).to_bytes(4, "big") + head + mutated
         body = write.body[: chosen.offset] + record + write.body[end:]
         sectors, _ = encode_write(write.head.number, write.head.previous, previous_hash, body)
         return (data[: sector * SECTOR_BYTES] + sectors).ljust(len(data), b"\0")[: len(data)]
@@ -172,7 +173,7 @@ class Journals(Fuzz):
         contents = {each: segments[each] for each in segments if each <= name or first < _IS_LAST}
         contents[name] = data[1:]
         try:
-            found = scan(_Shelf(contents), _DIRECTORY)
+            found = scan(_MemoryFiles(contents), _DIRECTORY)
         except CorruptLog:
             return "CorruptLog"
         except StorageError:
@@ -184,13 +185,13 @@ class Journals(Fuzz):
 
     def check(self) -> None:
         for segments in self._journals:
-            assert scan(_Shelf(dict(segments)), _DIRECTORY).torn is None
+            assert scan(_MemoryFiles(dict(segments)), _DIRECTORY).torn is None
 
 
 TARGETS = (
     Target(
         "journal",
-        "segments of the journal, from the disk: CorruptLog or StorageError, and the server stops",
+        "corrupted journal segments, which must raise CorruptLog or StorageError if unusable",
         (),
         Journals,
         per_seed=5_000,

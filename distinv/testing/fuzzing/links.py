@@ -1,4 +1,4 @@
-"""Target: an endpoint alone, against a peer that has the key and knows how datagrams are made."""
+"""Fuzz target for the link layer: a single endpoint and a malicious peer that has the key."""
 
 from __future__ import annotations
 
@@ -33,11 +33,11 @@ HOSTILE: Address = ("10.0.0.2", 2)
 _PAUSES_US = (0, 0, 0, 100, 1_000, 7_000, 40_000, 400_000)
 _LONG_US = 40_000_000
 _DATAGRAM, _CHUNKS, _HEADED = range(3)
-"""What the first byte of an input says the rest is."""
+"""Input kinds, selected by an input's first byte."""
 
 
 class Links(Fuzz):
-    """The victim has a peer of old that turned hostile; anybody else may speak as well."""
+    """An endpoint that receives datagrams from a connected malicious peer and from strangers."""
 
     def __init__(self, seed: int) -> None:
         self._random = Random(seed)
@@ -59,7 +59,7 @@ class Links(Fuzz):
         self._delivered = 0
         self._victim = self._endpoint(1)
         self._hostile = self._endpoint(2)
-        self._meet()
+        self._handshake()
 
     def _endpoint(self, node: int) -> Endpoint:
         return Endpoint(
@@ -72,37 +72,39 @@ class Links(Fuzz):
             payload_bytes=1_200,
         )
 
-    def _meet(self) -> None:
+    def _handshake(self) -> None:
         self._hostile.connect(self._victim._id, VICTIM, self.now)
         for _ in range(4):
             self._exchange(self._hostile, HOSTILE)
 
     def _exchange(self, other: Endpoint, address: Address) -> list[bytes]:
-        """One round of datagrams both ways; what the victim was told."""
+        """Exchange one round of datagrams, and return the messages delivered to the victim."""
         self.now += 100
-        heard: list[bytes] = []
+        received: list[bytes] = []
         for _, data in other.flush(self.now):
-            heard += [each.body for each in self._victim.receive_untrusted(data, address, self.now)]
+            received += [
+                each.body for each in self._victim.receive_untrusted(data, address, self.now)
+            ]
         for target, data in self._victim.flush(self.now):
             if target == address:
                 other.receive_untrusted(data, VICTIM, self.now)
-        return heard
+        return received
 
     # --- inputs -------------------------------------------------------------------------------
 
     def generate(self) -> bytes:
         choice = self._mutator.below(10)
         if choice == 0:
-            return bytes([_DATAGRAM]) + self._mutator.spoilt(self._datagram())
+            return bytes([_DATAGRAM]) + self._mutator.mutate_bytes(self._datagram())
         chunks = b"".join(self._chunk() for _ in range(self._mutator.below(5)))
         if choice < 3:
-            chunks = self._mutator.spoilt(chunks)
+            chunks = self._mutator.mutate_bytes(chunks)
         if choice < 8:
             return bytes([_CHUNKS]) + chunks
         return bytes([_HEADED]) + self._random.randbytes(6) + chunks
 
     def _datagram(self) -> bytes:
-        """A right one, or a notice of another key, or one of another version."""
+        """Return a valid datagram, a wrong-key notice, or a datagram of another version."""
         choice = self._mutator.below(4)
         if choice == 0:
             return self._hostile._datagram(self._victim._boot, self._chunk())
@@ -116,7 +118,7 @@ class Links(Fuzz):
         return bytes(self._mutator.pick(captured(bool(self._fed % 2)).datagrams))
 
     def _small(self, limit: int) -> int:
-        """A number near those in use, or at an edge."""
+        """Return a small number or, occasionally, a boundary value."""
         if self._random.random() < 0.8:
             return self._mutator.below(60)
         return int(self._mutator.pick(EDGES)) % limit
@@ -151,7 +153,7 @@ class Links(Fuzz):
             return encode_refuse(peer._sender.epoch if peer is not None else epoch)
         return encode_unordered(self._random.randbytes(self._mutator.below(30)))
 
-    # --- taking them in -----------------------------------------------------------------------
+    # --- feeding inputs -----------------------------------------------------------------------
 
     def feed(self, data: bytes) -> str:
         kind, rest = (data[0] % 3, data[1:]) if data else (0, b"")
@@ -165,15 +167,15 @@ class Links(Fuzz):
         dropped = sum(victim.dropped.values())
         incoming = victim.receive_untrusted(datagram, HOSTILE, self.now)
         victim.check()
-        refused = sum(victim.dropped.values()) > dropped
-        assert not (refused and incoming), "dropped and delivered"
+        rejected = sum(victim.dropped.values()) > dropped
+        assert not (rejected and incoming), "a dropped datagram was delivered"
         self._pass_time()
-        if refused:
+        if rejected:
             return "dropped"
         return "delivered" if incoming else "taken"
 
     def _headed(self, choices: bytes, body: bytes) -> bytes:
-        """Ids, boots and counters out of the air, the victim's own among them."""
+        """Build a datagram with arbitrary ids, boots and counters, including the victim's own."""
         sender = choices[0] % 12 + 1
         boots = (self._hostile._boot, victim_boot := self._victim._boot, choices[1] + 1, 2**64 - 1)
         header = encode_header(
@@ -209,23 +211,23 @@ class Links(Fuzz):
             assert len(resets) <= 64
         if self._fed % 50 == 0:
             self._hostile.take_events()
-            self._meet()
+            self._handshake()
 
     def check(self) -> None:
-        """Somebody honest can talk to the victim, and what it keeps is within bounds."""
+        """Assert that the victim's tables are within limits and an honest peer can reach it."""
         sizes = endpoint_sizes(self._victim)
         for name, bound in endpoint_bounds(self._limits).items():
-            assert sizes[name] <= bound, f"{name}: {sizes[name]} of at most {bound}"
+            assert sizes[name] <= bound, f"{name}: size {sizes[name]} exceeds the limit {bound}"
         honest, address = self._endpoint(100 + self._fed), ("10.0.0.3", 3)
         honest.connect(self._victim._id, VICTIM, self.now)
         honest.send(self._victim._id, b"works", self.now)
-        heard: list[bytes] = []
+        received: list[bytes] = []
         for _ in range(30):
-            heard += self._exchange(honest, address)
+            received += self._exchange(honest, address)
             self.now += 50_000
             honest.on_deadline(self.now)
             self._victim.on_deadline(self.now)
-        assert heard.count(b"works") == 1, "an honest peer is not heard any more"
+        assert received.count(b"works") == 1, "an honest peer can no longer reach the victim"
         self._victim.take_events()
 
     def sizes(self) -> dict[str, int]:
@@ -238,7 +240,7 @@ class Links(Fuzz):
 TARGETS = (
     Target(
         "links",
-        "datagrams and chunks of a hostile peer, to an endpoint",
+        "datagrams and chunks from a malicious peer to an endpoint",
         (
             "wire.endpoint.Endpoint.receive_untrusted",
             "wire.endpoint.Endpoint._refuse_version_untrusted",
@@ -247,6 +249,6 @@ TARGETS = (
         Links,
         per_seed=20_000,
         check_every=5_000,
-        remembers=True,
+        stateful=True,
     ),
 )

@@ -1,8 +1,8 @@
-"""Valid bytes, spoilt: by bits and lengths, or by the structure that they hold.
+"""Byte-level and structure-aware mutation of valid inputs.
 
-Bytes that are wrong from the start get no further than the first check. So most inputs begin as
-something that was really sent, and are changed a little: as bytes, or decoded as MessagePack,
-changed as a tree and encoded again, so that everything but one field is still right.
+Random bytes rarely get past the first check, so most inputs are real messages with small changes.
+They are either mutated as bytes, or decoded as MessagePack, mutated as a tree and encoded again,
+which leaves the other fields valid.
 """
 
 from __future__ import annotations
@@ -18,35 +18,38 @@ EDGES = (
     *(2**31 - 1, 2**31, 2**32 - 1, 2**32, 2**32 + 1, 2**53, 2**62),
     *(2**63 - 1, 2**63, 2**64 - 1, -1, -2, -(2**31), -(2**63)),
 )
-"""Numbers at which something may turn over."""
+"""Boundary values that may trigger overflows or off-by-one errors."""
 
 BYTES_MAX = 65_535
-"""No input is larger than a datagram."""
+"""Maximum input size, equal to the maximum size of a datagram."""
 
 _unpack = msgspec.msgpack.decode
 _pack = msgspec.msgpack.Encoder().encode
 
 _RAW = (
-    b"\xc1",  # no MessagePack at all
-    b"\xa2\xff\xfe",  # text that is not UTF-8
-    b"\xdb\xff\xff\xff\xff",  # text of four gigabytes
-    b"\xc6\xff\xff\xff\xff",  # as many bytes
-    b"\xdd\xff\xff\xff\xff",  # an array of four thousand million things
-    b"\xdf\xff\xff\xff\xff",  # as many pairs
+    b"\xc1",  # invalid MessagePack
+    b"\xa2\xff\xfe",  # string with invalid UTF-8
+    b"\xdb\xff\xff\xff\xff",  # string of 4 GiB
+    b"\xc6\xff\xff\xff\xff",  # binary of 4 GiB
+    b"\xdd\xff\xff\xff\xff",  # array of 4 billion elements
+    b"\xdf\xff\xff\xff\xff",  # map of 4 billion pairs
     b"\xcb\x7f\xf0\0\0\0\0\0\0",  # infinity
-    b"\xcb\x7f\xf8\0\0\0\0\0\0",  # not a number
-    b"\xd6\xff\xff\xff\xff\xff",  # a time stamp
-    b"\xc7\x08\x05abcdefgh",  # an extension type
-    b"\xa3\xed\xa0\x80",  # half of a surrogate pair
+    b"\xcb\x7f\xf8\0\0\0\0\0\0",  # NaN
+    b"\xd6\xff\xff\xff\xff\xff",  # timestamp
+    b"\xc7\x08\x05abcdefgh",  # extension type
+    b"\xa3\xed\xa0\x80",  # lone surrogate
 )
 _DEPTHS = (3, 40, 500, 1_500, 20_000)
 _COPIES_MAX = 40_000
-"""Of all repetitions in one input, multiplied. A thousand times a thousand take hundreds of
-megabytes before the input is cut, which a campaign reports as a leak."""
+"""Limit on the product of all repetition counts in one input.
+
+Repeating 1,000 copies 1,000 times takes hundreds of megabytes before the input is truncated, which
+a campaign would report as a leak.
+"""
 
 
 class Mutator:
-    """Spoils inputs; `corpus` is what it takes foreign pieces from. All chance is `random`'s."""
+    """Mutates inputs, splicing in parts of `corpus`. Uses only `random` for randomness."""
 
     def __init__(self, random: Random, corpus: Sequence[bytes]) -> None:
         self._random = random
@@ -64,20 +67,20 @@ class Mutator:
         )
 
     def pick(self, things: Sequence[Any]) -> Any:
-        """One of them; cheaper than `Random.choice`."""
+        """Return a random element, faster than `Random.choice`."""
         return things[int(self._random.random() * len(things))]
 
     def below(self, limit: int) -> int:
         return int(self._random.random() * limit)
 
-    # --- as bytes -----------------------------------------------------------------------------
+    # --- byte-level mutation ------------------------------------------------------------------
 
     def noise(self) -> bytes:
-        """Bytes from nowhere, mostly few."""
+        """Return random bytes, usually only a few."""
         return self._random.randbytes(self.below(1 << self.below(11)))
 
-    def spoilt(self, data: bytes) -> bytes:
-        """`data` after one to four changes of its bytes."""
+    def mutate_bytes(self, data: bytes) -> bytes:
+        """Return `data` with one to four byte-level mutations."""
         changed = bytearray(data)
         for _ in range(1 + self.below(4)):
             self.pick(self._byte_operations)(changed)
@@ -92,7 +95,7 @@ class Mutator:
             data[self.below(len(data))] = self.pick((0, 1, 0x7F, 0x80, 0x90, 0xC0, 0xFF))
 
     def _set_number(self, data: bytearray) -> None:
-        """A length or a number of the frame, in big-endian bytes."""
+        """Overwrite a possible length or counter field with a big-endian boundary value."""
         width = self.pick((1, 2, 4, 8))
         if len(data) >= width:
             at = self.below(len(data) - width + 1)
@@ -112,37 +115,41 @@ class Mutator:
 
     def _repeat(self, data: bytearray) -> None:
         at = self.below(len(data) + 1)
-        piece = data[at : at + 1 + self.below(30)]
-        data[at:at] = piece * (1 + self.below(8))
+        chunk = data[at : at + 1 + self.below(30)]
+        data[at:at] = chunk * (1 + self.below(8))
 
     def _splice(self, data: bytearray) -> None:
-        """Go on as something else does."""
+        """Replace the tail of `data` with the tail of another example."""
         other = self.pick(self._corpus)
         at = self.below(min(len(data), len(other)) + 1)
         data[at:] = other[at:]
 
-    # --- as a tree ----------------------------------------------------------------------------
+    # --- structure-aware mutation -------------------------------------------------------------
 
-    def restructured(self, data: bytes) -> bytes:
-        """`data` with one to three parts of its MessagePack replaced; spoilt if it holds none."""
+    def mutate_structure(self, data: bytes) -> bytes:
+        """Return `data` with one to three MessagePack nodes mutated.
+
+        Fall back to byte-level mutation if `data` is not a MessagePack array.
+        """
         try:
             tree = _unpack(data)
         except (msgspec.MsgspecError, ValueError, RecursionError):
-            return self.spoilt(data)
+            return self.mutate_bytes(data)
         if not isinstance(tree, list) or not tree:
-            return self.spoilt(data)
+            return self.mutate_bytes(data)
         copies_max = _COPIES_MAX
         for _ in range(1 + self.below(3)):
             copies_max //= self._change(tree, copies_max)
         try:
             return _pack(tree)[:BYTES_MAX]
         except (msgspec.MsgspecError, OverflowError, TypeError, ValueError):
-            return self.spoilt(data)
+            return self.mutate_bytes(data)
 
     def _change(self, tree: list[Any], copies_max: int) -> int:
-        """Replace, drop, repeat or move one part, near the root as often as deep inside.
+        """Replace, drop, repeat or swap one node at a random depth.
 
-        Returns how many times the part is there now, if it was repeated; else 1."""
+        Return the number of copies if the node was repeated, otherwise 1.
+        """
         parent, at, copies = tree, self.below(len(tree)), 1
         while isinstance(parent[at], list) and parent[at] and self._random.random() < 0.8:
             parent = parent[at]
@@ -161,11 +168,11 @@ class Mutator:
             other = self.below(len(parent))
             parent[at], parent[other] = parent[other], parent[at]
         else:
-            parent[at] = self._instead(parent[at])
+            parent[at] = self._replacement(parent[at])
         return copies
 
-    def _instead(self, part: Any) -> Any:
-        """Something near `part`, or something of another type."""
+    def _replacement(self, part: Any) -> Any:
+        """Return a value similar to `part`, or a value of another type."""
         choice = self.below(10)
         if choice < 6:
             if isinstance(part, int) and not isinstance(part, bool):
@@ -187,11 +194,13 @@ class Mutator:
         return int(self.pick(EDGES))
 
     def _bytes(self, part: bytes) -> bytes:
-        """Bytes within a message are often messages themselves."""
+        """Mutate a bytes field, which often contains a nested message."""
         choice = self.below(4)
         if choice == 0:
-            return self.restructured(part)
-        return self.spoilt(part) if choice < 3 else bytes(self.pick((0, 1, 16, 1_000, 30_000)))
+            return self.mutate_structure(part)
+        return (
+            self.mutate_bytes(part) if choice < 3 else bytes(self.pick((0, 1, 16, 1_000, 30_000)))
+        )
 
     def _text(self, part: str) -> str:
         return str(

@@ -1,4 +1,4 @@
-"""Every target by its name, and which functions for untrusted bytes there are."""
+"""Registry of fuzz targets, and a search for the functions that they must cover."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import distinv
 from distinv.errors import ConfigError
 from distinv.testing.fuzzing import (
-    answering,
+    client,
     copies,
     decoders,
     files,
@@ -31,23 +31,23 @@ TARGETS: dict[str, Target] = {
         *shared_log.TARGETS,
         *links.TARGETS,
         *inbox.TARGETS,
-        *answering.TARGETS,
+        *client.TARGETS,
         *files.TARGETS,
     )
 }
 
 
 def chosen(name: str) -> list[Target]:
-    """The targets of that name, or all. Raises ConfigError."""
+    """Return the named target, or every target for "all". Raise ConfigError if it is unknown."""
     if name == "all":
         return list(TARGETS.values())
     if name not in TARGETS:
-        raise ConfigError(f"there is no target {name!r}; choose from all, {', '.join(TARGETS)}")
+        raise ConfigError(f"unknown target {name!r}; choose from all, {', '.join(TARGETS)}")
     return [TARGETS[name]]
 
 
 def untrusted_functions() -> list[str]:
-    """All functions of the package whose name ends in `_untrusted`, as `Target.covers` has them."""
+    """Return the package's `*_untrusted` functions, in the format of `Target.covers`."""
     root = Path(distinv.__file__).parent
     found: list[str] = []
     for path in sorted(root.rglob("*.py")):

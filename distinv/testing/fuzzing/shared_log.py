@@ -1,4 +1,4 @@
-"""What a shared log holds: anything else may have been published to its stream."""
+"""Fuzz target for shared log records. Other programs may publish anything to the same stream."""
 
 from __future__ import annotations
 

@@ -1,8 +1,9 @@
-"""Targets: bytes that reach the store. What one server cannot apply, no server can.
+"""Fuzz targets for the commands, queries and log entries that reach the store.
 
-A command that raised while it is applied would stop every server, one after the other, and again
-after each restart: it is in the log by then. Only what can be of a later release does so on
-purpose, since others may carry it out; no leader of this release takes such a command.
+A command that raised while being applied would stop every server, and stop it again after each
+restart, because the command is already in the log. Only a command that may come from a later
+release stops a server deliberately, since newer servers might apply it. A leader running this
+release never appends such a command.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.testing.fuzzing.corpus import captured, voter_payloads, work
-from distinv.testing.fuzzing.scene import tight
+from distinv.testing.fuzzing.fixtures import tight
 from distinv.testing.fuzzing.target import Decoding, Target
 from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.batch import (
@@ -41,7 +42,7 @@ FLUSH_EVERY = 500
 
 
 class Store:
-    """A store of its own, driven by log entries as a server drives it."""
+    """A standalone state machine that applies log entries as it would in a server."""
 
     def __init__(self, seed: int) -> None:
         self._random = Random(seed)
@@ -67,9 +68,9 @@ class Store:
         return applied
 
     def command(self, data: bytes) -> None:
-        """Apply a command as the next of a session."""
+        """Apply `data` as the next command of the session."""
         applied = self._next(data)
-        if applied.kind == "expired":  # nothing happened for a day
+        if applied.kind == "expired":  # The session was idle for a day.
             self._open_session()
             applied = self._next(data)
         if applied.kind != "expired":
@@ -94,7 +95,7 @@ class Store:
 
 
 class _Commands(Decoding):
-    """Commands: decoded, and applied whatever the decoder says, as the log would have it."""
+    """Decodes commands, and applies them even if they are invalid, as the log would."""
 
     def __init__(self, seed: int) -> None:
         self.store = Store(seed)
@@ -115,7 +116,7 @@ class _Commands(Decoding):
 
 
 class _Queries(Decoding):
-    """Questions, put to a store that has something to say."""
+    """Runs queries against a populated store."""
 
     def __init__(self, seed: int) -> None:
         self.store = Store(seed)
@@ -133,9 +134,10 @@ class _Queries(Decoding):
 
 
 class _Entries(Decoding):
-    """Payloads of committed entries: what is no batch has no commands.
+    """Applies payloads of committed entries. A payload that is not a batch has no commands.
 
-    One of a later release stops a server by design (`UpgradeNeeded`), and is not applied here.
+    Batches from a later release are skipped, because they stop a server by design
+    (`UpgradeNeeded`).
     """
 
     def __init__(self, seed: int) -> None:
@@ -184,7 +186,7 @@ def _batches(seed: int) -> list[bytes]:
 TARGETS = (
     Target(
         "commands",
-        "clients' commands, to the decoder and to the store",
+        "client commands, decoded and applied to a store",
         (
             "inventory.protocol.commands.decode_command_untrusted",
             "inventory.protocol.commands._decode_small_untrusted",
@@ -193,15 +195,15 @@ TARGETS = (
         _Commands,
         per_seed=5_000,
         check_every=2_500,
-        remembers=True,
+        stateful=True,
     ),
     Target(
         "queries",
-        "clients' questions, to the decoder and to the store",
+        "client queries, decoded and run against a store",
         ("inventory.protocol.queries.decode_query_untrusted",),
         _Queries,
         per_seed=10_000,
-        remembers=True,
+        stateful=True,
     ),
     Target(
         "entries",
@@ -210,6 +212,6 @@ TARGETS = (
         _Entries,
         per_seed=5_000,
         check_every=2_500,
-        remembers=True,
+        stateful=True,
     ),
 )

@@ -1,8 +1,8 @@
-"""What can be fuzzed, and how a campaign holds it.
+"""The interface between fuzz targets and the campaign runner.
 
-A *target* is one way for untrusted bytes into the program. From a seed it makes a `Fuzz`: a fresh
-scene that draws inputs and takes them. Whatever `feed` raises is a failure: what a function is
-allowed to raise is caught there and counted as an outcome.
+A *target* is one entry point for untrusted bytes. Given a seed, it creates a `Fuzz`, which
+generates inputs and feeds them to the code under test. `feed` catches expected exceptions and
+counts them as outcomes, so any exception that escapes is a failure.
 """
 
 from __future__ import annotations
@@ -17,47 +17,51 @@ from distinv.testing.fuzzing.mutation import Mutator
 
 
 class Fuzz(ABC):
-    """One scene. Inputs follow from the seed it was made with, and from nothing else."""
+    """One instance of a fuzz target. Its inputs depend only on the seed that it was created
+    with.
+    """
 
     @abstractmethod
     def generate(self) -> bytes:
-        """The next input."""
+        """Return the next input."""
 
     @abstractmethod
     def feed(self, data: bytes) -> str:
-        """Take one input in, this scene's or any other; returns what came of it, in a word.
+        """Process one input, which need not come from `generate`, and return a short outcome label.
 
-        Raises whatever must not happen.
+        Any exception is a failure.
         """
 
-    def check(self) -> None:  # noqa: B027  # a scene without state has nothing to check
-        """Assert that the scene still works and has kept its bounds."""
+    def check(self) -> None:  # noqa: B027  # Stateless targets have nothing to check.
+        """Assert that the code under test still works and is within its limits."""
 
     def sizes(self) -> dict[str, int]:
-        """How much is kept, by table."""
+        """Return the current size of each table."""
         return {}
 
 
 @frozen
 class Target:
-    """One way in."""
+    """An entry point for untrusted bytes, and the settings for fuzzing it."""
 
     name: str
     about: str
     covers: tuple[str, ...]
-    """The functions for untrusted bytes behind it, `module.Class.function` without the package."""
+    """The `*_untrusted` functions covered, as `module.Class.function` without the package name."""
     make: Callable[[int], Fuzz]
     per_seed: int = 50_000
-    """Inputs for one scene: what a seed stands for."""
+    """Number of inputs per seed."""
     check_every: int = Factory(lambda self: self.per_seed, takes_self=True)
-    remembers: bool = False
-    """What comes of an input depends on those before it: a reproducer needs them all."""
+    stateful: bool = False
+    """Whether the target is stateful, in which case a reproducer needs all earlier inputs."""
     cost: int = 1
-    """A slow target gets this many times fewer inputs in a campaign over all targets."""
+    """Divisor of the number of inputs in a campaign over all targets. Slow targets set it
+    higher.
+    """
 
 
 class Decoding(Fuzz):
-    """A function that remembers nothing, or nearly: inputs are examples, spoilt."""
+    """Feeds mutated examples to a function that keeps little or no state."""
 
     def __init__(
         self,
@@ -68,7 +72,7 @@ class Decoding(Fuzz):
         *,
         packed: bool = True,
     ) -> None:
-        """`packed`: the examples are MessagePack. `allowed`: what `take` may raise."""
+        """`take` may raise `allowed`. Set `packed` if the examples are MessagePack."""
         self._mutator = Mutator(Random(seed), examples)
         self._examples = examples
         self._take = take
@@ -84,14 +88,14 @@ class Decoding(Fuzz):
         if choice == 1:
             return example
         return (
-            mutator.restructured(example)
+            mutator.mutate_structure(example)
             if self._packed and choice % 2
-            else mutator.spoilt(example)
+            else mutator.mutate_bytes(example)
         )
 
     def feed(self, data: bytes) -> str:
         try:
             self._take(data)
-        except self._allowed as refused:
-            return type(refused).__name__
+        except self._allowed as rejected:
+            return type(rejected).__name__
         return "taken"

@@ -1,6 +1,6 @@
-"""Minimal workbooks in the four formats that an import reads, built from parts that can be mutated.
+"""Minimal workbooks in the four importable formats, built from parts that can be mutated.
 
-Each has one sheet, `Stock`. Rows and columns count from 0.
+Each workbook has one sheet, `Stock`. Rows and columns are numbered from 0.
 """
 
 from __future__ import annotations
@@ -120,7 +120,7 @@ def xls(cells: Cells) -> Parts:
 
 
 def _compound_file(stream: bytes) -> bytes:
-    """One allocation sector, one directory sector, and the stream in 16 sectors of 512 bytes."""
+    """Build a compound file: one FAT sector, one directory sector and 16 sectors of stream data."""
     free, end = 0xFFFFFFFF, 0xFFFFFFFE
 
     def entry(name: str, kind: int, child: int, start: int, size: int) -> bytes:

@@ -1,4 +1,4 @@
-"""Target: everything that a client can be sent, by servers that have the key and mean ill."""
+"""Fuzz target for a client that talks to malicious servers which have the cluster key."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from distinv.api import calls
 from distinv.entry import Ballot
 from distinv.errors import DistinvError
 from distinv.testing.fuzzing import bounds
-from distinv.testing.fuzzing.corpus import captured, questions, work
+from distinv.testing.fuzzing.corpus import captured, sample_queries, work
+from distinv.testing.fuzzing.fixtures import Intruder, tight_network
+from distinv.testing.fuzzing.generators import KINDS, MessageGenerator, Pool
 from distinv.testing.fuzzing.inbox import INBOX, TURN_EVERY
-from distinv.testing.fuzzing.making import KINDS, Maker, Pool
 from distinv.testing.fuzzing.mutation import Mutator
-from distinv.testing.fuzzing.scene import Intruder, tight_network
 from distinv.testing.fuzzing.target import Fuzz, Target
 from distinv.testing.virtual_hosts import Client
 from distinv.wire.codec import encode
@@ -32,12 +32,12 @@ from distinv.wire.messages import (
 
 _TO_CLIENTS = (Reply, Answer, NotTaken, QueryFailed, SessionOpened, SessionEnded, Servers, Pong)
 _LONG_PAUSE_US = 900_000
-"""Long enough for a silent server to be left."""
+"""Long enough for the client to give up on a silent server."""
 _BODY_BYTES_MAX = 60_000
 
 
-class Answers(Fuzz):
-    """A client whose servers are hostile: it has calls open, and they answer what they like."""
+class HostileServers(Fuzz):
+    """A client with calls in progress, whose servers send arbitrary responses."""
 
     def __init__(self, seed: int) -> None:
         self.random = Random(f"answers {seed}")
@@ -49,15 +49,15 @@ class Answers(Fuzz):
         self._fed = 0
         corpus = captured(False)
         self._mutator = Mutator(self.random, corpus.messages)
-        self._maker = Maker(
+        self._generator = MessageGenerator(
             self.random,
             Pool(bodies=[b"", *corpus.outcomes, *corpus.outcomes, *corpus.answers]),
         )
-        self._calls: list[Any] = [*work(), *questions()]
+        self._calls: list[Any] = [*work(), *sample_queries()]
         self._introduce()
 
     def _introduce(self) -> None:
-        """The servers announce themselves, and the client gets in touch."""
+        """Announce the servers to the client and connect to it."""
         first = self._servers[0]
         for server in self._servers:
             server.endpoint.cluster_id = self.client.endpoint.cluster_id
@@ -74,15 +74,19 @@ class Answers(Fuzz):
             self._refresh()
         below = self._mutator.below
         who, choice = below(3), below(10)
-        body = encode(self._maker.any(_TO_CLIENTS if choice % 3 else KINDS))
+        body = encode(self._generator.any(_TO_CLIENTS if choice % 3 else KINDS))
         if choice < 2:
             body = bytes(self._mutator.pick(captured(False).messages))
         if choice > 4:
-            body = self._mutator.restructured(body) if choice < 8 else self._mutator.spoilt(body)
+            body = (
+                self._mutator.mutate_structure(body)
+                if choice < 8
+                else self._mutator.mutate_bytes(body)
+            )
         return bytes([who]) + body
 
     def _refresh(self) -> None:
-        pool, session = self._maker.pool, self.client.session
+        pool, session = self._generator.pool, self.client.session
         stream: Any = session._stream
         waiting = [*stream._window]
         ids = [server.id for server in self._servers]
@@ -122,7 +126,7 @@ class Answers(Fuzz):
         self.net.run(_LONG_PAUSE_US if self._pauses.random() < 0.02 else 300)
         ended, client.completions = client.completions, {}
         for completion in ended.values():
-            call = self._open.pop(completion.call)  # a call ends once
+            call = self._open.pop(completion.call)  # Raises if a call completes twice.
             if completion.error is not None:
                 assert isinstance(completion.error, DistinvError)
                 continue
@@ -162,10 +166,10 @@ class Answers(Fuzz):
 TARGETS = (
     Target(
         "client",
-        "messages of hostile servers, to a client",
+        "messages from malicious servers to a client",
         INBOX,
-        Answers,
+        HostileServers,
         per_seed=8_000,
-        remembers=True,
+        stateful=True,
     ),
 )

@@ -1,4 +1,4 @@
-"""The fuzzer's setting: small limits, a healthy cluster, and an intruder.
+"""Shared fixtures of the fuzz targets: small limits, a healthy cluster, and an intruder.
 
 The network loses nothing and no server fails, so any failure is caused by the fuzzer's inputs.
 """
@@ -20,7 +20,7 @@ from distinv.wire.keyring import seal_for
 
 
 def tight() -> Config:
-    """Bounds so small that a few thousand datagrams reach them."""
+    """Return a configuration with limits small enough for a few thousand datagrams to reach."""
     base = config.test()
     limits = evolve(
         base.limits,
@@ -56,14 +56,14 @@ def tight_network(seed: int, *, sealed: bool) -> VirtualNetwork:
 
 
 def start_server(net: VirtualNetwork, number: int, election: str) -> Server:
-    """Start a blank server that expects a cluster of three."""
+    """Start an uninitialized server that expects a cluster of three."""
     server = Server(net, number, expect=3, election=election)
     server.start()
     return server
 
 
 def start_cluster(net: VirtualNetwork, election: str) -> list[Server]:
-    """Start three servers and wait until their leader serves."""
+    """Start three servers and wait until their leader accepts requests."""
     servers = [start_server(net, number, election) for number in (1, 2, 3)]
     if not net.run(30_000_000, lambda: any(each.serves for each in servers)):
         raise AssertionError("three servers on a perfect network did not form a cluster")
@@ -72,7 +72,7 @@ def start_cluster(net: VirtualNetwork, election: str) -> list[Server]:
 
 
 class Intruder(EndpointHost):
-    """A peer that has the cluster key, or else a `credential`, and sends whatever it likes."""
+    """A peer that has the cluster key or a `credential`, and sends arbitrary messages."""
 
     def __init__(
         self,
@@ -85,15 +85,15 @@ class Intruder(EndpointHost):
         super().__init__(net, address, net.endpoint(node or net.new_id(), **options))
 
     def greet(self, node: NodeId, address: Address) -> bool:
-        """Prove to be there; from then on what is forged counts as fresh."""
+        """Complete the handshake, so that forged datagrams pass the freshness check."""
         for _ in range(8):
             self.endpoint.connect(node, address, self.network.now)
             self.wake()
             if self.network.run(300_000, lambda: self.endpoint.connected(node)):
-                self.network.run(2_000)  # its answer arrives
+                self.network.run(2_000)  # Let the last handshake message arrive.
                 return True
         return False
 
     def forge(self, boot: int, chunks: bytes) -> bytes:
-        """A datagram of this process for process `boot`, rightly framed and sealed."""
+        """Return a correctly framed and sealed datagram for the process with the given boot id."""
         return self.endpoint._datagram(boot, chunks)

@@ -1,8 +1,8 @@
-"""Messages that fit the moment: every type, with numbers, ballots and places that are in use.
+"""Generate plausible messages of every type from the victim's current state.
 
-A message whose ballot is long gone is dropped at the first look. To get behind that, the fields
-are drawn from what the server under attack knows itself: the ballots it promised, the ends of its
-log, the ids of its voters, its sessions. What is drawn need not go together.
+A message with a stale ballot is dropped at once. To get past such checks, field values are taken
+from the victim itself: its promised ballots, log positions, voter ids and sessions. The values in
+one message need not be consistent with each other.
 """
 
 from __future__ import annotations
@@ -25,22 +25,22 @@ _NUMBERS = tuple(number for number in EDGES if 0 <= number < 2**63)
 
 @define
 class Pool:
-    """What fields are drawn from."""
+    """Candidate values for message fields."""
 
     numbers: list[int] = field(factory=lambda: [1, 2, 3])
     ballots: list[Ballot] = field(factory=lambda: [NO_BALLOT, Ballot(1, 1)])
     positions: list[Position] = field(factory=lambda: [ORIGIN])
     texts: list[str] = field(factory=lambda: ["shop", "bully", "server-1", "no_leader"])
     bodies: list[bytes] = field(factory=lambda: [b""])
-    """Commands, questions, answers and whole messages, for fields of bytes."""
+    """Commands, queries, results and whole messages, for fields of type bytes."""
     payloads: list[bytes] = field(factory=lambda: [b""])
-    """Of log entries."""
+    """Log entry payloads."""
     named: dict[str, list[Any]] = field(factory=dict)
-    """For fields of a name, most of the time."""
+    """Preferred values by field name."""
 
 
-class Maker:
-    """Makes messages of every type. All chance is `random`'s."""
+class MessageGenerator:
+    """Generates messages of any type, using only `random` for randomness."""
 
     def __init__(self, random: Random, pool: Pool) -> None:
         self._random = random
@@ -52,7 +52,7 @@ class Maker:
     def make(self, kind: type) -> Any:
         return kind(*[self._field(name, make) for name, make in _plan(kind)])
 
-    def _field(self, name: str, make: Callable[[Maker], Any]) -> Any:
+    def _field(self, name: str, make: Callable[[MessageGenerator], Any]) -> Any:
         likely = self.pool.named.get(name)
         return self._pick(likely) if likely and self._random.random() < 0.8 else make(self)
 
@@ -87,7 +87,7 @@ class Maker:
         return Position(self.number(), self.ballot(), self._random.randbytes(16))
 
     def entry(self) -> Entry:
-        """An entry that follows some position by its hash."""
+        """Return an entry that is correctly chained to a generated position."""
         return make_entry(
             self.position(),
             self.ballot(),
@@ -101,47 +101,49 @@ class Maker:
         return self._pick(hosts), 1 + int(self._random.random() * 65_535)
 
 
-def _entries(maker: Maker) -> tuple[Entry, ...]:
-    """None, one, or a few that follow one another."""
-    count = maker._pick((0, 0, 1, 1, 1, 2, 5))
+def _entries(generator: MessageGenerator) -> tuple[Entry, ...]:
+    """Return up to five consecutive entries."""
+    count = generator._pick((0, 0, 1, 1, 1, 2, 5))
     if not count:
         return ()
-    entries = [maker.entry()]
+    entries = [generator.entry()]
     while len(entries) < count:
         last = entries[-1]
-        payload = maker._pick(maker.pool.payloads)
+        payload = generator._pick(generator.pool.payloads)
         entries.append(make_entry(last.position, last.ballot, last.time_us, last.kind, payload))
     return tuple(entries)
 
 
 @cache
-def _plan(kind: type) -> tuple[tuple[str, Callable[[Maker], Any]], ...]:
-    """How each field of `kind` is made."""
-    return tuple((name, _way(hint)) for name, hint in get_type_hints(kind).items())
+def _plan(kind: type) -> tuple[tuple[str, Callable[[MessageGenerator], Any]], ...]:
+    """Return the name and generator of each field of `kind`."""
+    return tuple((name, _generator_for(hint)) for name, hint in get_type_hints(kind).items())
 
 
-_WAYS: dict[Any, Callable[[Maker], Any]] = {
-    int: Maker.number,
-    str: Maker.text,
-    bytes: Maker.body,
-    bool: Maker.flag,
-    Ballot: Maker.ballot,
-    Position: Maker.position,
-    Entry: Maker.entry,
-    tuple[str, int]: Maker.address,
+_GENERATORS: dict[Any, Callable[[MessageGenerator], Any]] = {
+    int: MessageGenerator.number,
+    str: MessageGenerator.text,
+    bytes: MessageGenerator.body,
+    bool: MessageGenerator.flag,
+    Ballot: MessageGenerator.ballot,
+    Position: MessageGenerator.position,
+    Entry: MessageGenerator.entry,
+    tuple[str, int]: MessageGenerator.address,
     tuple[Entry, ...]: _entries,
 }
 
 
-def _way(hint: Any) -> Callable[[Maker], Any]:
-    if hint in _WAYS:
-        return _WAYS[hint]
+def _generator_for(hint: Any) -> Callable[[MessageGenerator], Any]:
+    if hint in _GENERATORS:
+        return _GENERATORS[hint]
     arguments = get_args(hint)
     if get_origin(hint) in (Union, UnionType):
         (inner,) = (each for each in arguments if each is not type(None))
-        way = _way(inner)
-        return lambda maker: way(maker) if maker.flag() else None
+        generate = _generator_for(inner)
+        return lambda generator: generate(generator) if generator.flag() else None
     if get_origin(hint) is tuple:
-        way = _way(arguments[0])
-        return lambda maker: tuple(way(maker) for _ in range(maker._pick((0, 1, 3, 3, 5))))
-    return lambda maker: maker.make(hint)
+        generate = _generator_for(arguments[0])
+        return lambda generator: tuple(
+            generate(generator) for _ in range(generator._pick((0, 1, 3, 3, 5)))
+        )
+    return lambda generator: generator.make(hint)
