@@ -52,7 +52,7 @@ def factory_for(kind: Callable[[BeaconDiscovery, DiscoveryContext], Discovery]) 
     return make
 
 
-class Fleeting(Wrapper):
+class TargetsOnce(Wrapper):
     """Returns its targets only on the first call."""
 
     asked = False
@@ -62,36 +62,36 @@ class Fleeting(Wrapper):
         return () if before else self.inner.targets()
 
 
-class Textual(Wrapper):
+class StringPorts(Wrapper):
     def targets(self) -> Sequence[Address]:
         return [(host, str(port)) for host, port in self.inner.targets()]  # type: ignore[misc]
 
 
-class Outgoing(Wrapper):
+class LeavesLoopback(Wrapper):
     """Announces to the LAN even without a key."""
 
     def targets(self) -> Sequence[Address]:
         return [*self.inner.targets(), ("192.168.255.255", self.context.network.beacon_port)]
 
 
-class Deaf(Wrapper):
+class NeverDelivers(Wrapper):
     async def listen(self, deliver: Deliver) -> None:
         await anyio.sleep_forever()
 
 
-class Clipping(Wrapper):
+class Truncates(Wrapper):
     async def listen(self, deliver: Deliver) -> None:
         await self.inner.listen(lambda datagram: deliver((datagram[0][:500], datagram[1])))
 
 
-class Masked(Wrapper):
+class WrongSender(Wrapper):
     """Reports the wrong sender."""
 
     async def listen(self, deliver: Deliver) -> None:
         await self.inner.listen(lambda datagram: deliver((datagram[0], ("127.0.0.1", 9))))
 
 
-class Lonely(Wrapper):
+class OneListenerPerPort(Wrapper):
     """Delivers nothing to the second server that listens on a port."""
 
     listening: ClassVar[list[int]] = []
@@ -103,7 +103,7 @@ class Lonely(Wrapper):
         await self.inner.listen(deliver)
 
 
-class Snobbish(Wrapper):
+class NoClientTargets(Wrapper):
     """Gives clients no targets."""
 
     def targets(self) -> Sequence[Address]:
@@ -122,7 +122,7 @@ class Threaded(Wrapper):
         await self.inner.listen(from_a_thread)
 
 
-class Attentive(Wrapper):
+class Uncancellable(Wrapper):
     """Ignores cancellation."""
 
     async def listen(self, deliver: Deliver) -> None:
@@ -130,7 +130,7 @@ class Attentive(Wrapper):
             await self.inner.listen(deliver)
 
 
-class Spent(Wrapper):
+class ListensOnce(Wrapper):
     """Delivers nothing after the first `listen()` call."""
 
     listened = False
@@ -142,7 +142,7 @@ class Spent(Wrapper):
         await self.inner.listen(deliver)
 
 
-class Once(Wrapper):
+class ClosesOnce(Wrapper):
     closed = False
 
     async def aclose(self) -> None:
@@ -155,28 +155,28 @@ class Once(Wrapper):
 PORTS_SEEN: dict[int, int] = {}
 
 
-async def used_up(context: DiscoveryContext) -> Discovery:
+async def exhausts_port(context: DiscoveryContext) -> Discovery:
     """Open a plugin that stops working once two parties have used its port."""
     port = context.network.beacon_port
     PORTS_SEEN[port] = PORTS_SEEN.get(port, 0) + 1
     made = await open_beacon(context)
-    return Deaf(made, context) if PORTS_SEEN[port] > 2 else made
+    return NeverDelivers(made, context) if PORTS_SEEN[port] > 2 else made
 
 
 BROKEN_PLUGINS: list[tuple[str, DiscoveryFactory]] = [
-    ("test_targets_are_addresses_whenever_they_are_asked_for", factory_for(Fleeting)),
-    ("test_targets_are_addresses_whenever_they_are_asked_for", factory_for(Textual)),
-    ("test_without_a_key_nothing_leaves_this_machine", factory_for(Outgoing)),
-    ("test_two_servers_find_each_other", factory_for(Deaf)),
-    ("test_two_servers_find_each_other", factory_for(Clipping)),
-    ("test_two_servers_find_each_other", factory_for(Masked)),
-    ("test_all_on_one_machine_hear_an_announcement", factory_for(Lonely)),
-    ("test_a_client_is_heard_and_need_not_listen", factory_for(Snobbish)),
+    ("test_targets_are_addresses_whenever_they_are_asked_for", factory_for(TargetsOnce)),
+    ("test_targets_are_addresses_whenever_they_are_asked_for", factory_for(StringPorts)),
+    ("test_without_a_key_nothing_leaves_this_machine", factory_for(LeavesLoopback)),
+    ("test_two_servers_find_each_other", factory_for(NeverDelivers)),
+    ("test_two_servers_find_each_other", factory_for(Truncates)),
+    ("test_two_servers_find_each_other", factory_for(WrongSender)),
+    ("test_all_on_one_machine_hear_an_announcement", factory_for(OneListenerPerPort)),
+    ("test_a_client_is_heard_and_need_not_listen", factory_for(NoClientTargets)),
     ("test_announcements_are_delivered_in_the_event_loop", factory_for(Threaded)),
-    ("test_listening_ends_when_it_is_cancelled", factory_for(Attentive)),
-    ("test_listening_ends_when_it_is_cancelled", factory_for(Spent)),
-    ("test_closing_twice_does_no_harm", factory_for(Once)),
-    ("test_another_may_open_where_one_was_closed", used_up),
+    ("test_listening_ends_when_it_is_cancelled", factory_for(Uncancellable)),
+    ("test_listening_ends_when_it_is_cancelled", factory_for(ListensOnce)),
+    ("test_closing_twice_does_no_harm", factory_for(ClosesOnce)),
+    ("test_another_may_open_where_one_was_closed", exhausts_port),
 ]
 
 

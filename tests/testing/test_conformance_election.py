@@ -42,7 +42,7 @@ EXAMPLE = ROOT / "examples" / "lowest_load_election"
 Actions = Iterable[ElectionAction]
 
 
-class Wrapped:
+class Wrapper:
     """Wrapper around a correct election. Each subclass introduces one bug."""
 
     def __init__(self, context: ElectionContext) -> None:
@@ -76,13 +76,13 @@ class Wrapped:
 COUNTER = itertools.count()
 
 
-class Unsteady(Wrapped):
+class Nondeterministic(Wrapper):
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return [*self.inner.on_suspect(leader, now), *self.to_all(b"%d" % next(COUNTER))]
 
 
 def calling(impure: Callable[[], object]) -> ElectionFactory:
-    class Impure(Wrapped):
+    class Impure(Wrapper):
         def on_deadline(self, now: int) -> Actions:
             impure()
             return self.inner.on_deadline(now)
@@ -90,38 +90,38 @@ def calling(impure: Callable[[], object]) -> ElectionFactory:
     return Impure
 
 
-class Sociable(Wrapped):
+class NeedsPeers(Wrapper):
     """Never nominates when it is the only voter."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return self.inner.on_suspect(leader, now) if len(self.voters) > 1 else ()
 
 
-class Selfish(Wrapped):
+class NominatesItself(Wrapper):
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return [Nominate(self.context.self_id)]
 
 
-class Impatient(Wrapped):
+class NeverRetries(Wrapper):
     """Never retries when a reply is lost."""
 
     def deadline(self) -> int | None:
         return None
 
 
-class Silent(Impatient):
+class Silent(NeverRetries):
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return ()
 
 
-class Stubborn(Wrapped):
+class NominatesHighestId(Wrapper):
     """Always nominates the highest id, even if that server is down."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return [Nominate(max(node for node in self.voters if node != leader))]
 
 
-class Trusting(Wrapped):
+class StopsAfterReply(Wrapper):
     """Stops retrying once a server with a higher id has replied."""
 
     def __init__(self, context: ElectionContext) -> None:
@@ -137,26 +137,26 @@ class Trusting(Wrapped):
         return () if self.answered else actions
 
 
-class Forgetful(Wrapped):
+class IgnoresVoterChanges(Wrapper):
     """Ignores changes to the voter set."""
 
     def on_members(self, voters: Sequence[NodeId], now: int) -> Actions:
         return () if self.voters else super().on_members(voters, now)
 
 
-class Immodest(Wrapped):
+class NominatesNonVoter(Wrapper):
     """Nominates itself even if it is not a voter."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return [*self.inner.on_suspect(leader, now), Nominate(self.context.self_id)]
 
 
-class Deaf(Wrapped):
+class IgnoresLeader(Wrapper):
     def on_leader(self, leader: NodeId, ballot: Ballot, now: int) -> Actions:
         return ()
 
 
-class Talkative(Wrapped):
+class KeepsSending(Wrapper):
     """Sends a message to every voter every 100 ms."""
 
     due = 0
@@ -171,7 +171,7 @@ class Talkative(Wrapped):
         return [*more, *self.to_all(b"\xc1I live")]
 
 
-class Insistent(Wrapped):
+class RepeatsMessages(Wrapper):
     """Sends every message several times."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
@@ -181,7 +181,7 @@ class Insistent(Wrapped):
         return [action for action in self.inner.on_message(source, body, now) for _ in range(3)]
 
 
-class Hasty(Talkative):
+class Floods(KeepsSending):
     """Sends a message to every voter every millisecond while there is no leader."""
 
     leaderless = False
@@ -196,7 +196,7 @@ class Hasty(Talkative):
         return actions if self.leaderless else ()
 
 
-class Doubting(Wrapped):
+class NominatesTwice(Wrapper):
     """Nominates twice."""
 
     def on_deadline(self, now: int) -> Actions:
@@ -204,7 +204,7 @@ class Doubting(Wrapped):
         return actions + [action for action in actions if isinstance(action, Nominate)]
 
 
-class Spinning(Wrapped):
+class Spinning(Wrapper):
     """Never advances its deadline."""
 
     due: int | None = None
@@ -217,7 +217,7 @@ class Spinning(Wrapped):
         return self.due
 
 
-class Naive(Wrapped):
+class AssumesUtf8(Wrapper):
     """Assumes that long messages are valid UTF-8."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
@@ -226,14 +226,14 @@ class Naive(Wrapped):
         return self.inner.on_message(source, body, now)
 
 
-class Prolific(Wrapped):
+class Amplifies(Wrapper):
     """Responds to a long message with many replies."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         return [SendElection(source, body[at : at + 10]) for at in range(0, len(body), 10)]
 
 
-class Hoarding(Wrapped):
+class LeaksMemory(Wrapper):
     def __init__(self, context: ElectionContext) -> None:
         super().__init__(context)
         self.seen: dict[bytes, int] = {}
@@ -243,33 +243,33 @@ class Hoarding(Wrapped):
         return self.inner.on_message(source, body, now)
 
 
-class Polite(Wrapped):
+class RepliesToReplies(Wrapper):
     """Replies to every message, including replies."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         return [*self.inner.on_message(source, body, now), SendElection(source, b"\xc1thanks")]
 
 
-class Wordy(Wrapped):
+class Oversized(Wrapper):
     """Sends messages that do not fit in a datagram."""
 
     def on_suspect(self, leader: NodeId | None, now: int) -> Actions:
         return self.to_all(bytes(2_000))
 
 
-class Mute(Wrapped):
+class ReturnsNone(Wrapper):
     def on_leader(self, leader: NodeId, ballot: Ballot, now: int) -> Actions:
         return None  # type: ignore[return-value]
 
 
-class Fractional(Wrapped):
+class FloatDeadline(Wrapper):
     def deadline(self) -> int | None:
         due = self.inner.deadline()
         return None if due is None else due / 1  # type: ignore[return-value]
 
 
 BROKEN_PLUGINS: list[tuple[str, ElectionFactory, dict[str, object]]] = [
-    ("test_the_same_calls_give_the_same_actions", Unsteady, {}),
+    ("test_the_same_calls_give_the_same_actions", Nondeterministic, {}),
     ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(time.monotonic), {}),
     ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(perf_counter_ns), {}),
     ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(datetime.datetime.now), {}),
@@ -278,29 +278,33 @@ BROKEN_PLUGINS: list[tuple[str, ElectionFactory, dict[str, object]]] = [
     ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(os.getpid), {}),
     ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(lambda: print(end="")), {}),
     ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", calling(lambda: Random()), {}),
-    ("test_alone_it_nominates_itself", Sociable, {}),
-    ("test_without_faults_all_nominate_the_same", Selfish, {"count": 5}),
+    ("test_alone_it_nominates_itself", NeedsPeers, {}),
+    ("test_without_faults_all_nominate_the_same", NominatesItself, {"count": 5}),
     ("test_somebody_alive_is_nominated", Silent, {"count": 3, "loss": 0.0}),
-    ("test_somebody_alive_is_nominated", Impatient, {"count": 7, "loss": 0.3}),
-    ("test_somebody_alive_is_nominated", Wordy, {"count": 3, "loss": 0.0}),
-    ("test_somebody_alive_is_nominated", Fractional, {"count": 3, "loss": 0.0}),
-    ("test_a_nominee_that_dies_is_followed_by_another", Stubborn, {}),
-    ("test_a_crash_in_the_middle_costs_a_round_only", Trusting, {}),
-    ("test_voters_come_and_go_in_the_middle", Forgetful, {}),
-    ("test_one_that_does_not_vote_nominates_nobody_but_voters", Immodest, {}),
-    ("test_one_that_is_voted_out_in_the_middle_nominates_no_longer_itself", Forgetful, {}),
-    ("test_a_leader_ends_it_at_once_where_it_is_heard", Deaf, {}),
-    ("test_a_leader_ends_it_at_once_where_it_is_heard", Mute, {}),
-    ("test_under_a_leader_that_all_hear_nobody_is_nominated", Deaf, {}),
-    ("test_under_a_leader_that_all_hear_nobody_is_nominated", Talkative, {}),
-    ("test_one_election_takes_few_messages", Insistent, {}),
-    ("test_as_long_as_nobody_leads_it_keeps_within_its_budget", Hasty, {}),
-    ("test_as_long_as_nobody_leads_it_keeps_within_its_budget", Doubting, {}),
+    ("test_somebody_alive_is_nominated", NeverRetries, {"count": 7, "loss": 0.3}),
+    ("test_somebody_alive_is_nominated", Oversized, {"count": 3, "loss": 0.0}),
+    ("test_somebody_alive_is_nominated", FloatDeadline, {"count": 3, "loss": 0.0}),
+    ("test_a_nominee_that_dies_is_followed_by_another", NominatesHighestId, {}),
+    ("test_a_crash_in_the_middle_costs_a_round_only", StopsAfterReply, {}),
+    ("test_voters_come_and_go_in_the_middle", IgnoresVoterChanges, {}),
+    ("test_one_that_does_not_vote_nominates_nobody_but_voters", NominatesNonVoter, {}),
+    (
+        "test_one_that_is_voted_out_in_the_middle_nominates_no_longer_itself",
+        IgnoresVoterChanges,
+        {},
+    ),
+    ("test_a_leader_ends_it_at_once_where_it_is_heard", IgnoresLeader, {}),
+    ("test_a_leader_ends_it_at_once_where_it_is_heard", ReturnsNone, {}),
+    ("test_under_a_leader_that_all_hear_nobody_is_nominated", IgnoresLeader, {}),
+    ("test_under_a_leader_that_all_hear_nobody_is_nominated", KeepsSending, {}),
+    ("test_one_election_takes_few_messages", RepeatsMessages, {}),
+    ("test_as_long_as_nobody_leads_it_keeps_within_its_budget", Floods, {}),
+    ("test_as_long_as_nobody_leads_it_keeps_within_its_budget", NominatesTwice, {}),
     ("test_after_a_deadline_comes_a_later_one", Spinning, {}),
-    ("test_garbage_is_ignored", Naive, {}),
-    ("test_garbage_is_ignored", Prolific, {}),
-    ("test_garbage_is_not_remembered", Hoarding, {}),
-    ("test_a_message_does_not_start_a_storm", Polite, {}),
+    ("test_garbage_is_ignored", AssumesUtf8, {}),
+    ("test_garbage_is_ignored", Amplifies, {}),
+    ("test_garbage_is_not_remembered", LeaksMemory, {}),
+    ("test_a_message_does_not_start_a_storm", RepliesToReplies, {}),
 ]
 
 
@@ -323,7 +327,9 @@ def test_every_suite_test_has_a_broken_plugin() -> None:
 def test_agrees_false_skips_only_the_agreement_check() -> None:
     """An election that chooses at random may disagree, but must still nominate a server."""
     with pytest.raises(pytest.skip.Exception):
-        ElectionSuite.of(Selfish, agrees=False)().test_without_faults_all_nominate_the_same(5)
+        ElectionSuite.of(NominatesItself, agrees=False)().test_without_faults_all_nominate_the_same(
+            5
+        )
     with pytest.raises(AssertionError, match="no nomination within a second"):
         ElectionSuite.of(Silent, agrees=False)().test_without_faults_all_nominate_the_same(5)
 
@@ -342,7 +348,7 @@ def test_suite_reports_a_safety_violation() -> None:
 
 def test_failure_message_includes_the_trace() -> None:
     with pytest.raises(AssertionError, match=r"different candidates: \[.*trace:") as raised:
-        ElectionSuite.of(Selfish)().test_without_faults_all_nominate_the_same(3)
+        ElectionSuite.of(NominatesItself)().test_without_faults_all_nominate_the_same(3)
     assert "1 nominates 1" in str(raised.value)
     assert "2 suspects 3" in str(raised.value)
 

@@ -36,14 +36,14 @@ class Wrapper(Fanout):
         self.context = context
 
 
-class Echoing(Wrapper):
+class DeliversTwice(Wrapper):
     """Delivers every message twice."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         return [Deliver(source, body), Deliver(source, body)]
 
 
-class Backwards(Wrapper):
+class Reorders(Wrapper):
     """Swaps each pair of messages."""
 
     held: bytes | None = None
@@ -55,28 +55,28 @@ class Backwards(Wrapper):
         return [] if held is None else [Deliver(source, body), Deliver(source, held)]
 
 
-class Anonymous(Wrapper):
+class WrongSender(Wrapper):
     """Reports the wrong sender."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
         return [Deliver(NodeId(1), body)]
 
 
-class Selfish(Wrapper):
+class DeliversToItself(Wrapper):
     """Delivers its own messages."""
 
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Actions:
         return [*super().on_send(peers, body, now), Deliver(self.context.self_id, body)]
 
 
-class Narrow(Wrapper):
+class GroupOnly(Wrapper):
     """Sends every message as one group datagram, regardless of its size."""
 
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Actions:
         return [Group(body)]
 
 
-class Thrifty(Wrapper):
+class Deduplicates(Wrapper):
     """Drops a message that equals the previous one."""
 
     last = b""
@@ -86,7 +86,7 @@ class Thrifty(Wrapper):
         return [] if body == before else super().on_send(peers, body, now)
 
 
-class Hasty(Numbered):
+class SkipsGaps(Numbered):
     """Skips missing messages instead of waiting for them."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
@@ -98,7 +98,7 @@ class Hasty(Numbered):
         return actions
 
 
-class Repeating(Wrapper):
+class ResendsAfterReset(Wrapper):
     """Resends every message after a link reset."""
 
     def __init__(self, context: MulticastContext) -> None:
@@ -113,7 +113,7 @@ class Repeating(Wrapper):
         return [Unicast(peer, body) for body in self.sent]
 
 
-class Resentful(Wrapper):
+class DropsPeerAfterReset(Wrapper):
     """Stops sending to a peer after a link reset."""
 
     def __init__(self, context: MulticastContext) -> None:
@@ -128,7 +128,7 @@ class Resentful(Wrapper):
         return ()
 
 
-class Exclusive(Wrapper):
+class IgnoresNewPeers(Wrapper):
     """Ignores peers that join later."""
 
     known: tuple[NodeId, ...] = ()
@@ -141,12 +141,12 @@ class Exclusive(Wrapper):
 COUNTER = itertools.count()
 
 
-class Unsteady(Numbered):
+class Nondeterministic(Numbered):
     def on_deadline(self, now: int) -> Actions:
         return [*super().on_deadline(now), Group(b"%d" % next(COUNTER))]
 
 
-class Timed(Wrapper):
+class ReadsClock(Wrapper):
     def on_send(self, peers: Sequence[NodeId], body: bytes, now: int) -> Actions:
         time.monotonic()
         return super().on_send(peers, body, now)
@@ -165,7 +165,7 @@ class Spinning(Wrapper):
         return self.due
 
 
-class Naive(Numbered):
+class AssumesWellFormed(Numbered):
     """Assumes that every message is well formed."""
 
     def on_message(self, source: NodeId, body: bytes, now: int) -> Actions:
@@ -173,7 +173,7 @@ class Naive(Numbered):
         return super().on_message(source, body, now)
 
 
-class Hoarding(Numbered):
+class LeaksMemory(Numbered):
     """Keeps every message that it receives."""
 
     def __init__(self, context: MulticastContext) -> None:
@@ -185,12 +185,12 @@ class Hoarding(Numbered):
         return super().on_message(source, body, now)
 
 
-class Mute(Wrapper):
+class ReturnsNone(Wrapper):
     def on_peer_lost(self, peer: NodeId, now: int) -> Actions:
         return None  # type: ignore[return-value]
 
 
-class Forgetful(Numbered):
+class Stalls(Numbered):
     """Never requests retransmission, so a receiver stalls after a lost message."""
 
     def on_deadline(self, now: int) -> Actions:
@@ -199,24 +199,24 @@ class Forgetful(Numbered):
 
 
 BROKEN_PLUGINS: list[tuple[str, MulticastFactory]] = [
-    ("test_without_faults_everything_arrives", Echoing),
-    ("test_without_faults_everything_arrives", Backwards),
-    ("test_without_faults_everything_arrives", Anonymous),
-    ("test_without_faults_everything_arrives", Selfish),
-    ("test_bodies_of_any_size_arrive", Narrow),
-    ("test_equal_bodies_are_different_messages", Thrifty),
-    ("test_with_bad_datagrams_it_is_in_order_and_without_gaps_or_it_stalls", Narrow),
-    ("test_with_bad_datagrams_it_is_in_order_and_without_gaps_or_it_stalls", Hasty),
-    ("test_after_a_lost_link_nothing_old_is_delivered", Repeating),
-    ("test_after_a_lost_link_it_goes_on", Resentful),
-    ("test_after_a_lost_link_it_goes_on", Mute),
-    ("test_a_peer_that_comes_later_hears_all_from_then_on", Exclusive),
-    ("test_a_peer_that_comes_later_hears_all_from_then_on", Narrow),
-    ("test_the_same_calls_give_the_same_actions", Unsteady),
-    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", Timed),
+    ("test_without_faults_everything_arrives", DeliversTwice),
+    ("test_without_faults_everything_arrives", Reorders),
+    ("test_without_faults_everything_arrives", WrongSender),
+    ("test_without_faults_everything_arrives", DeliversToItself),
+    ("test_bodies_of_any_size_arrive", GroupOnly),
+    ("test_equal_bodies_are_different_messages", Deduplicates),
+    ("test_with_bad_datagrams_it_is_in_order_and_without_gaps_or_it_stalls", GroupOnly),
+    ("test_with_bad_datagrams_it_is_in_order_and_without_gaps_or_it_stalls", SkipsGaps),
+    ("test_after_a_lost_link_nothing_old_is_delivered", ResendsAfterReset),
+    ("test_after_a_lost_link_it_goes_on", DropsPeerAfterReset),
+    ("test_after_a_lost_link_it_goes_on", ReturnsNone),
+    ("test_a_peer_that_comes_later_hears_all_from_then_on", IgnoresNewPeers),
+    ("test_a_peer_that_comes_later_hears_all_from_then_on", GroupOnly),
+    ("test_the_same_calls_give_the_same_actions", Nondeterministic),
+    ("test_it_has_no_clock_no_chance_of_its_own_and_no_io", ReadsClock),
     ("test_after_a_deadline_comes_a_later_one", Spinning),
-    ("test_garbage_does_no_harm", Naive),
-    ("test_garbage_is_not_remembered_without_bound", Hoarding),
+    ("test_garbage_does_no_harm", AssumesWellFormed),
+    ("test_garbage_is_not_remembered_without_bound", LeaksMemory),
 ]
 
 
@@ -247,13 +247,13 @@ def test_suite_reports_a_safety_violation() -> None:
 
 def test_suite_allows_a_multicast_to_stall() -> None:
     MulticastSuite.of(
-        Forgetful
+        Stalls
     )().test_with_bad_datagrams_it_is_in_order_and_without_gaps_or_it_stalls()
 
 
 def test_failure_message_includes_the_trace() -> None:
     with pytest.raises(AssertionError, match=r"from 1 to 2: .* delivered 2 times; trace:"):
-        MulticastSuite.of(Echoing)().test_without_faults_everything_arrives(2)
+        MulticastSuite.of(DeliversTwice)().test_without_faults_everything_arrives(2)
 
 
 @pytest.mark.parametrize(

@@ -52,7 +52,7 @@ TestMemory = StorageSuite.of(MemoryStorages())
 TestDiary = StorageSuite.of(Diary)
 
 
-class Presumptuous(Diary):
+class InventsId(Diary):
     """Reports a server id for a new directory."""
 
     def recover(self) -> Recovered:
@@ -60,7 +60,7 @@ class Presumptuous(Diary):
         return evolve(found, node=found.node or NodeId(1))
 
 
-class Alarmist(Diary):
+class NewFileIsTorn(Diary):
     """Reports a new file as torn."""
 
     def recover(self) -> Recovered:
@@ -73,7 +73,7 @@ class DropsBootstrapRecords(Diary):
         super().commit([record for record in records if not isinstance(record, BirthRecord)])
 
 
-class Firm(Diary):
+class KeepsFirstPromise(Diary):
     """Ignores every promise after the first."""
 
     def recover(self) -> Recovered:
@@ -104,7 +104,7 @@ class Overwriting(Diary):
         self.before += len(data)
 
 
-class Nostalgic(Diary):
+class ReadsTruncated(Diary):
     """Returns entries that were truncated."""
 
     def recover(self) -> Recovered:
@@ -120,21 +120,21 @@ class Nostalgic(Diary):
         return [self.seen[index] for index in range(first, last + 1)]
 
 
-class Tidy(Diary):
+class TruncatesFirst(Diary):
     """Applies truncations before the other records of a commit."""
 
     def commit(self, records: Sequence[Record]) -> None:
         super().commit(sorted(records, key=lambda each: not isinstance(each, TruncateRecord)))
 
 
-class Hoarding(Diary):
+class IgnoresBases(Diary):
     """Ignores base records."""
 
     def commit(self, records: Sequence[Record]) -> None:
         super().commit([record for record in records if not isinstance(record, BaseRecord)])
 
 
-class Sentimental(Diary):
+class IgnoresDivergedBase(Diary):
     """Ignores a base record that does not match the log."""
 
     def commit(self, records: Sequence[Record]) -> None:
@@ -148,14 +148,14 @@ class Sentimental(Diary):
         super().commit(kept)
 
 
-class Hasty(Diary):
+class AppliesBaseFirst(Diary):
     """Applies base records before the other records of a commit."""
 
     def commit(self, records: Sequence[Record]) -> None:
         super().commit(sorted(records, key=lambda each: not isinstance(each, BaseRecord)))
 
 
-class Strict(Diary):
+class RejectsEmptyCommit(Diary):
     """Rejects empty commits."""
 
     def commit(self, records: Sequence[Record]) -> None:
@@ -164,31 +164,31 @@ class Strict(Diary):
         super().commit(records)
 
 
-class Narrow(Diary):
+class RejectsLargeCommit(Diary):
     def write(self, data: bytes) -> None:
         if len(data) > 1 << 20:
             raise StorageError("too much for one commit")
         super().write(data)
 
 
-class Lively(Diary):
+class SharesLog(Diary):
     """Returns its mutable log as the recovered entries."""
 
     def recover(self) -> Recovered:
         return evolve(super().recover(), entries=self.kept._durable.entries)
 
 
-class Generous(Diary):
+class IgnoresMaxBytes(Diary):
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
         return super().read(first, last, 1 << 30)
 
 
-class Stingy(Diary):
+class ReturnsNoEntries(Diary):
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
         return super().read(first, last, max_bytes) if max_bytes > 100 else []
 
 
-class Obliging(Diary):
+class ShortReads(Diary):
     """Silently omits requested entries that do not exist."""
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
@@ -196,7 +196,7 @@ class Obliging(Diary):
         return self.kept._durable.entries[max(0, first - 1) : max(0, last)]
 
 
-class Faithful(Diary):
+class SingleThreaded(Diary):
     """Works in only one thread, like an SQLite connection."""
 
     def recover(self) -> Recovered:
@@ -209,7 +209,7 @@ class Faithful(Diary):
         return super().read(first, last, max_bytes)
 
 
-class Piecemeal(Diary):
+class NotAtomic(Diary):
     """Commits each record separately."""
 
     def commit(self, records: Sequence[Record]) -> None:
@@ -217,7 +217,7 @@ class Piecemeal(Diary):
             super().commit([record])
 
 
-class Forgiving(Diary):
+class UsableAfterFailure(Diary):
     """Accepts further calls after a failed commit."""
 
     def commit(self, records: Sequence[Record]) -> None:
@@ -233,7 +233,7 @@ class Forgiving(Diary):
             raise
 
 
-class Unruly(Diary):
+class WrongException(Diary):
     """Raises `ValueError` instead of `StorageError`."""
 
     def check(self) -> None:
@@ -241,7 +241,7 @@ class Unruly(Diary):
             raise ValueError(self.refusal)
 
 
-class Undead(Diary):
+class ReadsAfterClose(Diary):
     """Allows reads after `close()`."""
 
     def read(self, first: int, last: int, max_bytes: int) -> list[Entry]:
@@ -273,7 +273,7 @@ class Buffered(Diary):
         super().close()
 
 
-class Hopeful(Diary):
+class HidesCorruption(Diary):
     """Treats corruption as a torn tail."""
 
     def replay(self, data: bytes) -> int:
@@ -283,7 +283,7 @@ class Hopeful(Diary):
             return int(str(error).split("byte ")[1])
 
 
-class Gullible(Diary):
+class NoChecksums(Diary):
     """Does not verify checksums."""
 
     def replay(self, data: bytes) -> int:
@@ -302,7 +302,7 @@ class Gullible(Diary):
         return at
 
 
-class Ragged(Diary):
+class PartialCommits(Diary):
     """Recovers part of an incomplete commit."""
 
     def write(self, data: bytes) -> None:
@@ -313,32 +313,36 @@ class Ragged(Diary):
 GAP = "a gap in the log"
 
 BROKEN_PLUGINS: list[tuple[str, StorageFactory, dict[str, object]]] = [
-    ("test_a_blank_directory_holds_nothing", Presumptuous, {}),
-    ("test_a_blank_directory_holds_nothing", Alarmist, {}),
+    ("test_a_blank_directory_holds_nothing", InventsId, {}),
+    ("test_a_blank_directory_holds_nothing", NewFileIsTorn, {}),
     ("test_what_is_committed_is_there_after_a_restart", DropsBootstrapRecords, {}),
-    ("test_the_last_promise_and_the_last_birth_count", Firm, {}),
+    ("test_the_last_promise_and_the_last_birth_count", KeepsFirstPromise, {}),
     ("test_what_was_committed_goes_on_after_every_restart", Overwriting, {}),
-    ("test_a_truncated_tail_is_replaced", Nostalgic, {}),
-    ("test_one_commit_may_truncate_and_write_repeatedly", Tidy, {}),
-    ("test_a_base_that_is_in_the_log_forgets_what_lies_before", Hoarding, {}),
+    ("test_a_truncated_tail_is_replaced", ReadsTruncated, {}),
+    ("test_one_commit_may_truncate_and_write_repeatedly", TruncatesFirst, {}),
+    ("test_a_base_that_is_in_the_log_forgets_what_lies_before", IgnoresBases, {}),
     (
         "test_a_base_that_is_not_in_the_log_forgets_everything",
-        Sentimental,
+        IgnoresDivergedBase,
         {"what": "diverged history"},
     ),
-    ("test_one_commit_may_move_the_base_among_other_records", Hasty, {}),
-    ("test_reading_what_a_base_forgot_is_refused", Nostalgic, {"first": 1, "last": 1}),
-    ("test_a_commit_of_nothing_changes_nothing", Strict, {}),
-    ("test_a_large_commit_is_one", Narrow, {}),
-    ("test_what_was_recovered_stays_what_it_was", Lively, {}),
-    ("test_reading_gives_the_range_up_to_about_the_bytes_asked_for", Generous, {}),
-    ("test_reading_gives_the_range_up_to_about_the_bytes_asked_for", Stingy, {}),
-    ("test_reading_what_is_not_there_is_refused", Obliging, {"first": 1, "last": 3}),
-    ("test_other_threads_read_while_one_commits", Faithful, {}),
-    ("test_a_commit_that_does_not_fit_ends_it_and_leaves_nothing", Piecemeal, {"what": GAP}),
-    ("test_a_commit_that_does_not_fit_ends_it_and_leaves_nothing", Forgiving, {"what": GAP}),
-    ("test_it_is_used_between_recover_and_close", Unruly, {}),
-    ("test_it_is_used_between_recover_and_close", Undead, {}),
+    ("test_one_commit_may_move_the_base_among_other_records", AppliesBaseFirst, {}),
+    ("test_reading_what_a_base_forgot_is_refused", ReadsTruncated, {"first": 1, "last": 1}),
+    ("test_a_commit_of_nothing_changes_nothing", RejectsEmptyCommit, {}),
+    ("test_a_large_commit_is_one", RejectsLargeCommit, {}),
+    ("test_what_was_recovered_stays_what_it_was", SharesLog, {}),
+    ("test_reading_gives_the_range_up_to_about_the_bytes_asked_for", IgnoresMaxBytes, {}),
+    ("test_reading_gives_the_range_up_to_about_the_bytes_asked_for", ReturnsNoEntries, {}),
+    ("test_reading_what_is_not_there_is_refused", ShortReads, {"first": 1, "last": 3}),
+    ("test_other_threads_read_while_one_commits", SingleThreaded, {}),
+    ("test_a_commit_that_does_not_fit_ends_it_and_leaves_nothing", NotAtomic, {"what": GAP}),
+    (
+        "test_a_commit_that_does_not_fit_ends_it_and_leaves_nothing",
+        UsableAfterFailure,
+        {"what": GAP},
+    ),
+    ("test_it_is_used_between_recover_and_close", WrongException, {}),
+    ("test_it_is_used_between_recover_and_close", ReadsAfterClose, {}),
     ("test_a_directory_is_locked_while_it_is_open", Unlocked, {}),
     ("test_a_commit_that_returned_is_on_disk", Buffered, {}),
     (
@@ -351,9 +355,9 @@ BROKEN_PLUGINS: list[tuple[str, StorageFactory, dict[str, object]]] = [
         Buffered,
         {"acknowledged": 12},
     ),
-    ("test_files_that_end_early_give_whole_commits_or_an_error", Ragged, {}),
-    ("test_a_flipped_bit_is_never_served", Gullible, {}),
-    ("test_a_flipped_bit_is_never_served", Hopeful, {}),
+    ("test_files_that_end_early_give_whole_commits_or_an_error", PartialCommits, {}),
+    ("test_a_flipped_bit_is_never_served", NoChecksums, {}),
+    ("test_a_flipped_bit_is_never_served", HidesCorruption, {}),
 ]
 
 
@@ -381,5 +385,5 @@ def test_corruption_test_is_skipped_for_memory_storage(tmp_path: Path) -> None:
 
 def test_failure_message_names_the_flipped_bit(tmp_path: Path) -> None:
     with pytest.raises(AssertionError, match=r"bit \d of byte \d+ of diary was flipped") as raised:
-        StorageSuite.of(Hopeful)().test_a_flipped_bit_is_never_served(tmp_path)
+        StorageSuite.of(HidesCorruption)().test_a_flipped_bit_is_never_served(tmp_path)
     assert "entries" in str(raised.value)

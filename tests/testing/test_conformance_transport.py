@@ -84,13 +84,13 @@ def factory_for(kind: Callable[[Transport], Transport]) -> TransportFactory:
     return make
 
 
-class Nameless(Wrapper):
+class PortZero(Wrapper):
     @property
     def address(self) -> Address:
         return ("127.0.0.1", 0)
 
 
-class Clipping(Wrapper):
+class Truncates(Wrapper):
     """Truncates long datagrams."""
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
@@ -103,14 +103,14 @@ class Tiny(Wrapper):
         return 100
 
 
-class Masked(Wrapper):
+class WrongSender(Wrapper):
     """Reports the same sender for every datagram."""
 
     async def receive(self) -> list[Datagram]:
         return [(data, ("127.0.0.1", 9)) for data, _ in await self.inner.receive()]
 
 
-class Loud(Wrapper):
+class Broadcasts(Wrapper):
     """Sends every datagram to all addresses that it has seen."""
 
     def __init__(self, inner: Transport) -> None:
@@ -123,7 +123,7 @@ class Loud(Wrapper):
         self.inner.send((address, data) for address in self.known for _, data in pairs)
 
 
-class Greedy(Wrapper):
+class UnboundedBatches(Wrapper):
     """Returns batches of unbounded size."""
 
     async def receive(self) -> list[Datagram]:
@@ -134,14 +134,14 @@ class Greedy(Wrapper):
         return batch
 
 
-class Frugal(Wrapper):
+class SendsOnlyTen(Wrapper):
     """Sends only the first ten datagrams of a call."""
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
         self.inner.send(list(datagrams)[:10])
 
 
-class Nervous(Wrapper):
+class EmptyBatches(Wrapper):
     """Returns empty batches after the first datagram."""
 
     heard = False
@@ -154,7 +154,7 @@ class Nervous(Wrapper):
         return batch
 
 
-class Fussy(Wrapper):
+class SendRaises(Wrapper):
     """Raises for an invalid address."""
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
@@ -164,7 +164,7 @@ class Fussy(Wrapper):
             self.inner.send([(address, data)])
 
 
-class Easy(Wrapper):
+class StopsAfterOversized(Wrapper):
     """Stops sending after one oversized datagram."""
 
     def send(self, datagrams: Iterable[tuple[Address, bytes]]) -> None:
@@ -175,7 +175,7 @@ class Easy(Wrapper):
             self.upset = True
 
 
-class Careless(Wrapper):
+class LosesOnCancel(Wrapper):
     """Loses dequeued datagrams when it is cancelled."""
 
     async def receive(self) -> list[Datagram]:
@@ -187,7 +187,7 @@ class Careless(Wrapper):
         return batch or await self.inner.receive()
 
 
-class Deafened(Wrapper):
+class StopsAfterCancel(Wrapper):
     """Stops receiving after a cancellation."""
 
     async def receive(self) -> list[Datagram]:
@@ -203,7 +203,7 @@ class Silence(Wrapper):
         return await nothing()
 
 
-class Patient(Wrapper):
+class WaitsAfterClose(Wrapper):
     """Keeps waiting after it is closed."""
 
     async def receive(self) -> list[Datagram]:
@@ -213,7 +213,7 @@ class Patient(Wrapper):
             return await nothing()
 
 
-class Broken(Wrapper):
+class WrongException(Wrapper):
     """Raises the wrong exception after it is closed."""
 
     async def receive(self) -> list[Datagram]:
@@ -223,7 +223,7 @@ class Broken(Wrapper):
             raise OSError("closed") from None
 
 
-class Selfish(Wrapper):
+class GroupLoopsBack(Wrapper):
     """Sends group datagrams only to itself."""
 
     def join_group(self, group: Address) -> Transport:
@@ -234,7 +234,7 @@ class Selfish(Wrapper):
         self.inner.send((self.address, data) for _, data in datagrams)
 
 
-class Once(Wrapper):
+class ClosesOnce(Wrapper):
     """Raises if it is closed twice."""
 
     closed = False
@@ -246,14 +246,14 @@ class Once(Wrapper):
         await self.inner.aclose()
 
 
-class Gloomy(Wrapper):
+class AlwaysGone(Wrapper):
     """Reports every peer as gone."""
 
     async def probe(self, address: Address) -> bool:
         return True
 
 
-class Shy(Wrapper):
+class ProbeRaises(Wrapper):
     """Raises when it probes an invalid address."""
 
     async def probe(self, address: Address) -> bool:
@@ -262,7 +262,7 @@ class Shy(Wrapper):
         return await self.inner.probe(address)
 
 
-async def yielding(context: TransportContext) -> Transport:
+async def always_falls_back(context: TransportContext) -> Transport:
     """Open a transport that falls back to a free port even if the port was explicit."""
     try:
         return await open_udp(context)
@@ -270,20 +270,20 @@ async def yielding(context: TransportContext) -> Transport:
         return await open_udp(TransportContext(evolve(context.network, port=0), context.server))
 
 
-async def wordy(context: TransportContext) -> Transport:
+async def multiline_error(context: TransportContext) -> Transport:
     try:
         return await open_udp(context)
     except ConfigError as error:
         raise ConfigError(f"{error}\nIt is in use.") from error
 
 
-async def stubborn(context: TransportContext) -> Transport:
+async def never_falls_back(context: TransportContext) -> Transport:
     """Open a transport that never falls back to a free port."""
     explicit = evolve(context.network, port_explicit=True)
     return await open_udp(TransportContext(explicit, context.server))
 
 
-class Lingering(Wrapper):
+class KeepsPort(Wrapper):
     """Does not release its port when it is closed."""
 
     kept: ClassVar[list[Transport]] = []
@@ -294,36 +294,40 @@ class Lingering(Wrapper):
 
 
 BROKEN_PLUGINS: list[tuple[str, TransportFactory, dict[str, object]]] = [
-    ("test_each_has_an_address_of_its_own", factory_for(Nameless), {}),
-    ("test_an_explicit_port_that_is_in_use_is_an_error", yielding, {}),
-    ("test_an_explicit_port_that_is_in_use_is_an_error", wordy, {}),
-    ("test_the_default_port_gives_way", stubborn, {}),
-    ("test_a_closed_one_leaves_its_port", factory_for(Lingering), {}),
-    ("test_a_datagram_arrives_intact_and_from_its_sender", factory_for(Clipping), {"share": 0.5}),
-    ("test_a_datagram_arrives_intact_and_from_its_sender", factory_for(Masked), {"share": 0.0}),
+    ("test_each_has_an_address_of_its_own", factory_for(PortZero), {}),
+    ("test_an_explicit_port_that_is_in_use_is_an_error", always_falls_back, {}),
+    ("test_an_explicit_port_that_is_in_use_is_an_error", multiline_error, {}),
+    ("test_the_default_port_gives_way", never_falls_back, {}),
+    ("test_a_closed_one_leaves_its_port", factory_for(KeepsPort), {}),
+    ("test_a_datagram_arrives_intact_and_from_its_sender", factory_for(Truncates), {"share": 0.5}),
+    (
+        "test_a_datagram_arrives_intact_and_from_its_sender",
+        factory_for(WrongSender),
+        {"share": 0.0},
+    ),
     ("test_a_datagram_arrives_intact_and_from_its_sender", factory_for(Tiny), {"share": 0.0}),
-    ("test_three_hear_what_is_meant_for_them", factory_for(Loud), {}),
-    ("test_a_burst_is_received_in_batches_of_bounded_size", factory_for(Greedy), {}),
-    ("test_a_burst_is_received_in_batches_of_bounded_size", factory_for(Frugal), {}),
-    ("test_receive_returns_at_least_one", factory_for(Nervous), {}),
+    ("test_three_hear_what_is_meant_for_them", factory_for(Broadcasts), {}),
+    ("test_a_burst_is_received_in_batches_of_bounded_size", factory_for(UnboundedBatches), {}),
+    ("test_a_burst_is_received_in_batches_of_bounded_size", factory_for(SendsOnlyTen), {}),
+    ("test_receive_returns_at_least_one", factory_for(EmptyBatches), {}),
     (
         "test_what_cannot_be_sent_is_lost_and_nothing_is_raised",
-        factory_for(Fussy),
+        factory_for(SendRaises),
         {"target": ("127.0.0.1", 70_000)},
     ),
     (
         "test_what_cannot_be_sent_is_lost_and_nothing_is_raised",
-        factory_for(Easy),
+        factory_for(StopsAfterOversized),
         {"target": ("127.0.0.1", 9)},
     ),
-    ("test_a_wait_that_is_cancelled_loses_nothing", factory_for(Deafened), {}),
-    ("test_what_is_there_survives_a_cancelled_wait", factory_for(Careless), {}),
-    ("test_all_that_joined_a_group_hear_it_but_the_sender", factory_for(Selfish), {}),
-    ("test_closing_ends_the_wait", factory_for(Broken), {}),
-    ("test_closing_ends_the_wait", factory_for(Patient), {}),
-    ("test_a_closed_one_stays_closed", factory_for(Once), {}),
-    ("test_a_probe_never_takes_the_living_for_dead", factory_for(Gloomy), {}),
-    ("test_a_probe_of_nobody_answers", factory_for(Shy), {}),
+    ("test_a_wait_that_is_cancelled_loses_nothing", factory_for(StopsAfterCancel), {}),
+    ("test_what_is_there_survives_a_cancelled_wait", factory_for(LosesOnCancel), {}),
+    ("test_all_that_joined_a_group_hear_it_but_the_sender", factory_for(GroupLoopsBack), {}),
+    ("test_closing_ends_the_wait", factory_for(WrongException), {}),
+    ("test_closing_ends_the_wait", factory_for(WaitsAfterClose), {}),
+    ("test_a_closed_one_stays_closed", factory_for(ClosesOnce), {}),
+    ("test_a_probe_never_takes_the_living_for_dead", factory_for(AlwaysGone), {}),
+    ("test_a_probe_of_nobody_answers", factory_for(ProbeRaises), {}),
 ]
 
 
@@ -352,8 +356,8 @@ async def test_suite_fails_for_broken_transport(
     monkeypatch.setattr("distinv.testing.conformance.transport.DEADLINE_S", 0.5)
     with pytest.raises(REJECTIONS):
         await getattr(TransportSuite.of(factory)(), name)(**arguments)
-    while Lingering.kept:
-        await Lingering.kept.pop().aclose()
+    while KeepsPort.kept:
+        await KeepsPort.kept.pop().aclose()
 
 
 def test_every_suite_test_has_a_broken_plugin() -> None:
