@@ -13,7 +13,7 @@ from typing import Any
 from distinv.config import SECOND
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import commands
-from distinv.inventory.protocol.commands import About, LineRow
+from distinv.inventory.protocol.commands import LineRow, Metadata
 from distinv.inventory.protocol.rules import LIMITS, check_text
 from distinv.model import EPOCH, AttributeValue, Count, Cursor, Line, Lines, Reservation
 
@@ -71,24 +71,24 @@ def check_keywords(options: Mapping[str, Any], known: frozenset[str], what: str)
         raise TypeError(f"unknown option {unknown!r}; {what} accepts {names}")
 
 
-def about_of(options: Mapping[str, Any]) -> About:
+def about_of(options: Mapping[str, Any]) -> Metadata:
     """Return the metadata in a command's options. Raises TypeError for an unknown option."""
     if not options:
-        return commands.NOTHING
+        return commands.NO_METADATA
     check_keywords(options, _OPTIONS, "a command")
     reason, reference, note = (options.get(name) for name in ("reason", "reference", "note"))
     at = options.get("occurred_at")
     if reason is None and reference is None and note is None and at is None:
-        return commands.NOTHING
+        return commands.NO_METADATA
     for what, value in (("A reason", reason), ("A reference", reference), ("A note", note)):
         if value is not None:
             check_text(what, value, LIMITS.note_chars)
     occurred_at_us = None if at is None else time_us_of(at)
-    return About(text(reason) or "", text(reference) or "", text(note) or "", occurred_at_us)
+    return Metadata(text(reason) or "", text(reference) or "", text(note) or "", occurred_at_us)
 
 
-def filled(about: About, common: About) -> About:
-    return About(
+def filled(about: Metadata, common: Metadata) -> Metadata:
+    return Metadata(
         about.reason or common.reason,
         about.reference or common.reference,
         about.note or common.note,

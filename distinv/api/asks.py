@@ -102,7 +102,7 @@ class Ask(msgspec.Struct, Generic[T_co], frozen=True):
 
     def value(self, answer: bytes) -> T_co:
         """Decode the response. Raises NotFound or InvalidRequest, without a seq, for a failure."""
-        decoded = queries.decode_answer(answer)
+        decoded = queries.decode_query_result(answer)
         if isinstance(decoded, queries.Failure):
             raise class_of(decoded.code)(decoded.message)
         try:
@@ -126,7 +126,7 @@ def level(sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> Ask
         UnknownItem: The item does not exist.
         UnknownLocation: The location does not exist.
     """
-    query = queries.AskLevels(((text(sku), text(location)),))
+    query = queries.LevelsQuery(((text(sku), text(location)),))
     return _ask(query, options, lambda answer: level_of(answer.levels[0], answer.seq))
 
 
@@ -150,7 +150,7 @@ def levels(
     _check_not_a_string("keys", keys)
     pairs = tuple((key, MAIN) if isinstance(key, str) else pair_of(key) for key in keys)
     return _ask(
-        queries.AskLevels(pairs),
+        queries.LevelsQuery(pairs),
         options,
         lambda answer: tuple(level_of(row, answer.seq) for row in answer.levels),
     )
@@ -189,7 +189,7 @@ def available(
         locations = (location,)
     _check_not_a_string("locations", locations)
     names = None if locations is None else tuple(text(name) for name in locations)
-    return _ask(queries.AskAvailable(text(sku), names), options, lambda answer: int(answer.value))
+    return _ask(queries.AvailableQuery(text(sku), names), options, lambda answer: int(answer.value))
 
 
 def get_item(sku: str, **options: Unpack[ReadOptions]) -> Ask[Item]:
@@ -203,7 +203,7 @@ def get_item(sku: str, **options: Unpack[ReadOptions]) -> Ask[Item]:
         UnknownItem: The item does not exist.
     """
     return _ask(
-        queries.AskItem(text(sku)), options, lambda answer: item_of(answer.items[0], answer.seq)
+        queries.ItemQuery(text(sku)), options, lambda answer: item_of(answer.items[0], answer.seq)
     )
 
 
@@ -220,7 +220,7 @@ def list_items(
     """
     if after is not None and not isinstance(after, str):
         raise InvalidRequest("after must be a SKU or the `next` of a page of items.")
-    query = queries.AskItems(text(prefix), text(after), exact_int(limit))
+    query = queries.ItemListQuery(text(prefix), text(after), exact_int(limit))
     return _ask_page(query, options, lambda page: [item_of(row, page.seq) for row in page.items])
 
 
@@ -231,7 +231,7 @@ def list_locations(**options: Unpack[ReadOptions]) -> Ask[tuple[Location, ...]]:
         **options: See `ReadOptions`.
     """
     return _ask(
-        queries.AskLocations(),
+        queries.LocationsQuery(),
         options,
         lambda answer: tuple(location_of(row) for row in answer.locations),
     )
@@ -258,7 +258,7 @@ def list_levels(
     Raises:
         UnknownLocation: The location does not exist.
     """
-    query = queries.AskLevelList(
+    query = queries.LevelListQuery(
         text(prefix),
         text(location),
         exact_int(below),
@@ -295,7 +295,7 @@ def ledger(
         InvalidRequest: `since` or `after` refers to a seq that was lost in a restore.
     """
     at = isinstance(since, datetime)
-    query = queries.AskLedger(
+    query = queries.LedgerQuery(
         text(sku),
         text(location),
         text(reference),
@@ -318,13 +318,13 @@ def digest(**options: Unpack[ReadOptions]) -> Ask[Digest]:
         The digest. Two inventories have the same digest if each SKU has the same total on hand in
         both.
     """
-    return _ask(queries.AskDigest(), options, lambda answer: Digest(answer.seq, answer.value))
+    return _ask(queries.DigestQuery(), options, lambda answer: Digest(answer.seq, answer.value))
 
 
 def resolve(key: str, **options: Unpack[ReadOptions]) -> Ask[Resolution]:
     """Look up a command's outcome. See `Resolution.session` if it is still undecided."""
     plain = text(key)
-    return _ask(queries.AskResolve(plain), options, lambda answer: resolution_of(plain, answer))
+    return _ask(queries.ResolveQuery(plain), options, lambda answer: resolution_of(plain, answer))
 
 
 def get_reservation(
@@ -340,7 +340,7 @@ def get_reservation(
         UnknownReservation: The reservation does not exist.
     """
     return _ask(
-        queries.AskReservations(id_of(reservation)),
+        queries.ReservationsQuery(id_of(reservation)),
         options,
         lambda answer: reservation_of(answer.reservations[0], answer.seq),
     )
@@ -367,7 +367,7 @@ def list_reservations(
         newest_first: List the reservations in reverse order.
         **options: See `ReadOptions`.
     """
-    query = queries.AskReservations(
+    query = queries.ReservationsQuery(
         None,
         None if state is None else state_number(state),
         text(sku),
@@ -392,7 +392,7 @@ def get_count(count: int | Count, **options: Unpack[ReadOptions]) -> Ask[Count]:
         UnknownCount: The stocktake does not exist.
     """
     return _ask(
-        queries.AskCounts(id_of(count)),
+        queries.CountsQuery(id_of(count)),
         options,
         lambda answer: count_of(answer.counts[0], answer.seq),
     )
@@ -408,7 +408,7 @@ def list_counts(
         limit: Maximum number of stocktakes in the page, up to 1,000.
         **options: See `ReadOptions`.
     """
-    query = queries.AskCounts(None, None if after is None else id_of(after), exact_int(limit))
+    query = queries.CountsQuery(None, None if after is None else id_of(after), exact_int(limit))
     return _ask_page(query, options, lambda page: [count_of(row, page.seq) for row in page.counts])
 
 
@@ -425,13 +425,13 @@ def list_low_stock(
     """
     if after is not None and not isinstance(after, str):
         raise InvalidRequest("after must be a SKU or the `next` of a page of low stock.")
-    query = queries.AskLowStock(text(prefix), text(after), exact_int(limit))
+    query = queries.LowStockQuery(text(prefix), text(after), exact_int(limit))
     return _ask_page(query, options, lambda page: map(low_stock_of, page.rows))
 
 
 def history(after: tuple[int, int] | None, limit: int) -> Ask[queries.History]:
     """Read the raw history after a position. The `watching` module turns it into changes."""
-    return _ask(queries.AskHistory(after, limit), {}, _expect(queries.History))
+    return _ask(queries.HistoryQuery(after, limit), {}, _expect(queries.History))
 
 
 def command_at(seq: int) -> Ask[queries.History]:
@@ -444,7 +444,7 @@ def item_rows(
 ) -> Ask[tuple[tuple[ItemRow, ...], str | None]]:
     """Read a page of raw item rows, and the cursor of the next page."""
     return _ask(
-        queries.AskItems(prefix, after, limit),
+        queries.ItemListQuery(prefix, after, limit),
         {},
         lambda answer: (tuple(answer.items), answer.next),
     )
@@ -452,13 +452,13 @@ def item_rows(
 
 def level_rows(keys: Sequence[tuple[str, str]]) -> Ask[tuple[LevelRow, ...]]:
     """Read the raw level rows for `(sku, location)` pairs."""
-    return _ask(queries.AskLevels(tuple(keys)), {}, lambda answer: tuple(answer.levels))
+    return _ask(queries.LevelsQuery(tuple(keys)), {}, lambda answer: tuple(answer.levels))
 
 
 def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> Ask[queries.Unknown]:
     """Find which of these SKUs and locations do not exist, and which items are discontinued."""
     names = tuple(map(text, skus)), tuple(map(text, locations))
-    return _ask(queries.AskUnknown(*names), {}, _expect(queries.Unknown))
+    return _ask(queries.UnknownNamesQuery(*names), {}, _expect(queries.Unknown))
 
 
 def _expect(kind: type[T]) -> Callable[[Any], T]:

@@ -785,7 +785,7 @@ def together(operations: Sequence[Operation], idempotency_key: str | None) -> Ca
 
     Unlike `execute`, this avoids building a receipt with hundreds of levels. Raises TooManyLines.
     """
-    commands.check_count(operations)
+    commands.check_line_count(operations)
     return Call(tuple(operations), idempotency_key, lambda accepted, key: accepted)
 
 

@@ -20,7 +20,7 @@ from distinv.inventory.protocol.commands import (
     PutLocation,
 )
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.protocol.refusals import Reason, text_of
+from distinv.inventory.protocol.rejections import Reason, message_of
 from distinv.model import Location
 
 if TYPE_CHECKING:  # `calls` imports this module.
@@ -39,7 +39,7 @@ class LocationReopenedWarning(UserWarning):
 
 def needs_fallback(call: Call[Any], error: DistinvError) -> bool:
     """Return whether the command failed because a server does not support `EnsureLocation`."""
-    unknown = isinstance(error, VersionMismatch) or str(error) == text_of(Reason.NO_COMMAND, ())
+    unknown = isinstance(error, VersionMismatch) or str(error) == message_of(Reason.NO_COMMAND, ())
     return unknown and any(isinstance(each, EnsureLocation) for each in call.operations)
 
 

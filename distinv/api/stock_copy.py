@@ -88,7 +88,7 @@ class StockCopy:
         self.position, self.seq = history.end, history.end[0]
 
     def _apply_to_catalogue(self, effect: Effect, seq: int) -> None:
-        item, place, subject = effect.item, effect.place, effect.subject
+        item, place, subject = effect.item, effect.location, effect.subject
         if item is not None and effect.kind == Kind.DELETE_ITEM:
             self._unindex(item.sku)
             for table in (self.items, self._levels, self.reorder_points):

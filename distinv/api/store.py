@@ -23,7 +23,7 @@ from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.apply.machine import Applied, StateMachine
 from distinv.inventory.database.schema import MEMORY
 from distinv.inventory.protocol.commands import session_key
-from distinv.inventory.protocol.queries import Fate, History
+from distinv.inventory.protocol.queries import History, KeyStatus
 from distinv.inventory.protocol.rules import LIMITS, check_text
 from distinv.model import Receipt
 from distinv.wire.batch import (
@@ -194,7 +194,7 @@ class StoreBackend(Backend):
         ask = asks.resolve(key)
         with self._checked_lock():
             found = ask.value(self.machine.query(ask.encode()))
-            if found.fate is Fate.UNDECIDED:
+            if found.status is KeyStatus.UNDECIDED:
                 self._append(CloseSession(found.session))
                 self.machine.flush()
                 found = ask.value(self.machine.query(ask.encode()))

@@ -11,8 +11,8 @@ from attrs import evolve, frozen
 from distinv import errors
 from distinv.errors import DistinvError, OutcomeUnknown, Unavailable
 from distinv.inventory.protocol import outcomes, queries
-from distinv.inventory.protocol.outcomes import Accepted, Outcome, Refused, Trimmed, Voided
-from distinv.inventory.protocol.queries import Fate
+from distinv.inventory.protocol.outcomes import Accepted, Cancelled, Outcome, TextRejection, Trimmed
+from distinv.inventory.protocol.queries import KeyStatus
 from distinv.model import (
     Count,
     CountLine,
@@ -41,24 +41,24 @@ def accepted_or_raise(outcome: Outcome) -> Accepted:
     match outcome:
         case Accepted():
             return outcome
-        case Refused():
+        case TextRejection():
             raise refusal_of(outcome)
         case Trimmed(seq=seq, time_us=time_us, code="", replayed=replayed):
             return Accepted(seq, time_us, replayed=replayed)
         case Trimmed(seq=seq, code=code):
             raise class_of(code)(seq=seq)
-        case Voided():
+        case Cancelled():
             raise Unavailable("The command was cancelled before it took effect.")
 
 
-def refusal_of(refused: Refused) -> Refusal:
+def refusal_of(refused: TextRejection) -> Refusal:
     """Return the exception for a rejected command."""
     error = _error_of(refused)
     error.operation = refused.operation
     return error
 
 
-def _error_of(refused: Refused) -> Refusal:
+def _error_of(refused: TextRejection) -> Refusal:
     kind, message, seq = class_of(refused.code), refused.message, refused.seq
     match refused.detail:
         case outcomes.Shortages(rows=rows):
@@ -277,7 +277,7 @@ class Resolution:
     """The status and outcome of a key, as a server reports them."""
 
     key: str
-    fate: Fate
+    status: KeyStatus
     session: int
     """For an undecided command, the session to close through the log before querying again."""
     outcome: Outcome | None
@@ -288,14 +288,14 @@ class Resolution:
         For an explicit key, None means "no effect so far". Raises OutcomeUnknown if the outcome is
         undecided or no longer stored.
         """
-        if self.fate is Fate.ABSENT or self.fate is Fate.NEVER:
+        if self.status is KeyStatus.ABSENT or self.status is KeyStatus.NEVER:
             return None
         if self.outcome is None:
             raise OutcomeUnknown(
-                f"The outcome of {self.key!r} cannot be determined (status: {self.fate}).",
+                f"The outcome of {self.key!r} cannot be determined (status: {self.status}).",
                 idempotency_key=self.key,
             )
-        if isinstance(self.outcome, Voided):
+        if isinstance(self.outcome, Cancelled):
             return None
         try:
             return receipt_of(accepted_or_raise(self.outcome), self.key)
@@ -305,4 +305,4 @@ class Resolution:
 
 def resolution_of(key: str, answer: queries.Resolved) -> Resolution:
     outcome = outcomes.decode_outcome(answer.outcome) if answer.outcome else None
-    return Resolution(key, Fate(answer.fate), answer.session, outcome)
+    return Resolution(key, KeyStatus(answer.status), answer.session, outcome)

@@ -338,8 +338,8 @@ def _lines(effects: tuple[Effect, ...]) -> tuple[ChangeLine, ...]:
 def _subject(effect: Effect, seq: int) -> Subject | None:
     if effect.item is not None:
         return item_of(effect.item, seq)
-    if effect.place is not None:
-        return location_of(effect.place)
+    if effect.location is not None:
+        return location_of(effect.location)
     match effect.subject:
         case ReservationRow() as reservation:
             return reservation_of(reservation, seq)

@@ -40,7 +40,7 @@ from distinv.errors import (
 )
 from distinv.inventory.protocol.commands import kind_of, parse_session_key, session_key
 from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.inventory.protocol.queries import Fate, History
+from distinv.inventory.protocol.queries import History, KeyStatus
 from distinv.model import Receipt
 from distinv.wire.endpoint import Endpoint
 
@@ -161,7 +161,7 @@ class ClientBackend(Backend):
             found = await self._decide(key, deadline)
         except DistinvError as error:
             raise still_unknown(key, error) from error
-        if found.fate is not Fate.ABSENT:
+        if found.status is not KeyStatus.ABSENT:
             raise OutcomeUnknown(
                 "This call was rejected, but another attempt with its idempotency key was "
                 "applied in the meantime. Send it again with the same key to get the result.",
@@ -201,10 +201,10 @@ class ClientBackend(Backend):
         if own is not None and session.knows(*own):
             ended = await driver.call(lambda now: session.outcome_of(*own, deadline))
             assert ended.value is not None
-            return Resolution(key, Fate.DECIDED, 0, decode_outcome(ended.value))
+            return Resolution(key, KeyStatus.DECIDED, 0, decode_outcome(ended.value))
         ask = asks.resolve(key)
         found = await self._ask_until(ask, deadline)
-        if found.fate is Fate.UNDECIDED:
+        if found.status is KeyStatus.UNDECIDED:
             undecided = found.session
             await driver.call(lambda now: session.end_session(undecided, now, deadline))
             found = await self._ask_until(ask, deadline)

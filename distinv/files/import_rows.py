@@ -22,12 +22,12 @@ from distinv.files.table import Row
 from distinv.files.words import CANCELLED, NO, UNDECIDED, YES
 from distinv.inventory.protocol import commands
 from distinv.inventory.protocol.commands import (
-    NOTHING,
-    About,
+    NO_METADATA,
     LineRow,
+    Metadata,
     Operation,
     PutItem,
-    check_about,
+    check_metadata,
 )
 from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.rules import (
@@ -61,7 +61,7 @@ class ImportRow(ArrayStruct, frozen=True, gc=False):
     """The quantity as written in the file, if it still has to be interpreted."""
     unit: str = ""
     """Unit of the quantity, as stated in the file."""
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
     item: PutItem | None = None
 
     @property
@@ -160,12 +160,12 @@ def _attributes(row: Row) -> Any:
 # --- rows -------------------------------------------------------------------------------------
 
 
-def _about(row: Row) -> About:
+def _about(row: Row) -> Metadata:
     fields = {name: _text(row, name) for name in _ABOUT if name in row.values}
     if not fields:
-        return NOTHING
+        return NO_METADATA
     about = about_of(fields)
-    check_about(about)
+    check_metadata(about)
     return about
 
 
@@ -232,20 +232,20 @@ def is_cancelled(row: Row) -> bool:
 
 Op: TypeAlias = tuple[Operation, Sequence[ImportRow]]
 """An operation and the rows that it was built from."""
-MakeOps: TypeAlias = Callable[[Sequence[ImportRow], About], list[Op]]
+MakeOps: TypeAlias = Callable[[Sequence[ImportRow], Metadata], list[Op]]
 """A function that converts rows to operations, given default metadata for all of them."""
 
 
-def _with_defaults(about: About, common: About) -> About:
-    return common if about == NOTHING else filled(about, common)
+def _with_defaults(about: Metadata, common: Metadata) -> Metadata:
+    return common if about == NO_METADATA else filled(about, common)
 
 
 def _merger_of(
-    build: Callable[[tuple[LineRow, ...], str, About], Operation],
+    build: Callable[[tuple[LineRow, ...], str, Metadata], Operation],
 ) -> MakeOps:
     """Return a function that merges adjacent rows with the same metadata into one operation."""
 
-    def merge(rows: Sequence[ImportRow], common: About) -> list[Op]:
+    def merge(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
         ops: list[Op] = []
         for about, group in groupby(rows, attrgetter("about")):
             group_rows = list(group)
@@ -260,18 +260,18 @@ def _merger_of(
     return merge
 
 
-def _purchase(lines: tuple[LineRow, ...], location: str, about: About) -> Operation:
+def _purchase(lines: tuple[LineRow, ...], location: str, about: Metadata) -> Operation:
     if not about.reason:
         about = msgspec.structs.replace(about, reason="sold")
     return commands.Ship(lines, location, about)
 
 
-def _items(rows: Sequence[ImportRow], common: About) -> list[Op]:
+def _items(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
     items = [(row.item, (row,)) for row in rows if row.item is not None]
     return [(msgspec.structs.replace(item, about=common), row) for item, row in items]
 
 
-def _levels(rows: Sequence[ImportRow], common: About) -> list[Op]:
+def _levels(rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
     return [
         (
             commands.SetOnHand(
@@ -285,7 +285,7 @@ def _levels(rows: Sequence[ImportRow], common: About) -> list[Op]:
     ]
 
 
-def _counted(count: int, rows: Sequence[ImportRow], common: About) -> list[Op]:
+def _counted(count: int, rows: Sequence[ImportRow], common: Metadata) -> list[Op]:
     """Build one operation from all rows, because a later command would overwrite earlier counts."""
     counted: dict[str, int] = {}
     for row in rows:

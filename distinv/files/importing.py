@@ -41,7 +41,7 @@ from distinv.files.spool import Spool
 from distinv.files.table import Table
 from distinv.files.tally import ERRORS_KEPT, Tally
 from distinv.files.units import Units
-from distinv.inventory.protocol.commands import NOTHING, About, Command, PutItem
+from distinv.inventory.protocol.commands import NO_METADATA, Command, Metadata, PutItem
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.history import Effect, KeyUse
 from distinv.inventory.protocol.outcomes import Accepted, CountRow
@@ -227,7 +227,7 @@ class Import:
             for rows in (
                 [batch.rows]
                 if independent
-                else [rows for _, rows in self.kind.ops(batch.rows, NOTHING)]
+                else [rows for _, rows in self.kind.ops(batch.rows, NO_METADATA)]
             ):
                 if shortages := self.preview.simulate(rows):
                     self._reject_shortages(batch.rows, shortages)
@@ -273,7 +273,7 @@ class Import:
 
     def command(self, batch: Batch) -> Call[Accepted]:
         """Build the command for a batch. The command is safe to retry."""
-        note = About(note=f"import {self.import_id}")
+        note = Metadata(note=f"import {self.import_id}")
         operations = [operation for operation, _ in self.kind.ops(batch.rows, note)]
         key = f"{self.key_of(batch.number)}{batch.part}" if self.has_keys else None
         return calls.together(operations, key)
@@ -288,7 +288,7 @@ class Import:
         known = next((sku for sku, item in self._names.items.items() if item is not None), None)
         if known is None or self.kind.name == "items" or not self.has_keys:
             return None
-        about = About(note=f"import {self.import_id}")
+        about = Metadata(note=f"import {self.import_id}")
         return calls.together([PutItem(known, about=about)], self.key_of(number))
 
     def key_of(self, number: int) -> str:
@@ -369,7 +369,7 @@ class Import:
 
     def without_rejected(self, batch: Batch, error: DistinvError) -> Batch | None:
         """Reject the rows that caused `error`, and return the rest of the batch, if any."""
-        _, rows = self.kind.ops(batch.rows, NOTHING)[error.operation]
+        _, rows = self.kind.ops(batch.rows, NO_METADATA)[error.operation]
         if isinstance(error, InsufficientStock):
             self._reject_shortages(batch.rows, error.shortages)
         elif self.tally.rejected.keys().isdisjoint([row.line for row in batch.rows]):

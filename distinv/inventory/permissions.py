@@ -21,7 +21,7 @@ from distinv.inventory.protocol.declarations import (
     Stock,
     Target,
 )
-from distinv.inventory.protocol.queries import AskResolve, Query
+from distinv.inventory.protocol.queries import Query, ResolveQuery
 from distinv.inventory.state.tables import Tables
 from distinv.model import MAIN
 
@@ -64,7 +64,7 @@ def check_read(query: Query, claims: Claims, session_name: Callable[[int], str |
     """
     if claims.may(query.right):
         return ""
-    if isinstance(query, AskResolve):
+    if isinstance(query, ResolveQuery):
         # Knowing an explicit key counts as proof of having sent the command.
         parsed = parse_session_key(query.key)
         if parsed is None or session_name(parsed[0]) in (None, claims.name):

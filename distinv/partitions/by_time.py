@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from distinv.api.asks import Ask
 from distinv.errors import InvalidRequest
-from distinv.inventory.protocol.queries import AskLedger, AskReservations
+from distinv.inventory.protocol.queries import LedgerQuery, ReservationsQuery
 from distinv.model import Cursor, LedgerEntry, Page, Reservation
 from distinv.partitions.reading import query_partition
 from distinv.partitions.requests import Requests, gather
@@ -38,7 +38,7 @@ async def page_by_time(
     """Return the next merged page. Raises InvalidRequest if `after` is not a merged cursor."""
     cursors = _cursors(after, numbers)
     query = ask_after(None).query
-    assert isinstance(query, AskLedger | AskReservations)
+    assert isinstance(query, LedgerQuery | ReservationsQuery)
 
     async def read(number: int, limit: int) -> Page[T]:
         ask = ask_after(cursors[number])

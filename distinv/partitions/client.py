@@ -55,7 +55,7 @@ from distinv.inventory.protocol.commands import (
     parse_session_key,
 )
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.protocol.queries import AskLedger, History
+from distinv.inventory.protocol.queries import History, LedgerQuery
 from distinv.inventory.protocol.rules import LIMITS, check_sku, check_text
 from distinv.model import (
     Change,
@@ -378,7 +378,7 @@ class PartitionedBackend(Backend):
     ) -> Page[T]:
         first = ask_after(None)
         query, options = first.query, first.options
-        if isinstance(query, AskLedger) and query.sku is not None:
+        if isinstance(query, LedgerQuery) and query.sku is not None:
             return await self.ask(ask_after(after))
         parts = reading.split_query(query, len(self._clients))
         async with self._reads(parts, options) as requests:

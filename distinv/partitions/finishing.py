@@ -39,9 +39,9 @@ from distinv.errors import (
     Unavailable,
     UnknownReservation,
 )
-from distinv.inventory.protocol.commands import About, Fulfill, Release
+from distinv.inventory.protocol.commands import Fulfill, Metadata, Release
 from distinv.inventory.protocol.compatibility import effects_of
-from distinv.inventory.protocol.history import KeyUse, Record, accepted_again
+from distinv.inventory.protocol.history import KeyUse, Record, replayed_outcome
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import Cursor, Reservation, ReservationState
@@ -155,14 +155,19 @@ async def apply_decision(
         for surplus in found[1:]:
             await requests.send(number, Release(surplus.id))
         if found[0].state == "fulfilled":
-            return accepted_again(await _record(requests, number, found[0].version))
+            return replayed_outcome(await _record(requests, number, found[0].version))
         return await fulfill(requests, attempt, number, found[0].id, about, key)
 
-    return sale(accepted_again(decision), await gather(others, complete))
+    return sale(replayed_outcome(decision), await gather(others, complete))
 
 
 async def fulfill(
-    requests: Requests, attempt: Attempt, number: int, secondary: int, about: About, key: str | None
+    requests: Requests,
+    attempt: Attempt,
+    number: int,
+    secondary: int,
+    about: Metadata,
+    key: str | None,
 ) -> Accepted:
     """Fulfill a secondary of a sold attempt, unless another client has already done so."""
     with suppress(ReservationClosed):
@@ -173,7 +178,7 @@ async def fulfill(
     ended = await requests.ask(number, asks.get_reservation(secondary))
     if ended.state != "fulfilled":
         raise lost_reservation(attempt, number)
-    return accepted_again(await _record(requests, number, ended.version))
+    return replayed_outcome(await _record(requests, number, ended.version))
 
 
 def sale(decision: Accepted, others: dict[int, Accepted]) -> Accepted:

@@ -30,7 +30,7 @@ from distinv.errors import (
     TimedOut,
     Unavailable,
 )
-from distinv.inventory.protocol.commands import About, Command, Commit, Fulfill, Reserve, Ship
+from distinv.inventory.protocol.commands import Command, Commit, Fulfill, Metadata, Reserve, Ship
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.outcomes import Accepted
 from distinv.model import Reservation
@@ -212,7 +212,7 @@ class Order:
     async def _reserve(self, number: int, reference: str, step: str) -> Reservation:
         ship = self._parts[number][0]
         assert isinstance(ship, Ship)
-        reserve = Reserve(ship.lines, ship.location, TTL_US, About(reference=reference))
+        reserve = Reserve(ship.lines, ship.location, TTL_US, Metadata(reference=reference))
         call = Call((reserve,), self._step_key(reference, step), last_reservation)
         return await self._requests.call(number, call)
 

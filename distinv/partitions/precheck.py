@@ -12,7 +12,7 @@ from distinv.errors import DistinvError
 from distinv.inventory.protocol import commands as c
 from distinv.inventory.protocol.declarations import ItemEntry, Stock
 from distinv.inventory.protocol.queries import Unknown
-from distinv.inventory.protocol.refusals import Reason, code_of, text_of
+from distinv.inventory.protocol.rejections import Reason, code_of, message_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import MAIN, Shortage
 from distinv.partitions.requests import Requests
@@ -88,6 +88,6 @@ async def _check_empty(requests: Requests, number: int, location: str) -> None:
 
 
 def _rejection(reason: Reason, name: str, index: int) -> DistinvError:
-    error = class_of(code_of(reason))(text_of(reason, (name,)), seq=NO_SEQ)
+    error = class_of(code_of(reason))(message_of(reason, (name,)), seq=NO_SEQ)
     error.operation = index
     return error

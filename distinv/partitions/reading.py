@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol import queries as q
-from distinv.inventory.protocol.declarations import QUERIES, Answered, require_all
+from distinv.inventory.protocol.declarations import QUERIES, QueryRouting, require_all
 from distinv.inventory.protocol.hashes import digest_of
 from distinv.inventory.protocol.outcomes import LocationRow
 from distinv.inventory.protocol.rules import LIMITS
@@ -34,31 +34,31 @@ def split_query(query: q.Query, count: int) -> Parts:
     """Return the query for each partition. Raises InvalidRequest if `query` cannot be split."""
     everywhere = range(1, count + 1)
     match query:
-        case q.AskLevels():
+        case q.LevelsQuery():
             keys: dict[int, list[tuple[str, str]]] = {}
             for key in query.keys:
                 keys.setdefault(partition_number(key[0], count), []).append(key)
-            return {number: q.AskLevels(tuple(own)) for number, own in keys.items()}
-        case q.AskUnknown():
+            return {number: q.LevelsQuery(tuple(own)) for number, own in keys.items()}
+        case q.UnknownNamesQuery():
             skus: dict[int, list[str]] = {number: [] for number in everywhere}
             for sku in query.skus:
                 skus[partition_number(sku, count)].append(sku)
             return {number: replace(query, skus=tuple(own)) for number, own in skus.items()}
-        case q.AskReservations(id=int(reservation)):
+        case q.ReservationsQuery(id=int(reservation)):
             number, local = local_id(reservation, count)
             return {number: replace(query, id=local)}
         # Allow for the hidden layout row.
-        case q.AskItems() if LAYOUT_SKU.startswith(query.prefix):
+        case q.ItemListQuery() if LAYOUT_SKU.startswith(query.prefix):
             limit = min(query.limit + 1, LIMITS.page_rows)
             return dict.fromkeys(everywhere, replace(query, limit=limit))
-        case q.AskLedger(since_seq=int(), sku=None):
+        case q.LedgerQuery(since_seq=int(), sku=None):
             raise InvalidRequest(
                 "since cannot be a seq here, because each partition has its own; pass a time "
                 "instead, or specify a SKU"
             )
-        case q.AskCounts():
+        case q.CountsQuery():
             raise InvalidRequest(NO_STOCKTAKES)
-    if query.answered is Answered.REFUSED:
+    if query.routing is QueryRouting.REJECTED:
         raise InvalidRequest(
             "each partition has its own history; query one of the clients in .partitions instead"
         )
@@ -70,9 +70,9 @@ def split_query(query: q.Query, count: int) -> Parts:
 async def query_partition(requests: Requests, number: int, query: q.Query) -> Any:
     """Return one partition's result without distinv's internal rows."""
     found = await requests.answer(number, query)
-    if isinstance(query, q.AskItems):
+    if isinstance(query, q.ItemListQuery):
         return replace(found, items=tuple(row for row in found.items if row.sku != LAYOUT_SKU))
-    if isinstance(query, q.AskReservations):
+    if isinstance(query, q.ReservationsQuery):
         rows = [
             row for row in found.reservations if query.id or not row.reference.startswith(ORDER)
         ]
@@ -82,7 +82,7 @@ async def query_partition(requests: Requests, number: int, query: q.Query) -> An
 
 async def answer(requests: Requests, query: q.Query, parts: Parts) -> Any:
     """Return the result of `query`, given the `parts` that `split_query` produced for it."""
-    if query.answered is Answered.MERGED:
+    if query.routing is QueryRouting.MERGED:
         return await _MERGE[type(query)](requests, query, parts)
     (only,) = await _query_each(requests, parts)
     return only
@@ -92,22 +92,22 @@ async def _query_each(requests: Requests, parts: Parts) -> list[Any]:
     return list((await gather(parts, lambda n: query_partition(requests, n, parts[n]))).values())
 
 
-async def _items(requests: Requests, query: q.AskItems, parts: Parts) -> q.Items:
+async def _items(requests: Requests, query: q.ItemListQuery, parts: Parts) -> q.Items:
     return q.Items(NO_SEQ, *_page(await _query_each(requests, parts), query.limit, "items", "sku"))
 
 
-async def _level_list(requests: Requests, query: q.AskLevelList, parts: Parts) -> q.Levels:
+async def _level_list(requests: Requests, query: q.LevelListQuery, parts: Parts) -> q.Levels:
     found = await _query_each(requests, parts)
     return q.Levels(NO_SEQ, *_page(found, query.limit, "levels", "sku", "location"))
 
 
-async def _low_stock(requests: Requests, query: q.AskLowStock, parts: Parts) -> q.LowStocks:
+async def _low_stock(requests: Requests, query: q.LowStockQuery, parts: Parts) -> q.LowStocks:
     return q.LowStocks(
         NO_SEQ, *_page(await _query_each(requests, parts), query.limit, "rows", "sku")
     )
 
 
-async def _levels(requests: Requests, query: q.AskLevels, parts: Parts) -> q.Levels:
+async def _levels(requests: Requests, query: q.LevelsQuery, parts: Parts) -> q.Levels:
     found: list[q.Levels] = await _query_each(requests, parts)
     if len(found) == 1:
         return found[0]
@@ -115,7 +115,7 @@ async def _levels(requests: Requests, query: q.AskLevels, parts: Parts) -> q.Lev
     return q.Levels(NO_SEQ, tuple(rows[key] for key in query.keys))
 
 
-async def _unknown(requests: Requests, query: q.AskUnknown, parts: Parts) -> q.Unknown:
+async def _unknown(requests: Requests, query: q.UnknownNamesQuery, parts: Parts) -> q.Unknown:
     found = await _query_each(requests, parts)
     return q.Unknown(
         NO_SEQ,
@@ -137,7 +137,7 @@ def _page(pages: Sequence[Any], limit: int, field: str, *order: str) -> tuple[An
     return tuple(rows[:limit]), key(rows[limit - 1]) if len(rows) > limit else end
 
 
-async def _locations(requests: Requests, query: q.AskLocations, parts: Parts) -> q.Locations:
+async def _locations(requests: Requests, query: q.LocationsQuery, parts: Parts) -> q.Locations:
     """Merge the locations.
 
     A location must exist, or be sellable, in every partition to count as such.
@@ -151,14 +151,14 @@ async def _locations(requests: Requests, query: q.AskLocations, parts: Parts) ->
     return q.Locations(NO_SEQ, tuple(LocationRow(n, all(sellable[n]), NO_SEQ) for n in names))
 
 
-async def _digest(requests: Requests, query: q.AskDigest, parts: Parts) -> q.DigestValue:
+async def _digest(requests: Requests, query: q.DigestQuery, parts: Parts) -> q.DigestValue:
     """Compute the digest from all levels, because the partitions' digests cannot be combined."""
     stock: Counter[str] = Counter()
 
     async def read(number: int) -> None:
         after = None
         while True:
-            listing = q.AskLevelList("", None, None, after, LIMITS.page_rows)
+            listing = q.LevelListQuery("", None, None, after, LIMITS.page_rows)
             page = await requests.answer(number, listing)
             for row in page.levels:
                 stock[row.sku] += row.on_hand
@@ -170,16 +170,16 @@ async def _digest(requests: Requests, query: q.AskDigest, parts: Parts) -> q.Dig
 
 
 _MERGE: dict[type[q.Query], Callable[[Requests, Any, Parts], Awaitable[Any]]] = {
-    q.AskItems: _items,
-    q.AskLevelList: _level_list,
-    q.AskLowStock: _low_stock,
-    q.AskLevels: _levels,
-    q.AskLocations: _locations,
-    q.AskUnknown: _unknown,
-    q.AskDigest: _digest,
+    q.ItemListQuery: _items,
+    q.LevelListQuery: _level_list,
+    q.LowStockQuery: _low_stock,
+    q.LevelsQuery: _levels,
+    q.LocationsQuery: _locations,
+    q.UnknownNamesQuery: _unknown,
+    q.DigestQuery: _digest,
 }
 require_all(
-    [each for each in QUERIES if each.answered is Answered.MERGED],
+    [each for each in QUERIES if each.routing is QueryRouting.MERGED],
     _MERGE,
     "add a function to _MERGE in partitions/reading.py",
 )

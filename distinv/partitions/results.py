@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from distinv.errors import DistinvError, IdempotencyKeyReused, InsufficientStock
 from distinv.inventory.protocol.commands import Operation
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.inventory.protocol.refusals import Reason, text_of
+from distinv.inventory.protocol.rejections import Reason, message_of
 from distinv.model import Shortage
 
 NO_SEQ = 0
@@ -58,9 +58,9 @@ def shortage_error(shortages: Sequence[Shortage]) -> InsufficientStock:
     sku, location, requested, available = astuple(shortages[0])
     values, more = (requested, sku, location, available), len(shortages) - 1
     if more:
-        text = text_of(Reason.SEVERAL_TOO_FEW, (*values, more))
+        text = message_of(Reason.SEVERAL_TOO_FEW, (*values, more))
     else:
-        text = text_of(Reason.TOO_FEW, values)
+        text = message_of(Reason.TOO_FEW, values)
     return InsufficientStock(text, shortages=tuple(shortages), seq=NO_SEQ)
 
 

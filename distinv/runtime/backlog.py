@@ -43,7 +43,7 @@ class Backlog:
             if not follows(machine.position, missing):
                 raise StorageError("the store was replaced while it was being copied; try again")
             for entry in missing:
-                machine.apply(entry, answers=False)
+                machine.apply(entry, build_results=False)
 
 
 def read_backlog(data_dir: Path) -> Backlog:

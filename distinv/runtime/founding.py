@@ -19,7 +19,7 @@ from distinv.config import Limits, text_name
 from distinv.entry import ClusterId, NodeId, Position, Voter, VoterSet
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.file import is_half_exchanged, sync_directory, sync_file
+from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import StoreState, check_copy, read_state
 from distinv.inventory.database.snapshot import write_snapshot
@@ -80,7 +80,7 @@ def store_in(data_dir: Path) -> Path:
             f"{data_dir} belonged to a dissolved cluster, and a crash interrupted its archiving; "
             "start the server once to finish it"
         )
-    if is_half_exchanged(store):
+    if is_half_replaced(store):
         raise ConfigError(
             f"a crash interrupted the replacement of {store} by a snapshot; start the server "
             "once to finish it"

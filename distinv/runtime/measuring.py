@@ -13,7 +13,7 @@ from distinv._util.field_types import NUMBER_MAX
 from distinv.core.follower import Follower
 from distinv.entry import NO_BALLOT
 from distinv.inventory.protocol.commands import decode_command_untrusted, kind_of
-from distinv.inventory.protocol.outcomes import Accepted, Refused, Voided, decode_outcome
+from distinv.inventory.protocol.outcomes import Accepted, Cancelled, TextRejection, decode_outcome
 from distinv.runtime.observers import CommandAnswered, LeaderElected, Progress, Synced, Tick
 from distinv.server.engine import Engine
 from distinv.storage.api import EntryRecord, Record, Storage
@@ -68,9 +68,11 @@ class Measurements:
 
     def _on_answered(self, engine: Engine, request: Request, taken_us: int, result: bytes) -> None:
         decided = decode_outcome(result)
-        if isinstance(decided, Voided) or not request.command:
+        if isinstance(decided, Cancelled) or not request.command:
             return
-        if isinstance(decided, Refused) or (not isinstance(decided, Accepted) and decided.code):
+        if isinstance(decided, TextRejection) or (
+            not isinstance(decided, Accepted) and decided.code
+        ):
             outcome = decided.code
         else:
             outcome = "replayed" if decided.replayed else "accepted"

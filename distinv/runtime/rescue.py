@@ -21,8 +21,8 @@ from pathlib import Path
 from attrs import evolve
 
 from distinv.errors import ConfigError, StorageError
-from distinv.inventory.database.check import every_problem
-from distinv.inventory.database.file import is_half_exchanged, sync_directory, sync_file
+from distinv.inventory.database.check import untrusted_problems
+from distinv.inventory.database.file import is_half_replaced, sync_directory, sync_file
 from distinv.inventory.database.schema import check_copy, read_state
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.rules import LIMITS
@@ -110,14 +110,14 @@ def _copy(store: Path, path: Path) -> None:
 
 
 def _is_unchanged(store: Path, inode: int) -> bool:
-    return store.stat().st_ino == inode and not is_half_exchanged(store)
+    return store.stat().st_ino == inode and not is_half_replaced(store)
 
 
 def _check_backup(database: sqlite3.Connection, store: Path) -> None:
     """Raise StorageError if the copy could not be restored."""
     try:
         check_copy(database, str(store))
-        problem = next(every_problem(database, read_state(database), LIMITS), None)
+        problem = next(untrusted_problems(database, read_state(database), LIMITS), None)
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         problem = str(error)
     if problem is not None:

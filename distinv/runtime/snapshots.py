@@ -20,13 +20,13 @@ from distinv.config import Limits
 from distinv.entry import SnapshotHead
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.file import begin_to_write, sync_directory, sync_file
+from distinv.inventory.database.file import start_writeback, sync_directory, sync_file
 from distinv.inventory.database.schema import open_reader
 from distinv.inventory.database.snapshot import (
     Snapshot,
     SnapshotFile,
     install_snapshot,
-    look_at_snapshot,
+    verify_snapshot,
 )
 from distinv.inventory.state.ledger_table import read_last_record
 from distinv.server.engine import Engine
@@ -141,12 +141,12 @@ class FileSnapshots:
                 file.seek(offset)
                 file.write(data)
                 file.flush()
-                begin_to_write(file.fileno(), offset, len(data))
+                start_writeback(file.fileno(), offset, len(data))
         except OSError as error:
             raise disk_failure(self._data_dir, error) from error
 
     def look(self, head: SnapshotHead) -> None:
-        look_at_snapshot(self._incoming, head)
+        verify_snapshot(self._incoming, head)
         try:  # Sync here, in a thread, so that the loop does not have to wait for it.
             sync_file(self._head)
             sync_directory(self._data_dir)

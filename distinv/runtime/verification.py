@@ -11,7 +11,7 @@ from attrs import evolve, frozen
 
 from distinv.entry import EntryKind, decode_voters
 from distinv.errors import ConfigError, StorageError
-from distinv.inventory.database.check import every_problem
+from distinv.inventory.database.check import untrusted_problems
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import check_copy, read_state
 from distinv.inventory.database.snapshot import copy_store
@@ -99,7 +99,7 @@ def _compared(store: Path, database: sqlite3.Connection) -> Verified:
         (rows,) = database.execute("SELECT count(*) FROM ledger").fetchone()
         # A new server writes even the default location only with its first flush.
         blank = not (state.index or rows or database.execute("SELECT 1 FROM locations").fetchone())
-        for problem in () if blank else every_problem(database, state, LIMITS):
+        for problem in () if blank else untrusted_problems(database, state, LIMITS):
             found.append(problem)  # Append one at a time, because a later row may be unreadable.
     except (StorageError, sqlite3.Error, UnicodeDecodeError) as error:
         found.append(str(error).rstrip("."))

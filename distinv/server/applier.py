@@ -75,7 +75,7 @@ class Applier:
         if entry is None:
             entry = context.read_log(index, index, 1)[0]
         pending = front.pending > 0
-        applied = machine.apply(entry, answers=pending)
+        applied = machine.apply(entry, build_results=pending)
         if machine.dropped_keys is not control.keys.dropped:
             control.keys.enforce(machine.dropped_keys)
         if pending or front.in_log:

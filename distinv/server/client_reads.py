@@ -88,7 +88,7 @@ class ClientReads:
         if claims is None:
             return False
         denied = self._permissions.check_name(claims.name, claims)
-        denied = denied or self._machine.why_not_ask(query.query, claims)
+        denied = denied or self._machine.check_query_access(query.query, claims)
         if denied:
             self._send(client, QueryFailed(query.number, "permission_denied", denied, 0, None))
         return bool(denied)
@@ -193,7 +193,7 @@ class ClientReads:
         if read.query.min_seq > self._machine.seq:
             self._fail_lost(read.client, read.query)
             return
-        if self._machine.takes_long(read.query.query):
+        if self._machine.is_slow_query(read.query.query):
             self._answer_later(read)
             return
         result = self._machine.query(read.query.query)

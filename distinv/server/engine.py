@@ -362,7 +362,7 @@ class Engine:
         return turn
 
     def _start_job(self, kind: bytes) -> Callable[[], Any]:
-        return self.machine.long_reader(kind) if kind else self.machine.digest_reader()
+        return self.machine.slow_query_reader(kind) if kind else self.machine.digest_reader()
 
     @property
     def has_output(self) -> bool:

@@ -348,7 +348,7 @@ class Front:
         except InvalidRequest as problem:
             self._not_taken(client, key, message.copy, "invalid_request", str(problem))
             return False
-        if claims is not None and (denied := self._machine.why_not(command, claims)):
+        if claims is not None and (denied := self._machine.check_command_access(command, claims)):
             self._deny(client, message, claims, denied)
             return False
         needed = command.protocol
@@ -472,5 +472,7 @@ class OlderClients:
             return replace(message, reason="invalid_request") if earlier else message
         if (kind is not Reply and kind is not Answer) or self._protocol_of(client) >= MARKS_SINCE:
             return message
-        convert = machine.result_for_protocol_2 if kind is Reply else machine.answer_for_protocol_2
+        convert = (
+            machine.result_for_protocol_2 if kind is Reply else machine.query_result_for_protocol_2
+        )
         return replace(message, result=convert(message.result))

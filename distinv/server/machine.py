@@ -61,8 +61,8 @@ class Machine(Protocol):
         """The cluster settings in effect: the last ones applied, initially those of protocol 1."""
         ...
 
-    def apply(self, entry: Entry, *, answers: bool = True) -> Sequence[CommandResult]:
-        """Apply an entry. If `answers` is false, the results are not needed and may be omitted."""
+    def apply(self, entry: Entry, *, build_results: bool = True) -> Sequence[CommandResult]:
+        """Apply an entry. If `build_results` is false, the results are not needed and may be omitted."""
         ...
 
     @property
@@ -86,11 +86,11 @@ class Machine(Protocol):
         """Return whether a session was recently opened under this name."""
         ...
 
-    def why_not(self, command: Any, claims: Claims) -> str:
+    def check_command_access(self, command: Any, claims: Claims) -> str:
         """Return the reason why `claims` do not permit a decoded command, or "" if they do."""
         ...
 
-    def why_not_ask(self, query: bytes, claims: Claims) -> str:
+    def check_query_access(self, query: bytes, claims: Claims) -> str:
         """Return the reason why `claims` do not permit a query, or "" if they do."""
         ...
 
@@ -115,7 +115,7 @@ class Machine(Protocol):
         """Re-encode a result for a client of protocol 1 or 2."""
         ...
 
-    def answer_for_protocol_2(self, answer: bytes) -> bytes:
+    def query_result_for_protocol_2(self, answer: bytes) -> bytes:
         """Re-encode a result of `query` for a client of protocol 1 or 2."""
         ...
 
@@ -128,11 +128,11 @@ class Machine(Protocol):
         """Return whether a watch query has no changes to report yet, and can therefore wait."""
         ...
 
-    def takes_long(self, data: bytes) -> bool:
-        """Return whether a query is slow and must run through `long_reader` instead of `query`."""
+    def is_slow_query(self, data: bytes) -> bool:
+        """Return whether a query is slow and must run through `slow_query_reader` instead of `query`."""
         ...
 
-    def long_reader(self, data: bytes) -> Callable[[], bytes]:
+    def slow_query_reader(self, data: bytes) -> Callable[[], bytes]:
         """Return a function that runs a slow query in any thread, on this state or a later one."""
         ...
 

@@ -18,7 +18,7 @@ from distinv.errors import (
     Unavailable,
     VersionMismatch,
 )
-from distinv.inventory.protocol.queries import Fate
+from distinv.inventory.protocol.queries import KeyStatus
 from distinv.web.problems import Refused
 
 KEYS_KEPT = 50_000
@@ -62,7 +62,7 @@ async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = Fa
 
 async def is_stored(client: InventoryClient, key: str) -> bool:
     with suppress(InvalidRequest):  # its quotes can make a key too long
-        return (await backend_of(client).ask(asks.resolve(key))).fate is not Fate.ABSENT
+        return (await backend_of(client).ask(asks.resolve(key))).status is not KeyStatus.ABSENT
     return False
 
 

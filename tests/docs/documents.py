@@ -7,7 +7,7 @@ Every Python block of `docs/` bears a mark, an HTML comment in the line before i
     <!-- test: program -->    typed as a program, beside a running server (test_quickstart.py)
     <!-- test: hook -->       the exact signature of a hook
     <!-- test: election X --> executed; its election X leads clusters in the simulator
-    <!-- test: interface -->  the inventory's methods (tests/inventory/test_faces.py)
+    <!-- test: interface -->  the inventory's methods (tests/inventory/test_client_interfaces.py)
     <!-- test: tutorial -->   executed with all that stands around it (test_tutorial.py)
 """
 

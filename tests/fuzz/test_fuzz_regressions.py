@@ -25,7 +25,7 @@ from distinv.entry import (
 )
 from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.check import every_problem
+from distinv.inventory.database.check import untrusted_problems
 from distinv.inventory.database.schema import read_state
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.history import Effect
@@ -361,15 +361,15 @@ def test_verify_reports_undecodable_rows(table: str) -> None:
     """Regression: `distinv verify` raised DecodeError."""
     with closing(opened(worked_copy())) as database:
         database.execute(f"UPDATE {table} SET body = x'c1'")
-        found = list(every_problem(database, read_state(database), Limits()))
+        found = list(untrusted_problems(database, read_state(database), Limits()))
     assert [each for each in found if "cannot be read" in each]
 
 
 @pytest.mark.parametrize("answer", [queries.Number(1, 2), queries.Levels(1, ())])
-def test_query_rejects_result_of_the_wrong_type(answer: queries.Answer) -> None:
+def test_query_rejects_result_of_the_wrong_type(answer: queries.QueryResult) -> None:
     """Regression: AttributeError and IndexError reached the caller."""
     with pytest.raises(InvalidRequest):
-        asks.level("apple").value(queries.encode_answer(answer))
+        asks.level("apple").value(queries.encode_query_result(answer))
 
 
 def test_watch_reports_no_change_for_command_without_effects() -> None:

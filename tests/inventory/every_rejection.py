@@ -9,7 +9,6 @@ from inventory_kit import START_US
 
 from distinv.config import Limits
 from distinv.inventory.protocol.commands import (
-    About,
     Adjust,
     ApplyCount,
     Command,
@@ -20,6 +19,7 @@ from distinv.inventory.protocol.commands import (
     Extend,
     Fulfill,
     LineRow,
+    Metadata,
     OpenCount,
     Operation,
     PutItem,
@@ -148,10 +148,10 @@ def _invalid_commands(character: str) -> Iterator[bytes]:
     yield encode_command(Command((Ship(one(), "main"),), key="k" * 41))
     yield encode_command(Command((Ship(one(), "main"),), key=session_key(1, 1)))
     for about in (
-        About(reason="r" * 8),
-        About(reference=character * 6),
-        About(note="n" * 100),
-        About(occurred_at_us=2**63),
+        Metadata(reason="r" * 8),
+        Metadata(reference=character * 6),
+        Metadata(note="n" * 100),
+        Metadata(occurred_at_us=2**63),
     ):
         yield encode_command(Command((Ship(one(), "main", about),)))
     for operation in (

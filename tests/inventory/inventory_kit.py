@@ -127,12 +127,12 @@ class Log:
         return applied
 
     def replay(
-        self, machine: StateMachine, last: int | None = None, *, answers: bool = True
+        self, machine: StateMachine, last: int | None = None, *, build_results: bool = True
     ) -> list[Applied]:
         """Apply the entries that `machine` has not seen yet, up to index `last`."""
         results = []
         for entry in self.entries[machine.position.index : last]:
-            results += machine.apply(entry, answers=answers)
+            results += machine.apply(entry, build_results=build_results)
         return results
 
 

@@ -22,8 +22,8 @@ from distinv.errors import (
     Unavailable,
 )
 from distinv.inventory.protocol.commands import decode_command_untrusted, session_key
-from distinv.inventory.protocol.outcomes import Refused, Trimmed, Voided, encode_outcome
-from distinv.inventory.protocol.queries import Failure, encode_answer
+from distinv.inventory.protocol.outcomes import Cancelled, TextRejection, Trimmed, encode_outcome
+from distinv.inventory.protocol.queries import Failure, encode_query_result
 from distinv.model import Line
 
 BUILDERS = {
@@ -218,7 +218,7 @@ def test_rejection_raises_the_error_class_of_its_code() -> None:
     ordered = (errors.InvalidRequest, errors.NotFound, errors.Rejected)
     for kind in kinds:
         if issubclass(kind, ordered):
-            rejected = encode_outcome(Refused(7, 0, kind.code, "because"))
+            rejected = encode_outcome(TextRejection(7, 0, kind.code, "because"))
             with pytest.raises(kind, match="because") as caught:
                 call.value(rejected)
             assert type(caught.value) is kind
@@ -228,7 +228,9 @@ def test_rejection_raises_the_error_class_of_its_code() -> None:
 
 def test_unknown_error_code_raises_rejected() -> None:
     with pytest.raises(errors.Rejected, match="later"):
-        calls.receive({"A": 1}).value(encode_outcome(Refused(7, 0, "from_the_future", "later")))
+        calls.receive({"A": 1}).value(
+            encode_outcome(TextRejection(7, 0, "from_the_future", "later"))
+        )
 
 
 def test_trimmed_outcome_keeps_seq_and_code() -> None:
@@ -246,7 +248,7 @@ def test_trimmed_outcome_keeps_seq_and_code() -> None:
 
 def test_cancelled_command_raises_unavailable() -> None:
     with pytest.raises(Unavailable):
-        calls.receive({"A": 1}).value(encode_outcome(Voided(0)))
+        calls.receive({"A": 1}).value(encode_outcome(Cancelled(0)))
 
 
 def test_invalid_or_failed_response_raises() -> None:
@@ -255,4 +257,4 @@ def test_invalid_or_failed_response_raises() -> None:
     with pytest.raises(DistinvError):
         asks.level("A").value(b"")
     with pytest.raises(errors.UnknownItem):
-        asks.level("A").value(encode_answer(Failure(3, "unknown_item", "no")))
+        asks.level("A").value(encode_query_result(Failure(3, "unknown_item", "no")))

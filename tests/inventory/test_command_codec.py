@@ -25,7 +25,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.hashes import payload_hash
 from distinv.inventory.protocol.outcomes import decode_outcome
-from distinv.inventory.protocol.queries import decode_answer, decode_query_untrusted
+from distinv.inventory.protocol.queries import decode_query_result, decode_query_untrusted
 from distinv.model import Line
 
 SAMPLES: list[calls.Call[Any]] = [
@@ -69,7 +69,12 @@ def test_query_encoding_round_trips(ask: calls.Ask[Any]) -> None:
 @settings(max_examples=300)
 @given(st.binary(max_size=60))
 def test_random_bytes_raise_only_invalid_request(data: bytes) -> None:
-    for decode in (decode_command_untrusted, decode_query_untrusted, decode_outcome, decode_answer):
+    for decode in (
+        decode_command_untrusted,
+        decode_query_untrusted,
+        decode_outcome,
+        decode_query_result,
+    ):
         try:
             decode(data)
         except InvalidRequest:

@@ -15,7 +15,7 @@ from distinv.api import calls
 from distinv.config import Limits
 from distinv.errors import IdempotencyKeyReused, InsufficientStock, TooManyKeys
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.outcomes import Accepted, Refused
+from distinv.inventory.protocol.outcomes import Accepted, TextRejection
 from distinv.inventory.state.key_filter import KeyFilter
 from distinv.model import Line
 
@@ -155,7 +155,7 @@ def test_key_is_recognized_in_another_session_after_a_flush() -> None:
     assert (again.seq, again.time_us, again.levels) == (first.seq, first.time_us, first.levels)
     assert again.replayed
     other = outcome(log.send(two, 2, calls.receive({"A": 2}, idempotency_key="k")))
-    assert isinstance(other, Refused)
+    assert isinstance(other, TextRejection)
     assert other.seq == log.machine.seq == 3
 
 
@@ -173,7 +173,7 @@ def test_replay_of_a_key_from_before_the_clock_is_deterministic() -> None:
     again = outcome(log.send(session, 3, calls.receive({"A": 1}, idempotency_key="k")))
     assert isinstance(again, Accepted)
     assert again.replayed
-    log.replay(unasked, answers=False)
+    log.replay(unasked, build_results=False)
     assert unasked.state_digest() == log.machine.state_digest()
     assert unasked.result(session, 3) == log.machine.result(session, 3)
 

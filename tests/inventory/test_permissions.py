@@ -75,13 +75,18 @@ def test_every_operation_needs_a_right() -> None:
 @pytest.mark.parametrize(("right", "call"), NEEDS)
 def test_command_needs_its_right(right: str, call: Call[Any]) -> None:
     shop, command = machine(), call.encode()
-    assert shop.why_not(decode_command_untrusted(command), make_claims("till-7", right)) == ""
+    assert (
+        shop.check_command_access(decode_command_untrusted(command), make_claims("till-7", right))
+        == ""
+    )
     others = [each for each in RIGHTS if each != right]
-    denial = shop.why_not(decode_command_untrusted(command), make_claims("till-7", others))
+    denial = shop.check_command_access(
+        decode_command_untrusted(command), make_claims("till-7", others)
+    )
     assert f"till-7 may not do this: it needs the right {right!r}" in denial
     if right != "catalogue":
         assert (
-            shop.why_not(
+            shop.check_command_access(
                 decode_command_untrusted(command),
                 make_claims("till-7", right, locations=["shop-1"]),
             )
@@ -94,8 +99,13 @@ def test_stock_change_at_another_location_is_denied(call: Call[Any]) -> None:
     """This includes locations implied by an id or seq, even one that has not been issued yet."""
     shop = machine()
     rights = ["sell", "receive", "count"]
-    assert shop.why_not(decode_command_untrusted(call.encode()), make_claims("boss", rights)) == ""
-    denial = shop.why_not(
+    assert (
+        shop.check_command_access(
+            decode_command_untrusted(call.encode()), make_claims("boss", rights)
+        )
+        == ""
+    )
+    denial = shop.check_command_access(
         decode_command_untrusted(call.encode()), make_claims("till-7", rights, locations=["shop-1"])
     )
     assert denial.startswith("till-7 may change stock at shop-1 only, and ")
@@ -104,20 +114,20 @@ def test_stock_change_at_another_location_is_denied(call: Call[Any]) -> None:
 def test_query_needs_read_right_except_to_resolve_own_commands() -> None:
     shop, seller, reader = machine(), make_claims("a", "sell"), make_claims("b", "read")
     query = asks.get_item("MUG").encode()
-    assert "needs the right 'read'" in shop.why_not_ask(query, seller)
-    assert shop.why_not_ask(query, reader) == ""
-    assert shop.why_not_ask(asks.resolve("my-key").encode(), seller) == ""
+    assert "needs the right 'read'" in shop.check_query_access(query, seller)
+    assert shop.check_query_access(query, reader) == ""
+    assert shop.check_query_access(asks.resolve("my-key").encode(), seller) == ""
     (session,) = shop._sessions._sessions
     theirs = asks.resolve(session_key(session, 1)).encode()
-    assert "needs the right 'read'" in shop.why_not_ask(theirs, seller)
-    assert shop.why_not_ask(theirs, make_claims("till", "sell")) == "", (
+    assert "needs the right 'read'" in shop.check_query_access(theirs, seller)
+    assert shop.check_query_access(theirs, make_claims("till", "sell")) == "", (
         "the session's owner may resolve it"
     )
 
 
 def test_permission_check_leaves_malformed_queries_to_validation() -> None:
     shop, seller = machine(), make_claims("a", "sell")
-    assert shop.why_not_ask(b"nonsense", seller) == ""
+    assert shop.check_query_access(b"nonsense", seller) == ""
 
 
 def test_reversing_a_rejected_command_passes_the_location_check() -> None:
@@ -129,7 +139,7 @@ def test_reversing_a_rejected_command_passes_the_location_check() -> None:
     log.send(session, 1, calls.ship({"MUG": 999}, location="shop-1"))
     counter = make_claims("till-7", "count", locations=["shop-1"])
     assert (
-        log.machine.why_not(
+        log.machine.check_command_access(
             decode_command_untrusted(calls.reverse(log.machine.seq).encode()), counter
         )
         == ""

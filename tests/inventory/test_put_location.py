@@ -17,7 +17,7 @@ from distinv import (
 )
 from distinv.client.backend import ClientBackend
 from distinv.inventory.protocol.commands import OPERATION_SINCE, Command, EnsureLocation
-from distinv.inventory.protocol.refusals import Reason, error_of
+from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.testing import MemoryCluster, jumping_clock
 
 

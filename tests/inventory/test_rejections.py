@@ -17,24 +17,24 @@ from distinv.api.values import refusal_of
 from distinv.errors import InsufficientStock, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import SCHEMA_VERSION, TABLES_VERSION
-from distinv.inventory.protocol import refusals
+from distinv.inventory.protocol import rejections
 from distinv.inventory.protocol.compatibility import outcome_for_protocol_2
 from distinv.inventory.protocol.outcomes import (
     Accepted,
-    Declined,
-    Refused,
+    CodedRejection,
+    TextRejection,
     Trimmed,
     decode_outcome,
     encode_within,
 )
-from distinv.inventory.protocol.refusals import Reason, reason_of, text_of
+from distinv.inventory.protocol.rejections import Reason, message_of, reason_of
 from distinv.wire.batch import Agreement
 from distinv.wire.shared_limits import told
 
 NEW_EMOJI = "\U0001fae8"
 """A Unicode 15 emoji, which `repr` escapes before Python 3.12 and prints as is since then."""
 
-decode = msgspec.msgpack.Decoder(Declined).decode
+decode = msgspec.msgpack.Decoder(CodedRejection).decode
 
 
 def play(character: str, protocol: int) -> tuple[Log, Sequence[bytes]]:
@@ -71,20 +71,20 @@ def test_every_reason_occurs_and_has_a_message() -> None:
     coded = [decode(result) for result in results]
     later = {each for each in Reason if each > Reason.SEQ_NUMBER}  # See test_unit_changes.py.
     assert {each.reason for each in coded} == set(Reason) - {Reason.INVALID} - later
-    assert all(text_of(each.reason, each.values) for each in coded)
+    assert all(message_of(each.reason, each.values) for each in coded)
 
 
 def test_rewording_messages_does_not_change_protocol_2_state(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     log, results = play(NEW_EMOJI, 2)
-    for reason, (kind, _) in refusals._MESSAGES.items():
-        monkeypatch.setitem(refusals._MESSAGES, reason, (kind, "Nein."))
+    for reason, (kind, _) in rejections._MESSAGES.items():
+        monkeypatch.setitem(rejections._MESSAGES, reason, (kind, "Nein."))
     reworded, others = play(NEW_EMOJI, 2)
     assert others == results
     assert reworded.machine.state_digest() == log.machine.state_digest()
     rejected = decode_outcome(others[0])
-    assert isinstance(rejected, Refused)
+    assert isinstance(rejected, TextRejection)
     assert rejected.message == "Nein."
 
 
@@ -97,9 +97,9 @@ def test_first_release_clients_get_unchanged_rejections() -> None:
 
 def test_unknown_reason_falls_back_to_the_default_message() -> None:
     for reason, values in ((9_999, ()), (Reason.LEVEL_OVERFLOW, ("one value too few",))):
-        coded = Declined(5, 0, "insufficient_stock", reason, values)
+        coded = CodedRejection(5, 0, "insufficient_stock", reason, values)
         rejected = decode_outcome(msgspec.msgpack.encode(coded))
-        assert isinstance(rejected, Refused)
+        assert isinstance(rejected, TextRejection)
         error = refusal_of(rejected)
         assert type(error) is InsufficientStock
         assert str(error).startswith("Not enough stock")
@@ -110,7 +110,7 @@ def test_reason_of_defaults_to_invalid() -> None:
 
 
 def test_oversized_rejection_keeps_its_code() -> None:
-    coded = Declined(5, 7, "unknown_item", Reason.NO_ITEM, ("A" * 100,))
+    coded = CodedRejection(5, 7, "unknown_item", Reason.NO_ITEM, ("A" * 100,))
     assert decode_outcome(encode_within(coded, 50)) == Trimmed(5, 7, "unknown_item")
 
 
@@ -127,8 +127,8 @@ def test_rejection_stored_as_text_survives_the_protocol_upgrade() -> None:
     assert first.result == log.machine.result(session, 1)
     assert second.result == log.machine.result(session, 2)
     original, again = outcome(first), outcome(second)
-    assert isinstance(original, Refused)
-    assert isinstance(again, Refused)
+    assert isinstance(original, TextRejection)
+    assert isinstance(again, TextRejection)
     assert original.message == again.message
     assert len(second.result) < len(first.result)
 

@@ -8,7 +8,7 @@ import pytest
 from inventory_kit import CheckedStore, intercept
 
 from distinv.errors import NoLeader, OutcomeUnknown, ReservationClosed, ReservationExpired
-from distinv.inventory.protocol.queries import AskCounts, AskReservations
+from distinv.inventory.protocol.queries import CountsQuery, ReservationsQuery
 
 MINUTE_US = 60 * 1_000_000
 
@@ -48,7 +48,7 @@ def test_replay_with_failed_read_raises_outcome_unknown(shop: CheckedStore) -> N
     """Unavailable would mean "not applied", so the caller would reserve again with a new key."""
 
     def unreadable(ask: Any, asked: Any) -> Any:
-        if isinstance(asked.query, AskReservations | AskCounts):
+        if isinstance(asked.query, ReservationsQuery | CountsQuery):
             raise NoLeader("nobody leads just now")
         return ask(asked)
 

@@ -13,7 +13,7 @@ from distinv.api import calls
 from distinv.config import Limits, SharedLimits
 from distinv.errors import ConfigError, TooManyKeys, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.outcomes import Accepted, Refused
+from distinv.inventory.protocol.outcomes import Accepted, TextRejection
 from distinv.wire.batch import Agreement, SessionCommand
 from distinv.wire.shared_limits import Limit, told
 
@@ -27,8 +27,8 @@ def keyed(sku: str) -> bytes:
 
 def code(log: Log, session: int, number: int) -> str:
     result = outcome(log.send(session, number, keyed(f"item {number}")))
-    assert isinstance(result, Accepted | Refused)
-    return result.code if isinstance(result, Refused) else ""
+    assert isinstance(result, Accepted | TextRejection)
+    return result.code if isinstance(result, TextRejection) else ""
 
 
 def test_differently_configured_servers_reach_the_same_state() -> None:

@@ -13,7 +13,7 @@ from distinv.api.store import InventoryStore
 from distinv.api.values import Resolution
 from distinv.errors import InsufficientStock, OutcomeUnknown, UnknownItem
 from distinv.inventory.protocol.commands import session_key
-from distinv.inventory.protocol.queries import Fate
+from distinv.inventory.protocol.queries import KeyStatus
 from distinv.model import Receipt
 
 
@@ -35,15 +35,15 @@ def test_resolve_reports_each_status_of_a_session_key(log: Log) -> None:
     log.send(session, 2, calls.receive({"A": 1}), lowest=2)
     log.send(session, 3, calls.ship({"A": 9}), lowest=2)
     log.send(session, 4, b"", lowest=2)
-    fates = [ask(log, session_key(session, number)).fate for number in range(7)]
+    fates = [ask(log, session_key(session, number)).status for number in range(7)]
     assert fates == [
-        Fate.UNKNOWN,
-        Fate.DROPPED,
-        Fate.DECIDED,
-        Fate.DECIDED,
-        Fate.DECIDED,
-        Fate.UNDECIDED,
-        Fate.UNDECIDED,
+        KeyStatus.UNKNOWN,
+        KeyStatus.DROPPED,
+        KeyStatus.DECIDED,
+        KeyStatus.DECIDED,
+        KeyStatus.DECIDED,
+        KeyStatus.UNDECIDED,
+        KeyStatus.UNDECIDED,
     ]
     receipt = ask(log, session_key(session, 2)).conclude()
     assert isinstance(receipt, Receipt)
@@ -63,7 +63,7 @@ def test_closing_the_session_decides_undecided_commands(log: Log) -> None:
     session = log.open()
     log.send(session, 1, calls.receive({"A": 1}))
     undecided = ask(log, session_key(session, 2))
-    assert (undecided.fate, undecided.session) == (Fate.UNDECIDED, session)
+    assert (undecided.status, undecided.session) == (KeyStatus.UNDECIDED, session)
     log.close(undecided.session)
     assert ask(log, session_key(session, 2)).conclude() is None
     assert log.send(session, 2, calls.receive({"A": 1})).kind == "expired"
@@ -71,7 +71,7 @@ def test_closing_the_session_decides_undecided_commands(log: Log) -> None:
     log.now_us += DAY_US
     log.open(7)
     for number in (1, 2):
-        assert ask(log, session_key(session, number)).fate is Fate.UNKNOWN
+        assert ask(log, session_key(session, number)).status is KeyStatus.UNKNOWN
 
 
 def test_resolve_with_explicit_keys(shop: CheckedStore) -> None:

@@ -15,7 +15,7 @@ from reference_model_kit import LIMITS, Workload
 from distinv.api import asks
 from distinv.api.watching import Watch
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.outcomes import Accepted, Refused
+from distinv.inventory.protocol.outcomes import Accepted, TextRejection
 from distinv.model import Change, Progress
 from distinv.testing.reference.model import Operation, ReferenceModel, build, plain
 from distinv.wire.batch import Agreement, SessionCommand
@@ -105,7 +105,7 @@ def check_side_activities(batches: list[Batch]) -> None:
         assert log.replay(busy) == results
         for (several, key), result in zip(commands, map(outcome, results), strict=True):
             expected = model.execute(several, key)
-            assert isinstance(result, Accepted | Refused)
+            assert isinstance(result, Accepted | TextRejection)
             code = "" if isinstance(result, Accepted) else result.code
             assert (result.seq, code) == (expected.receipt["seq"], expected.code)
         busy = after(then, busy)
@@ -135,7 +135,7 @@ def check_waiting_clients(batches: list[Batch], timeless: int) -> None:
             *[SessionCommand(session, each, 0, data) for each, data in enumerate(sent, number + 1)]
         )
         number += len(sent)
-        log.replay(quiet, answers=then == "ask")
+        log.replay(quiet, build_results=then == "ask")
         assert quiet.state_digest() == log.machine.state_digest()
         quiet = after(then, quiet)
     for each in range(1, number + 1):

@@ -13,9 +13,9 @@ from distinv.errors import StorageError, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import (
     Accepted,
-    Refused,
+    Cancelled,
+    TextRejection,
     Trimmed,
-    Voided,
     decode_outcome,
     encode_outcome,
 )
@@ -92,9 +92,9 @@ def test_one_entry_holds_commands_of_many_sessions(log: Log) -> None:
 
 def test_cancel_consumes_its_number_but_no_seq(log: Log, session: int) -> None:
     log.now_us += 9
-    assert outcome(log.send(session, 2, b"")) == Voided(log.now_us)
+    assert outcome(log.send(session, 2, b"")) == Cancelled(log.now_us)
     late = log.send(session, 2, RECEIVE)
-    assert isinstance(outcome(late), Voided)
+    assert isinstance(outcome(late), Cancelled)
     assert (on_hand(log), log.machine.seq) == (0, 1)
 
 
@@ -106,7 +106,7 @@ def test_cancel_after_apply_returns_original_result(log: Log, session: int) -> N
 @pytest.mark.parametrize("data", [b"\xc1", b"\x92\x91", b"\xd9", bytes(3_000_000)])
 def test_malformed_command_is_rejected_with_a_seq(log: Log, session: int, data: bytes) -> None:
     result = outcome(log.send(session, 2, data))
-    assert isinstance(result, Refused)
+    assert isinstance(result, TextRejection)
     assert result.code in ("invalid_request", "too_many_lines")
     assert (result.seq, result.time_us, log.machine.seq) == (2, log.now_us, 2)
     assert log.send(session, 3, RECEIVE).kind == "result"
@@ -154,7 +154,7 @@ def test_seq_counts_only_accepted_and_rejected_commands(log: Log, session: int) 
     assert log.machine.seq == 1
     rejected = outcome(log.send(session, 3, calls.ship({"A": 1})))
     accepted = outcome(log.send(session, 4, calls.receive({"A": 1}, idempotency_key="k")))
-    assert isinstance(rejected, Refused)
+    assert isinstance(rejected, TextRejection)
     assert isinstance(accepted, Accepted)
     assert (rejected.seq, accepted.seq) == (2, 3)
     log.send(session, 5, calls.receive({"A": 1}, idempotency_key="k"))

@@ -22,7 +22,7 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database import file
 from distinv.inventory.database import snapshot as inventory_snapshot
 from distinv.inventory.database.schema import SCHEMA_VERSION
-from distinv.inventory.database.snapshot import Snapshot, install_snapshot, look_at_snapshot
+from distinv.inventory.database.snapshot import Snapshot, install_snapshot, verify_snapshot
 from distinv.inventory.protocol.outcomes import Accepted
 
 SKUS = [f"sku-{number:03}" for number in range(200)]
@@ -31,7 +31,7 @@ KEYED = calls.receive({"sku-000": 7}, idempotency_key="k")
 
 def verify_and_install(incoming: Path, store: Path, head: SnapshotHead) -> None:
     """Verify and install a received snapshot, as a server does."""
-    look_at_snapshot(incoming, head)
+    verify_snapshot(incoming, head)
     install_snapshot(incoming, store)
 
 

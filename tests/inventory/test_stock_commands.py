@@ -25,7 +25,7 @@ from distinv.errors import (
     UnknownLocation,
 )
 from distinv.inventory.protocol.commands import Command, LineRow, Receive, encode_command
-from distinv.inventory.protocol.outcomes import Accepted, Refused
+from distinv.inventory.protocol.outcomes import Accepted, TextRejection
 from distinv.model import Level, Line, Receipt, Shortage
 
 Move = Callable[[CheckedStore, Any], Any]
@@ -266,7 +266,7 @@ def test_largest_level_is_stored_exactly() -> None:
     assert isinstance(outcome(log.send(session, 2, everything)), Accepted)
     log.machine.flush()
     rejected = outcome(log.send(session, 3, calls.receive({"A": 1})))
-    assert isinstance(rejected, Refused)
+    assert isinstance(rejected, TextRejection)
     assert rejected.code == "invalid_quantity"
     ask = asks.level("A")
     assert ask.value(log.machine.query(ask.encode())).available == 2**63 - 1

@@ -22,7 +22,7 @@ from distinv.credentials import RIGHTS, make_claims
 from distinv.inventory.permissions import check_read
 from distinv.inventory.protocol import declarations as d
 from distinv.inventory.protocol import queries
-from distinv.inventory.protocol.commands import NOTHING, About, Command, Kind
+from distinv.inventory.protocol.commands import NO_METADATA, Command, Kind, Metadata
 from distinv.inventory.protocol.history import ledger_rows
 from distinv.inventory.protocol.outcomes import CountRow, ReservationRow
 from distinv.partitions.routing import partition_number
@@ -95,10 +95,12 @@ def test_command_needs_exactly_its_declared_right(name):
         operation = operation_of(steps)
         others = [each for each in RIGHTS if each != operation.right]
         with run_in_store(steps)[0] as store:
-            denial = store.machine.why_not(Command((operation,)), make_claims("till", others))
+            denial = store.machine.check_command_access(
+                Command((operation,)), make_claims("till", others)
+            )
             assert f"it needs the right {operation.right!r}" in denial
             claims = make_claims("till", operation.right)
-            assert store.machine.why_not(Command((operation,)), claims) == ""
+            assert store.machine.check_command_access(Command((operation,)), claims) == ""
 
 
 def changed_locations(record):
@@ -125,7 +127,7 @@ def test_command_is_denied_at_a_foreign_location(name):
             for foreign in () if is_catalogue else LOCATIONS:
                 own = [each for each in LOCATIONS if each != foreign]
                 claims = make_claims("till", operation.right, locations=own)
-                denial = store.machine.why_not(Command((operation,)), claims)
+                denial = store.machine.check_command_access(Command((operation,)), claims)
                 assert (f"not at {foreign}" in denial) == (foreign in changed), steps[-1]
 
 
@@ -171,13 +173,13 @@ def test_incomplete_declaration_is_rejected():
     declared = {"since": 3, "kind": Kind.SHIP, "reason": None, "across": d.Across.REJECTED}
 
     class Untouching(d.BaseOperation, frozen=True, tag=200):
-        about: About = NOTHING
+        about: Metadata = NO_METADATA
 
         def check(self, limits): ...
 
     class Shadowing(d.BaseOperation, frozen=True, tag=200):
         kind: str
-        about: About = NOTHING
+        about: Metadata = NO_METADATA
 
         def check(self, limits): ...
 
@@ -328,9 +330,9 @@ def query_examples():
         for _ in range(8)
     ]
     return [each.query for each in built] + [
-        queries.AskResolve("s0000000000000001:1"),
-        queries.AskHistory((1, 0), 10),
-        queries.AskUnknown(("A",), ("main",)),
+        queries.ResolveQuery("s0000000000000001:1"),
+        queries.HistoryQuery((1, 0), 10),
+        queries.UnknownNamesQuery(("A",), ("main",)),
     ]
 
 

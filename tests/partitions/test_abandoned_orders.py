@@ -26,7 +26,7 @@ from partitioned_shop import (
 from distinv import ConfigError, InsufficientStock, PartitionedClient
 from distinv.api.backend import backend_of
 from distinv.inventory.protocol.commands import Commit, Fulfill
-from distinv.inventory.protocol.queries import AskReservations
+from distinv.inventory.protocol.queries import ReservationsQuery
 from distinv.partitions import abandoned
 from distinv.partitions.abandoned import AbandonedOrders
 from distinv.partitions.ordering import TTL_US
@@ -65,7 +65,7 @@ async def record_queries(shop: PartitionedClient, sku: str) -> AsyncIterator[lis
 
     async def record(request: Any) -> Any:
         answer = await ask(request)
-        if isinstance(request.query, AskReservations):
+        if isinstance(request.query, ReservationsQuery):
             answers.append(answer)
         return answer
 

@@ -17,31 +17,31 @@ from distinv.errors import (
     VersionMismatch,
 )
 from distinv.inventory.protocol import history
-from distinv.inventory.protocol.commands import NOTHING, About
+from distinv.inventory.protocol.commands import NO_METADATA, Metadata
 from distinv.inventory.protocol.compatibility import (
     PROTOCOL_2_FIELDS,
-    answer_for_protocol_2,
     effects_of,
     outcome_for_protocol_2,
+    query_result_for_protocol_2,
 )
 from distinv.inventory.protocol.history import Effect, Kind, LineEffect, decode_effects
 from distinv.inventory.protocol.outcomes import (
     Accepted,
     ClosedState,
+    CodedRejection,
     CountRow,
     CountState,
-    Declined,
     ItemRow,
     LocationRow,
-    Refused,
     ReservationRow,
     State,
+    TextRejection,
     ThresholdRow,
     decode_outcome,
     decode_recorded,
 )
-from distinv.inventory.protocol.queries import Counts, History, HistoryRow, decode_answer
-from distinv.inventory.protocol.refusals import Reason
+from distinv.inventory.protocol.queries import Counts, History, HistoryRow, decode_query_result
+from distinv.inventory.protocol.rejections import Reason
 
 NEW = 99
 """A kind, state or tag number that no release uses."""
@@ -71,7 +71,7 @@ def for_protocol_2(effect: Effect) -> tuple[Effect, ...]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setitem(history.KIND_NAMES, NEW, "write_off")
         patch.setitem(history.DEFAULT_REASONS, NEW, "damaged")
-        result = decode_answer(answer_for_protocol_2(encode(history_of(effect))))
+        result = decode_query_result(query_result_for_protocol_2(encode(history_of(effect))))
     return decode_effects(1, result.rows[0].body)
 
 
@@ -96,7 +96,7 @@ both_ways = pytest.mark.parametrize("seen", [in_the_client, for_protocol_2])
     ],
 )
 def test_new_kind_maps_to_the_closest_known_kind(seen, lines, subject, kinds):
-    effects = seen(Effect(NEW, About(reference="order"), lines, None, None, subject))
+    effects = seen(Effect(NEW, Metadata(reference="order"), lines, None, None, subject))
     assert [effect.kind for effect in effects] == kinds
     assert all((each.lines, each.about.reference) == (lines, "order") for each in effects)
 
@@ -104,7 +104,9 @@ def test_new_kind_maps_to_the_closest_known_kind(seen, lines, subject, kinds):
 @both_ways
 def test_stock_copy_applies_both_lines_and_item_of_a_new_kind(seen) -> None:
     copy = StockCopy()
-    copy.apply(history_of(*seen(Effect(NEW, NOTHING, MOVED, ITEM, LocationRow("main", True, 1)))))
+    copy.apply(
+        history_of(*seen(Effect(NEW, NO_METADATA, MOVED, ITEM, LocationRow("main", True, 1))))
+    )
     assert (copy.items["A"].name, copy.available("A")) == ("Apple", 4)
 
 
@@ -113,7 +115,7 @@ def test_stock_copy_applies_both_lines_and_item_of_a_new_kind(seen) -> None:
     [(in_the_client, "", "other"), (for_protocol_2, "", "damaged"), (for_protocol_2, "x", "x")],
 )
 def test_substitute_kind_does_not_use_its_default_reason(seen, given: str, reason: str) -> None:
-    (effect,) = seen(Effect(NEW, About(given), MOVED, None, None))
+    (effect,) = seen(Effect(NEW, Metadata(given), MOVED, None, None))
     assert effect.about.reason == reason
 
 
@@ -129,7 +131,7 @@ def test_substitute_kind_does_not_use_its_default_reason(seen, given: str, reaso
 )
 def test_store_rejects_a_row_that_a_client_tolerates(grown: tuple[object, ...]) -> None:
     (row,) = history_of(grown).rows
-    assert effects_of(row) == (Effect(Kind.ADJUST, About("other"), MOVED, None, None),)
+    assert effects_of(row) == (Effect(Kind.ADJUST, Metadata("other"), MOVED, None, None),)
     with pytest.raises(StorageError):
         decode_effects(row.seq, row.body)
 
@@ -144,7 +146,7 @@ def test_store_rejects_an_outcome_that_a_client_tolerates() -> None:
 @pytest.mark.parametrize("body", [b"\xc1", encode([[1]]), encode([[1, [], [[1]], None, None]])])
 def test_damaged_row_fails_in_the_client_instead_of_the_server(body: bytes) -> None:
     damaged = History(1, 7, 0, (1, 0), (HistoryRow(1, 0, 1, "till", body),))
-    (row,) = decode_answer(answer_for_protocol_2(encode(damaged))).rows
+    (row,) = decode_query_result(query_result_for_protocol_2(encode(damaged))).rows
     with pytest.raises(VersionMismatch, match="upgrade this client"):
         effects_of(row)
 
@@ -156,7 +158,7 @@ def test_tolerant_decoding_still_rejects_invalid_outcomes(data: bytes) -> None:
 
 
 def test_rejection_from_a_later_release_is_raised_without_detail() -> None:
-    outcome = encode(Declined(5, 1, "new_code", NEW, (), (NEW, "detail")))
+    outcome = encode(CodedRejection(5, 1, "new_code", NEW, (), (NEW, "detail")))
     with pytest.raises(Rejected) as raised:
         calls.ship({"A": 1}).value(outcome)
     assert raised.value.seq == 5
@@ -169,17 +171,19 @@ def test_new_states_appear_as_open_without_reserved_lines() -> None:
     assert (row.state, row.lines, found.state, found.lines) == (State.HELD, (), "held", ())
 
     result = encode(Counts(1, (count(NEW),)))
-    assert decode_answer(answer_for_protocol_2(result)).counts == (count(CountState.OPEN),)
+    assert decode_query_result(query_result_for_protocol_2(result)).counts == (
+        count(CountState.OPEN),
+    )
     assert asks.get_count(1).value(result).state == "open"
 
-    closed = encode(Refused(1, 1, ReservationClosed.code, "Closed.", ClosedState(NEW)))
+    closed = encode(TextRejection(1, 1, ReservationClosed.code, "Closed.", ClosedState(NEW)))
     assert decode_recorded(outcome_for_protocol_2(closed)).detail is None
     with pytest.raises(ReservationClosed):
         calls.commit(1).value(closed)
 
 
 def test_protocol_2_client_gets_the_message_of_a_newer_reason() -> None:
-    coded = Declined(1, 1, "stale_version", Reason.UNIT_CHANGED, ("A",))
+    coded = CodedRejection(1, 1, "stale_version", Reason.UNIT_CHANGED, ("A",))
     assert (
         "unit of 'A' has changed" in decode_recorded(outcome_for_protocol_2(encode(coded))).message
     )
@@ -191,4 +195,4 @@ def test_protocol_2_fields_never_change() -> None:
         (cls.__struct_config__.tag or 0, cls.__struct_fields__[:number])
         for cls, number in PROTOCOL_2_FIELDS.items()
     )
-    assert crc32(encode(layout)) == 4180462106
+    assert crc32(encode(layout)) == 249315586

@@ -14,8 +14,8 @@ from distinv.api import asks, calls
 from distinv.config import Limits
 from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.protocol.outcomes import Declined, Refused
-from distinv.inventory.protocol.queries import decode_answer
+from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection
+from distinv.inventory.protocol.queries import decode_query_result
 from distinv.server.agreement import SettingsProposer
 from distinv.server.front import OlderClients
 from distinv.sharedlog.relay import Relay
@@ -175,9 +175,12 @@ def test_only_older_clients_receive_rejections_as_text(machine: StateMachine) ->
     assert clients.convert(EARLIER, other, machine) is other
     assert clients.convert(EARLIER, Answer(2, level), machine) == Answer(2, level)
     told = clients.convert(EARLIER, Reply(1, 1, result), machine).result
-    assert (result[1], told[1]) == (Declined.__struct_config__.tag, Refused.__struct_config__.tag)
+    assert (result[1], told[1]) == (
+        CodedRejection.__struct_config__.tag,
+        TextRejection.__struct_config__.tag,
+    )
     assert b"There is no item 'A'" in told
-    answer = decode_answer(clients.convert(EARLIER, Answer(1, resolved), machine).result)
+    answer = decode_query_result(clients.convert(EARLIER, Answer(1, resolved), machine).result)
     assert answer.outcome == told  # type: ignore[union-attr]
 
 

@@ -117,7 +117,7 @@ class Ledger:
     def query(self, data: bytes) -> bytes:
         return data + b" at %d" % self.position.index
 
-    def takes_long(self, data: bytes) -> bool:
+    def is_slow_query(self, data: bytes) -> bool:
         return False
 
 

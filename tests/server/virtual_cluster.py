@@ -178,6 +178,6 @@ def info_of(server: Server, other: Server) -> ServerInfo:
 def level_of(completion: Completion) -> tuple[int, int]:
     """Return the quantity on hand and the seq at which it was read."""
     assert isinstance(completion.value, bytes)
-    answer = queries.decode_answer(completion.value)
+    answer = queries.decode_query_result(completion.value)
     assert isinstance(answer, queries.Levels)
     return answer.levels[0].on_hand, answer.seq

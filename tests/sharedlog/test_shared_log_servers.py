@@ -29,7 +29,7 @@ from distinv.client.servers import Server
 from distinv.config import Timing
 from distinv.credentials import make_claims
 from distinv.errors import UpgradeNeeded
-from distinv.inventory.protocol.commands import About, PutItem
+from distinv.inventory.protocol.commands import Metadata, PutItem
 from distinv.runtime import driver
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogContext
@@ -430,7 +430,7 @@ async def test_new_limits_apply_once_every_server_has_them():
 async def test_largest_command_fits_a_record_and_larger_is_rejected():
     def command(count):
         return together(
-            [PutItem(f"{n:03}", about=About(note="x" * 2_000)) for n in range(count)], None
+            [PutItem(f"{n:03}", about=Metadata(note="x" * 2_000)) for n in range(count)], None
         )
 
     async with shop(1) as (service, _, client):

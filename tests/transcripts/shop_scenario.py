@@ -22,7 +22,7 @@ from distinv.core.events import Submit
 from distinv.entry import EntryKind
 from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import PutItem, Receive, Ship, decode_command_untrusted
-from distinv.inventory.protocol.outcomes import Accepted, Refused, decode_outcome
+from distinv.inventory.protocol.outcomes import Accepted, TextRejection, decode_outcome
 from distinv.wire import messages
 from distinv.wire.batch import SessionCommand, decode_batch
 
@@ -123,7 +123,7 @@ class ShopScenario:
         if isinstance(outcome, Accepted):
             self.record.say(f"till    {text}: accepted with seq {outcome.seq}")
         else:
-            code = outcome.code if isinstance(outcome, Refused) else type(outcome).__name__
+            code = outcome.code if isinstance(outcome, TextRejection) else type(outcome).__name__
             self.record.say(f"till    {text}: rejected, {code}")
 
     # --- servers and network ------------------------------------------------------------------
@@ -186,7 +186,7 @@ class ShopScenario:
     def _stock(self, sku: str) -> dict[str, int]:
         found: dict[str, int] = {}
         for server in self._living():
-            answer = queries.decode_answer(server.machine.query(asks.level(sku).encode()))
+            answer = queries.decode_query_result(server.machine.query(asks.level(sku).encode()))
             assert isinstance(answer, queries.Levels), answer
             found[letter(server.id)] = answer.levels[0].on_hand
         return found

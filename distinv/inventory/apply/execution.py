@@ -12,21 +12,21 @@ from distinv.config import Limits
 from distinv.errors import NotFound, StorageError
 from distinv.inventory.apply import holds, operations, stocktake  # noqa: F401 (they fill APPLY)
 from distinv.inventory.apply.transaction import APPLY, OperationRejected, Transaction
-from distinv.inventory.protocol.commands import NOTHING, OPERATION_SINCE, Command
+from distinv.inventory.protocol.commands import NO_METADATA, OPERATION_SINCE, Command
 from distinv.inventory.protocol.declarations import require_all
 from distinv.inventory.protocol.hashes import payload_hash
-from distinv.inventory.protocol.history import KeyUse, Kind, accepted_again, with_subjects
+from distinv.inventory.protocol.history import KeyUse, Kind, replayed_outcome, with_subjects
 from distinv.inventory.protocol.outcomes import (
     Accepted,
-    Declined,
+    CodedRejection,
     Detail,
     Executed,
     OriginalSeq,
-    Refused,
     ReservationRow,
+    TextRejection,
     with_message,
 )
-from distinv.inventory.protocol.refusals import Reason, Value, code_of, reason_of
+from distinv.inventory.protocol.rejections import Reason, Value, code_of, reason_of
 from distinv.inventory.state.keys import KeyRow, KeyTable
 from distinv.inventory.state.tables import Tables
 
@@ -144,7 +144,7 @@ class Execution:
         if thresholds.crossed:
             self._add_signals(transaction)
         if key:
-            transaction.record(Kind.KEY, NOTHING, subject=KeyUse(key, payload))
+            transaction.record(Kind.KEY, NO_METADATA, subject=KeyUse(key, payload))
             self._keys.put(KeyRow(key, self.seq, self.time_us, payload))
         self._tables.ledger.add(self.seq, self.time_us, actor, transaction.effects)
         if last and self.protocol >= 2:
@@ -174,7 +174,7 @@ class Execution:
             if record is None:
                 message = f"the store is damaged: a key refers to missing ledger row {accepted.seq}"
                 raise StorageError(message)
-            return accepted_again(record)
+            return replayed_outcome(record)
         locations = transaction.locations
         whole = Accepted(
             accepted.seq,
@@ -204,7 +204,7 @@ class Execution:
     def _add_signals(self, transaction: Transaction) -> None:
         """Record a signal for each item that crossed a threshold in this transaction."""
         for kind, row in self._tables.thresholds.take_signals():
-            transaction.record(kind, NOTHING, subject=row)
+            transaction.record(kind, NO_METADATA, subject=row)
 
     def reject(
         self,
@@ -213,12 +213,12 @@ class Execution:
         detail: Detail | None = None,
         operation: int = 0,
         code: str = "",
-    ) -> Refused | Declined:
+    ) -> TextRejection | CodedRejection:
         """Reject the next command. It has no effect, but is still assigned a seq.
 
         `code` is the error code to use when the reason does not determine one.
         """
         self.seq = max(self.seq, self.skipped_to) + 1
         code = code or code_of(reason)
-        rejection = Declined(self.seq, self.time_us, code, reason, values, detail, operation)
+        rejection = CodedRejection(self.seq, self.time_us, code, reason, values, detail, operation)
         return rejection if self.protocol >= 2 else with_message(rejection)

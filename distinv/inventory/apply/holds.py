@@ -17,17 +17,17 @@ from distinv.inventory.apply.transaction import (
     check_for_sale,
 )
 from distinv.inventory.protocol.commands import (
-    NOTHING,
-    About,
+    NO_METADATA,
     Commit,
     Extend,
     Fulfill,
+    Metadata,
     Release,
     Reserve,
 )
 from distinv.inventory.protocol.history import Kind
 from distinv.inventory.protocol.outcomes import ClosedState, ReservationRow, State
-from distinv.inventory.protocol.refusals import Reason
+from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.tables import Shift
 
 
@@ -96,7 +96,7 @@ def _fulfill(transaction: Transaction, operation: Fulfill) -> None:
     transaction.record(operation.kind, about, shifts, row)
 
 
-def release(transaction: Transaction, row: ReservationRow, about: About) -> None:
+def release(transaction: Transaction, row: ReservationRow, about: Metadata) -> None:
     """Release an open reservation, making its units available again."""
     held = row.state == State.HELD
     row = _change(transaction, row, state=State.RELEASED, deadline_us=0)
@@ -106,7 +106,7 @@ def release(transaction: Transaction, row: ReservationRow, about: About) -> None
 def expire(transaction: Transaction, row: ReservationRow) -> None:
     """Expire a held reservation whose deadline has passed."""
     row = _change(transaction, row, state=State.EXPIRED, deadline_us=0)
-    transaction.record(Kind.EXPIRE, NOTHING, _shifts(transaction, row, 0, -1, 0), row)
+    transaction.record(Kind.EXPIRE, NO_METADATA, _shifts(transaction, row, 0, -1, 0), row)
 
 
 def _find(transaction: Transaction, number: int) -> ReservationRow:

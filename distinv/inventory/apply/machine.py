@@ -63,27 +63,27 @@ from distinv.inventory.protocol import compatibility
 from distinv.inventory.protocol.commands import (
     Command,
     decode_command_untrusted,
-    is_of_later_release,
+    is_from_later_release,
 )
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import (
     Accepted,
+    Cancelled,
     Executed,
     Recorded,
     Trimmed,
-    Voided,
     encode_within,
 )
 from distinv.inventory.protocol.queries import (
-    AskDigest,
-    AskHistory,
+    DigestQuery,
     DigestValue,
     Failure,
+    HistoryQuery,
     decode_query_untrusted,
-    encode_answer,
     encode_query,
+    encode_query_result,
 )
-from distinv.inventory.protocol.refusals import reason_of
+from distinv.inventory.protocol.rejections import reason_of
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state import numbering
 from distinv.inventory.state.cells import DIGEST_MODULUS
@@ -132,7 +132,7 @@ _ENVELOPE_BYTES = 1_000
 """Generous allowance for the parts of a message other than the query result."""
 _DROPPED_KEYS_MAX = 1_000
 """Enough for a weekly key rotation over nineteen years."""
-_DIGEST_QUERY = encode_query(AskDigest())
+_DIGEST_QUERY = encode_query(DigestQuery())
 
 
 class StateMachine:
@@ -249,10 +249,10 @@ class StateMachine:
 
     # --- applying the log ---------------------------------------------------------------------
 
-    def apply(self, entry: Entry, *, answers: bool = True) -> list[Applied]:
+    def apply(self, entry: Entry, *, build_results: bool = True) -> list[Applied]:
         """Apply the next log entry.
 
-        Pass `answers=False` if no client is waiting. This skips building the full outcomes,
+        Pass `build_results=False` if no client is waiting. This skips building the full outcomes,
         which `result` can still return later.
 
         Raises StorageError if the entry is out of order, or UpgradeNeeded if it contains a command
@@ -266,7 +266,7 @@ class StateMachine:
             self._pass_time(entry)
             applied: list[Applied] = []
             if entry.kind == EntryKind.COMMANDS:
-                self._apply_commands(entry, applied, answers)
+                self._apply_commands(entry, applied, build_results)
             elif entry.kind == EntryKind.VOTERS:
                 self._apply_voters(entry)
             if self._database.in_transaction:
@@ -298,7 +298,7 @@ class StateMachine:
         if reservations.deadlines and reservations.deadlines[0][0] <= time_us:
             execution.expire()
 
-    def _apply_commands(self, entry: Entry, applied: list[Applied], answers: bool) -> None:
+    def _apply_commands(self, entry: Entry, applied: list[Applied], build_results: bool) -> None:
         try:
             commands = decode_batch(entry.payload)
         except msgspec.ValidationError:
@@ -309,7 +309,7 @@ class StateMachine:
             return  # Every server skips a malformed batch in the same way.
         for stamp, command in enumerate(commands, session_id(entry.index, 0)):
             if isinstance(command, SessionCommand):
-                applied.append(self._apply_session_command(command, stamp, answers))
+                applied.append(self._apply_session_command(command, stamp, build_results))
             elif isinstance(command, Agreement):
                 self._apply_settings(command, entry.index)
             elif isinstance(command, Revocation):
@@ -417,22 +417,28 @@ class StateMachine:
         self._sessions.close(command.session)
         return Applied(command.session, 0, 0, b"", "closed")
 
-    def _apply_session_command(self, command: SessionCommand, stamp: int, answers: bool) -> Applied:
+    def _apply_session_command(
+        self, command: SessionCommand, stamp: int, build_results: bool
+    ) -> Applied:
         number, sessions = command.number, self._sessions
         time_us = self._execution.time_us
         session = sessions.admit(command.session, number, command.lowest, stamp, time_us)
         if type(session) is Skip:
-            return self._skip(command, session, answers)
+            return self._skip(command, session, build_results)
         outcome: Recorded = (
             self._apply_command(command.command, session.name)
             if command.command
-            else Voided(time_us)
+            else Cancelled(time_us)
         )
         most = self.limits.session_results_bytes
         if type(outcome) is Accepted:
             # Store only a summary, because `result` can rebuild the rest from the ledger.
             kept = _encode(Trimmed(outcome.seq, outcome.time_us, "", outcome.replayed))
-            result = encode_within(self._execution.build_outcome(outcome), most) if answers else b""
+            result = (
+                encode_within(self._execution.build_outcome(outcome), most)
+                if build_results
+                else b""
+            )
         else:
             kept = result = encode_within(outcome, most)
             if not sessions.has_room(session, len(result)):
@@ -440,18 +446,18 @@ class StateMachine:
         sessions.record(session, kept)
         return Applied(session.id, number, 0, result, "result")
 
-    def _skip(self, command: SessionCommand, why: Skip, answers: bool) -> Applied:
+    def _skip(self, command: SessionCommand, why: Skip, build_results: bool) -> Applied:
         session, number = command.session, command.number
         if why is not Skip.DUPLICATE:
             return Applied(session, number, 0, b"", why.value)
-        result = (answers and self.result(session, number)) or b""
+        result = (build_results and self.result(session, number)) or b""
         return Applied(session, number, 0, result, "result" if result else "dropped")
 
     def _apply_command(self, data: bytes, actor: str) -> Executed:
         try:
             command = decode_command_untrusted(data, self.limits)
         except InvalidRequest as error:
-            if not isinstance(error, TooManyLines) and is_of_later_release(data):
+            if not isinstance(error, TooManyLines) and is_from_later_release(data):
                 raise _upgrade_needed(self.position.index + 1) from None
             return self._execution.reject(*reason_of(error), code=error.code)
         return self._execution.execute(command, actor)
@@ -482,7 +488,7 @@ class StateMachine:
         """Return whether a session was recently opened under this name."""
         return self._sessions.has_name(name)
 
-    def why_not(self, command: Command, claims: Claims) -> str:
+    def check_command_access(self, command: Command, claims: Claims) -> str:
         """Return the reason why a credential may not run a command, or "" if it may."""
         denied = check_right(command, claims)
         if denied or not claims.locations:
@@ -490,7 +496,7 @@ class StateMachine:
         with self._guard():
             return check_locations(command, claims, self._tables, self.seq)
 
-    def why_not_ask(self, query: bytes, claims: Claims) -> str:
+    def check_query_access(self, query: bytes, claims: Claims) -> str:
         """Return the reason why a credential may not run a query, or "" if it may."""
         try:
             decoded = decode_query_untrusted(query, self.limits)
@@ -518,24 +524,24 @@ class StateMachine:
         try:
             query = decode_query_untrusted(data, self.limits)
         except InvalidRequest as error:
-            return encode_answer(Failure(self.seq, error.code, str(error)))
+            return encode_query_result(Failure(self.seq, error.code, str(error)))
         with self._guard():
-            result = encode_answer(self._current_reader().run(query))
+            result = encode_query_result(self._current_reader().run(query))
             self._tables.trim()
             if self._database.in_transaction:
                 self._tables.end_reads()
         if len(result) > self.limits.message_bytes - _ENVELOPE_BYTES:
             message = "The result is too large for one message; request less at a time."
-            return encode_answer(Failure(self.seq, TooManyLines.code, message))
+            return encode_query_result(Failure(self.seq, TooManyLines.code, message))
         return result
 
     def result_for_protocol_2(self, result: bytes) -> bytes:
         """Re-encode a result for a client of protocol 1 or 2."""
         return compatibility.outcome_for_protocol_2(result)
 
-    def answer_for_protocol_2(self, result: bytes) -> bytes:
+    def query_result_for_protocol_2(self, result: bytes) -> bytes:
         """Re-encode a result of `query` for a client of protocol 1 or 2."""
-        return compatibility.answer_for_protocol_2(result)
+        return compatibility.query_result_for_protocol_2(result)
 
     def _current_reader(self) -> Reader:
         self._reader.seq = self.seq
@@ -575,17 +581,17 @@ class StateMachine:
         position = _history_start(data)
         return position is not None and position >= self._tables.ledger.end(self.seq)
 
-    def takes_long(self, data: bytes) -> bool:
-        """Return whether an encoded query scans the whole store and needs `long_reader`."""
+    def is_slow_query(self, data: bytes) -> bool:
+        """Return whether an encoded query scans the whole store and needs `slow_query_reader`."""
         return data == _DIGEST_QUERY
 
-    def long_reader(self, data: bytes) -> Callable[[], bytes]:
+    def slow_query_reader(self, data: bytes) -> Callable[[], bytes]:
         """Return a function that runs a slow query in a worker thread; see `digest_reader`."""
         reader = self.digest_reader()
 
         def run() -> bytes:
             digest = reader()
-            return encode_answer(DigestValue(digest.seq, digest.value))
+            return encode_query_result(DigestValue(digest.seq, digest.value))
 
         return run
 
@@ -798,7 +804,7 @@ def _history_start(data: bytes) -> HistoryPosition | None:
         query = decode_query_untrusted(data)
     except InvalidRequest:
         return None
-    return query.after if isinstance(query, AskHistory) else None
+    return query.after if isinstance(query, HistoryQuery) else None
 
 
 def _upgrade_needed(index: int) -> UpgradeNeeded:

@@ -32,7 +32,7 @@ from distinv.inventory.protocol.commands import (
 )
 from distinv.inventory.protocol.history import Reversed
 from distinv.inventory.protocol.outcomes import CurrentLevel, CurrentVersion, ThresholdRow
-from distinv.inventory.protocol.refusals import Reason
+from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import (
     COUNT_MAX,
     ItemCell,

@@ -30,7 +30,7 @@ from distinv.inventory.protocol.outcomes import (
     ShortageRow,
     State,
 )
-from distinv.inventory.protocol.refusals import Reason
+from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import LevelCell
 
 

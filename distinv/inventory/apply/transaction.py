@@ -14,7 +14,7 @@ from typing import Any, TypeAlias, TypeVar
 import msgspec
 
 from distinv.config import Limits
-from distinv.inventory.protocol.commands import About, Operation
+from distinv.inventory.protocol.commands import Metadata, Operation
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Kind, Subject
 from distinv.inventory.protocol.outcomes import (
     CountRow,
@@ -25,7 +25,7 @@ from distinv.inventory.protocol.outcomes import (
     ShortageRow,
     Shortages,
 )
-from distinv.inventory.protocol.refusals import Reason, Value
+from distinv.inventory.protocol.rejections import Reason, Value
 from distinv.inventory.state.cells import ItemCell, LevelCell, LocationCell
 from distinv.inventory.state.tables import LedgerRow, Shift, Tables
 
@@ -80,7 +80,7 @@ class Transaction(msgspec.Struct):
     def record(
         self,
         kind: Kind,
-        about: About,
+        about: Metadata,
         shifts: Sequence[Shift] = (),
         subject: Subject | None = None,
         item: ItemRow | None = None,

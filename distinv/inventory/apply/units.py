@@ -14,7 +14,7 @@ from distinv.inventory.apply.transaction import OperationRejected, Transaction
 from distinv.inventory.protocol.commands import PutItem
 from distinv.inventory.protocol.history import Record
 from distinv.inventory.protocol.outcomes import CountLineRow, CurrentVersion
-from distinv.inventory.protocol.refusals import Reason
+from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.state.cells import ItemCell
 
 UNITS_SINCE = 3

@@ -53,7 +53,9 @@ def _stock_problems(
     yield from _location_problems(database)
 
 
-def every_problem(database: sqlite3.Connection, state: StoreState, limits: Limits) -> Iterator[str]:
+def untrusted_problems(
+    database: sqlite3.Connection, state: StoreState, limits: Limits
+) -> Iterator[str]:
     """Like `problems`, but for an untrusted store that may contain arbitrary data."""
     if state.protocol > 1:
         limits = agreed(limits, state.limits)

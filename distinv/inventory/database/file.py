@@ -248,7 +248,7 @@ def replace_store(new: Path, path: str) -> None:
     finish_install(path)
 
 
-def is_half_exchanged(path: Path) -> bool:
+def is_half_replaced(path: Path) -> bool:
     """Return whether `replace_store` was interrupted. The store may be torn until reopened."""
     return path.with_name(path.name + _INSTALL).exists()
 
@@ -278,7 +278,7 @@ def sync_file(path: Path) -> None:
         os.close(descriptor)
 
 
-def begin_to_write(descriptor: int, offset: int, size: int) -> None:
+def start_writeback(descriptor: int, offset: int, size: int) -> None:
     """Ask the kernel to start writing this range to disk, without waiting. Raises OSError.
 
     This leaves little work for the final sync, which would otherwise delay all other syncs on the

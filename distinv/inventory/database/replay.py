@@ -134,11 +134,11 @@ class Replay:
                 self.thresholds.pop(effect.item.sku, None)
             else:
                 self.items[effect.item.sku] = effect.item
-        if effect.place is not None:
+        if effect.location is not None:
             if effect.kind == Kind.DELETE_LOCATION:
-                self.locations.pop(effect.place.name, None)
+                self.locations.pop(effect.location.name, None)
             else:
-                self.locations[effect.place.name] = effect.place
+                self.locations[effect.location.name] = effect.location
         match effect.subject:
             case ReservationRow() as row:
                 self._add_reserved(self.reservations.get(row.id), -1)

@@ -28,7 +28,7 @@ SCHEMA_VERSION = 5
 
 - 2: The state row includes the voters.
 - 3: Adds reservations, stocktakes, thresholds and reversals.
-- 4: Same tables, with rejections that earlier releases cannot read (`outcomes.Declined`).
+- 4: Same tables, with rejections that earlier releases cannot read (`outcomes.CodedRejection`).
 - 5: Same tables, written under protocol 3.
 """
 TABLES_VERSION = 3

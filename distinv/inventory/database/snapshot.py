@@ -200,7 +200,7 @@ def _measure(path: Path) -> tuple[int, bytes]:
 # --- verifying and installing -------------------------------------------------------------------
 
 
-def look_at_snapshot(incoming: Path, head: SnapshotHead) -> None:
+def verify_snapshot(incoming: Path, head: SnapshotHead) -> None:
     """Raise StorageError unless the file `incoming` is intact and matches `head`.
 
     This takes about a second per 100,000 rows, so call it in a worker thread. The store may remain

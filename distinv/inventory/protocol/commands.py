@@ -33,7 +33,7 @@ from distinv.inventory.protocol.declarations import (
     operation,
     require_all,
 )
-from distinv.inventory.protocol.refusals import Reason, error_of
+from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.protocol.rules import (
     LIMITS,
     check_delta,
@@ -55,7 +55,7 @@ class LineRow(ArrayStruct, frozen=True):
     """Location of this line, or None to use the operation's location."""
 
 
-class About(ArrayStruct, frozen=True):
+class Metadata(ArrayStruct, frozen=True):
     """Caller-supplied details that are recorded in the ledger with an operation."""
 
     reason: str = ""
@@ -64,7 +64,7 @@ class About(ArrayStruct, frozen=True):
     occurred_at_us: int | None = None
 
 
-NOTHING = About()
+NO_METADATA = Metadata()
 
 
 class Kind(IntEnum):
@@ -116,7 +116,7 @@ class PutItem(BaseOperation, frozen=True, tag=1):
     discontinued: bool | None = None
     if_version: int | None = None
     """Required version of the item; 0 requires that the item does not exist."""
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_sku(self.sku, limits)
@@ -142,7 +142,7 @@ class PutItem(BaseOperation, frozen=True, tag=1):
 class DeleteItem(BaseOperation, frozen=True, tag=2):
     sku: str
     if_version: int | None = None
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_sku(self.sku, limits)
@@ -157,7 +157,7 @@ class DeleteItem(BaseOperation, frozen=True, tag=2):
 class PutLocation(BaseOperation, frozen=True, tag=3):
     name: str
     sellable: bool = True
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_location(self.name, limits)
@@ -171,7 +171,7 @@ class PutLocation(BaseOperation, frozen=True, tag=3):
 )
 class DeleteLocation(BaseOperation, frozen=True, tag=4):
     name: str
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_location(self.name, limits)
@@ -191,7 +191,7 @@ class DeleteLocation(BaseOperation, frozen=True, tag=4):
 class Receive(BaseOperation, frozen=True, tag=5):
     lines: tuple[LineRow, ...]
     location: str
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         _check_lines(self.lines, limits, check_quantity)
@@ -208,7 +208,7 @@ class Receive(BaseOperation, frozen=True, tag=5):
 class Ship(BaseOperation, frozen=True, tag=6):
     lines: tuple[LineRow, ...]
     location: str
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         _check_lines(self.lines, limits, check_quantity)
@@ -232,7 +232,7 @@ class Adjust(BaseOperation, frozen=True, tag=7):
 
     lines: tuple[LineRow, ...]
     location: str
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         _check_lines(self.lines, limits, check_delta)
@@ -255,7 +255,7 @@ class SetOnHand(BaseOperation, frozen=True, tag=8):
     if_version: int | None = None
     if_on_hand: int | None = None
     force: bool = False
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_sku(self.sku, limits)
@@ -287,7 +287,7 @@ class Transfer(BaseOperation, frozen=True, tag=9):
     lines: tuple[LineRow, ...]
     source: str
     destination: str
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         _check_lines(self.lines, limits, check_quantity, Reason.TRANSFER_LINE)
@@ -313,7 +313,7 @@ class Reserve(BaseOperation, frozen=True, tag=10):
     lines: tuple[LineRow, ...]
     location: str
     ttl_us: int
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         _check_lines(self.lines, limits, check_quantity)
@@ -332,7 +332,7 @@ class Extend(BaseOperation, frozen=True, tag=11):
 
     reservation: int
     ttl_us: int
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_number(Reason.RESERVATION_NUMBER, self.reservation)
@@ -349,7 +349,7 @@ class Commit(BaseOperation, frozen=True, tag=12):
     """Commit a reservation, so that it no longer expires."""
 
     reservation: int
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_number(Reason.RESERVATION_NUMBER, self.reservation)
@@ -363,7 +363,7 @@ class Commit(BaseOperation, frozen=True, tag=12):
 )
 class Release(BaseOperation, frozen=True, tag=13):
     reservation: int
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_number(Reason.RESERVATION_NUMBER, self.reservation)
@@ -379,7 +379,7 @@ class Fulfill(BaseOperation, frozen=True, tag=14):
     """Ship the reserved units, which removes them from `on_hand`."""
 
     reservation: int
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_number(Reason.RESERVATION_NUMBER, self.reservation)
@@ -391,7 +391,7 @@ class Fulfill(BaseOperation, frozen=True, tag=14):
 @operation(since=1, right="count", kind=Kind.OPEN_COUNT, reason=None, across=Across.REJECTED)
 class OpenCount(BaseOperation, frozen=True, tag=15):
     location: str
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_location(self.location, limits)
@@ -413,7 +413,7 @@ class RecordCount(BaseOperation, frozen=True, tag=16):
 
     count: int
     lines: tuple[LineRow, ...]
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_number(Reason.COUNT_NUMBER, self.count)
@@ -432,7 +432,7 @@ class ApplyCount(BaseOperation, frozen=True, tag=17):
     count: int
     release_held: bool = False
     """Whether to release held reservations, newest first, if too little stock remains for them."""
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_number(Reason.COUNT_NUMBER, self.count)
@@ -444,7 +444,7 @@ class ApplyCount(BaseOperation, frozen=True, tag=17):
 @operation(since=1, right="count", kind=Kind.DISCARD_COUNT, reason=None, across=Across.REJECTED)
 class DiscardCount(BaseOperation, frozen=True, tag=18):
     count: int
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_number(Reason.COUNT_NUMBER, self.count)
@@ -458,7 +458,7 @@ class Reverse(BaseOperation, frozen=True, tag=19):
     """Undo all stock movements of the command at `seq`."""
 
     seq: int
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_number(Reason.SEQ_NUMBER, self.seq)
@@ -474,7 +474,7 @@ class SetThresholds(BaseOperation, frozen=True, tag=20):
     sku: str
     reorder_point: int | None
     """New reorder point, or None to turn off the item's stock signals."""
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_sku(self.sku, limits)
@@ -490,7 +490,7 @@ class EnsureLocation(BaseOperation, frozen=True, tag=21):
     """Create a sellable location if it does not exist. An existing location is left unchanged."""
 
     name: str
-    about: About = NOTHING
+    about: Metadata = NO_METADATA
 
     def check(self, limits: Limits) -> None:
         check_location(self.name, limits)
@@ -556,7 +556,7 @@ def kind_of(operations: Sequence[Operation]) -> str:
     return kinds.pop().name.lower() if len(kinds) == 1 else "execute"
 
 
-def is_of_later_release(data: bytes) -> bool:
+def is_from_later_release(data: bytes) -> bool:
     """Return whether an undecodable command is nevertheless well-formed MessagePack.
 
     Well-formed data is assumed to come from a later release. Malformed data is invalid in every
@@ -605,10 +605,10 @@ def check_command(command: Command, limits: Limits = LIMITS) -> None:
         return
     for each in command.operations:
         check_operation(each, limits)
-    check_count(command.operations, limits)
+    check_line_count(command.operations, limits)
 
 
-def check_count(operations: Sequence[Operation], limits: Limits = LIMITS) -> None:
+def check_line_count(operations: Sequence[Operation], limits: Limits = LIMITS) -> None:
     """Raise TooManyLines if the operations together exceed the line limit."""
     count = sum([max(1, len(getattr(each, "lines", ()))) for each in operations])
     if count > limits.lines_per_command:
@@ -617,8 +617,8 @@ def check_count(operations: Sequence[Operation], limits: Limits = LIMITS) -> Non
 
 def check_operation(operation: Operation, limits: Limits = LIMITS) -> None:
     """Validate one operation. Raises the same errors as `check_command`."""
-    if operation.about is not NOTHING:
-        check_about(operation.about, limits)
+    if operation.about is not NO_METADATA:
+        check_metadata(operation.about, limits)
     operation.check(limits)
 
 
@@ -648,7 +648,7 @@ def parse_session_key(key: str) -> tuple[int, int] | None:
     return None
 
 
-def check_about(about: About, limits: Limits = LIMITS) -> None:
+def check_metadata(about: Metadata, limits: Limits = LIMITS) -> None:
     """Raise InvalidRequest if a metadata field is invalid."""
     if about.reason:
         check_field(Reason.REASON_TEXT, about.reason, limits.reason_chars)

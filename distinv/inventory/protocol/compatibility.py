@@ -21,7 +21,7 @@ from msgspec.structs import fields, replace
 
 from distinv.errors import StorageError, VersionMismatch
 from distinv.inventory.protocol import history, outcomes, queries
-from distinv.inventory.protocol.commands import NOTHING, About
+from distinv.inventory.protocol.commands import NO_METADATA, Metadata
 from distinv.inventory.protocol.history import DEFAULT_REASONS, KIND_NAMES, Effect, Kind
 from distinv.inventory.protocol.outcomes import (
     CountRow,
@@ -65,12 +65,12 @@ def _in_known_kinds(effects: Iterable[Effect], known: Container[int]) -> tuple[E
             if not about.reason and kind in DEFAULT_REASONS:
                 about = replace(about, reason=DEFAULT_REASONS.get(effect.kind, "other"))
             result.append(Effect(kind, about, effect.lines, None, None, effect.subject))
-            about = NOTHING
+            about = NO_METADATA
         # Clients look for catalogue changes only in effects that have no lines.
         if effect.item is not None:
             result.append(Effect(Kind.PUT_ITEM, about, (), effect.item, None))
-        if effect.place is not None:
-            result.append(Effect(Kind.PUT_LOCATION, about, (), None, effect.place))
+        if effect.location is not None:
+            result.append(Effect(Kind.PUT_LOCATION, about, (), None, effect.location))
     return tuple(result)
 
 
@@ -108,7 +108,7 @@ def effects_of(row: HistoryRow) -> tuple[Effect, ...]:
 
 _PROTOCOL_2_KINDS = range(Kind.RECEIVE, Kind.KEY + 1)
 PROTOCOL_2_FIELDS: dict[type, int] = {
-    About: 4,
+    Metadata: 4,
     history.Effect: 6,
     history.KeyUse: 2,
     history.LineEffect: 7,
@@ -123,13 +123,13 @@ PROTOCOL_2_FIELDS: dict[type, int] = {
     outcomes.LevelRow: 6,
     outcomes.LocationRow: 3,
     outcomes.OriginalSeq: 1,
-    outcomes.Refused: 6,
+    outcomes.TextRejection: 6,
     outcomes.ReservationRow: 8,
     outcomes.ShortageRow: 4,
     outcomes.Shortages: 1,
     outcomes.ThresholdRow: 3,
     outcomes.Trimmed: 4,
-    outcomes.Voided: 1,
+    outcomes.Cancelled: 1,
     queries.Counts: 3,
     queries.DigestValue: 2,
     queries.Failure: 3,
@@ -157,9 +157,9 @@ def outcome_for_protocol_2(data: bytes) -> bytes:
     return data and _convert(_encode(outcomes.decode_outcome(data)), outcomes.Outcome)
 
 
-def answer_for_protocol_2(data: bytes) -> bytes:
+def query_result_for_protocol_2(data: bytes) -> bytes:
     """Re-encode a query result for protocol 2."""
-    return _convert(data, queries.Answer)
+    return _convert(data, queries.QueryResult)
 
 
 def _body_for_protocol_2(row: HistoryRow) -> bytes:
@@ -229,7 +229,7 @@ def _adapt_resolved(resolved: Any) -> None:
 _ADAPT: dict[type, Callable[[Any], None]] = {
     ReservationRow: _adapt_reservation,
     CountRow: _adapt_count,
-    outcomes.Refused: _adapt_rejection,
+    outcomes.TextRejection: _adapt_rejection,
     HistoryRow: _adapt_history_row,
     queries.Resolved: _adapt_resolved,
 }

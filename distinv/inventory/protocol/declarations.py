@@ -17,7 +17,7 @@ from distinv.config import Limits
 from distinv.credentials.rights import RIGHTS
 
 if TYPE_CHECKING:  # `commands` imports this module.
-    from distinv.inventory.protocol.commands import About, Kind
+    from distinv.inventory.protocol.commands import Kind, Metadata
 
 
 class ArrayStruct(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -111,7 +111,7 @@ class BaseOperation(ArrayStruct, frozen=True):
         bounded: ClassVar[bool]
 
         @property
-        def about(self) -> About: ...
+        def about(self) -> Metadata: ...
 
     def check(self, limits: Limits) -> None:
         """Validate every field except `about`. Raises InvalidRequest or one of its subclasses."""
@@ -167,7 +167,7 @@ def operation(
 # --- queries --------------------------------------------------------------------------------------
 
 
-class Answered(Enum):
+class QueryRouting(Enum):
     """Strategy of `PartitionedClient` for routing a query to partitions."""
 
     BY_SKU = auto()
@@ -176,14 +176,14 @@ class Answered(Enum):
     """Query all affected partitions, and merge the results in `partitions.reading`."""
     BY_TIME = auto()
     """Query the partition that owns `sku` if given; otherwise query all and merge rows by time."""
-    REFUSED = auto()
+    REJECTED = auto()
 
 
 class BaseQuery(ArrayStruct, frozen=True):
     """Base class of queries. A subclass needs a new `tag`, a `check` method and `@query`."""
 
     right: ClassVar[str]
-    answered: ClassVar[Answered]
+    routing: ClassVar[QueryRouting]
 
     def check(self, limits: Limits) -> None:
         """Validate every field. Raises InvalidRequest or one of its subclasses."""
@@ -195,7 +195,7 @@ QUERIES: list[type[BaseQuery]] = []
 DeclaredQuery = TypeVar("DeclaredQuery", bound=type[BaseQuery])
 
 
-def query(*, right: str, answered: Answered) -> Callable[[DeclaredQuery], DeclaredQuery]:
+def query(*, right: str, routing: QueryRouting) -> Callable[[DeclaredQuery], DeclaredQuery]:
     """Declare a query, with the right that it requires and its routing across partitions.
 
     Queries are not logged, so they need no protocol version. An older server simply rejects a query
@@ -204,7 +204,7 @@ def query(*, right: str, answered: Answered) -> Callable[[DeclaredQuery], Declar
 
     def declare(cls: DeclaredQuery) -> DeclaredQuery:
         _require_methods(cls, "check")
-        _describe(cls, right=right, answered=answered)
+        _describe(cls, right=right, routing=routing)
         QUERIES.append(cls)
         return cls
 

@@ -16,7 +16,7 @@ from typing import TypeAlias
 import msgspec
 
 from distinv.errors import StorageError
-from distinv.inventory.protocol.commands import OPERATION_SINCE, About
+from distinv.inventory.protocol.commands import OPERATION_SINCE, Metadata
 from distinv.inventory.protocol.commands import Kind as Kind
 from distinv.inventory.protocol.declarations import ArrayStruct
 from distinv.inventory.protocol.outcomes import (
@@ -68,11 +68,11 @@ class Effect(ArrayStruct, frozen=True):
     """The effect of one operation."""
 
     kind: int
-    about: About
+    about: Metadata
     lines: tuple[LineEffect, ...]
     item: ItemRow | None
     """The item after it was put, or just before it was deleted."""
-    place: LocationRow | None
+    location: LocationRow | None
     subject: Subject | None = None
     """Any other record that the operation affected, in its resulting state."""
 
@@ -110,7 +110,7 @@ def with_subjects(accepted: Accepted, subjects: Sequence[Subject]) -> Accepted:
     )
 
 
-def accepted_again(record: Record) -> Accepted:
+def replayed_outcome(record: Record) -> Accepted:
     """Rebuild a command's outcome from its ledger record, and mark it as replayed."""
     levels: dict[tuple[str, str], LevelRow] = {}
     for effect in record.effects:
@@ -124,7 +124,7 @@ def accepted_again(record: Record) -> Accepted:
         record.time_us,
         tuple(levels.values()),
         tuple(effect.item for effect in put if effect.item is not None),
-        tuple(effect.place for effect in put if effect.place is not None),
+        tuple(effect.location for effect in put if effect.location is not None),
         replayed=True,
     )
     subjects = [effect.subject for effect in record.effects if effect.subject is not None]

@@ -13,7 +13,7 @@ import msgspec
 
 from distinv.errors import InvalidRequest, StorageError
 from distinv.inventory.protocol.declarations import ArrayStruct
-from distinv.inventory.protocol.refusals import Value, text_of
+from distinv.inventory.protocol.rejections import Value, message_of
 from distinv.inventory.protocol.tolerant import decode_tolerantly
 from distinv.model import AttributeValue
 
@@ -161,7 +161,7 @@ class Accepted(ArrayStruct, frozen=True, tag=1):
     counts: tuple[CountRow, ...] = ()
 
 
-class Refused(ArrayStruct, frozen=True, tag=2):
+class TextRejection(ArrayStruct, frozen=True, tag=2):
     """A rejection with a human-readable message. Protocol 1 stores rejections in this form.
 
     The command was assigned `seq` but had no effect. `code` identifies a class in `distinv.errors`.
@@ -176,10 +176,10 @@ class Refused(ArrayStruct, frozen=True, tag=2):
     """Index of the operation that was rejected."""
 
 
-class Declined(ArrayStruct, frozen=True, tag=5):
+class CodedRejection(ArrayStruct, frozen=True, tag=5):
     """A rejection as stored since protocol 2, with a reason code instead of a message.
 
-    Unlike `Refused`, it does not depend on the wording of the release that wrote it.
+    Unlike `TextRejection`, it does not depend on the wording of the release that wrote it.
     """
 
     seq: int
@@ -192,7 +192,7 @@ class Declined(ArrayStruct, frozen=True, tag=5):
     operation: int = 0
 
 
-class Voided(ArrayStruct, frozen=True, tag=3):
+class Cancelled(ArrayStruct, frozen=True, tag=3):
     """Outcome of a command number that was cancelled before its command arrived. It has no seq."""
 
     time_us: int
@@ -207,10 +207,10 @@ class Trimmed(ArrayStruct, frozen=True, tag=4):
     replayed: bool = False
 
 
-Outcome: TypeAlias = Accepted | Refused | Voided | Trimmed
-Executed: TypeAlias = Accepted | Refused | Declined
+Outcome: TypeAlias = Accepted | TextRejection | Cancelled | Trimmed
+Executed: TypeAlias = Accepted | TextRejection | CodedRejection
 """The result of executing a command."""
-Recorded: TypeAlias = Outcome | Declined
+Recorded: TypeAlias = Outcome | CodedRejection
 
 _encode = msgspec.msgpack.Encoder().encode
 _decoder = msgspec.msgpack.Decoder(Recorded)
@@ -223,9 +223,9 @@ def encode_outcome(outcome: Outcome) -> bytes:
 def encode_within(outcome: Recorded, most_bytes: int) -> bytes:
     """Encode an outcome. If it is too large, drop its levels, or keep only its seq and code."""
     data = _encode(outcome)
-    if len(data) <= most_bytes or isinstance(outcome, Voided | Trimmed):
+    if len(data) <= most_bytes or isinstance(outcome, Cancelled | Trimmed):
         return data
-    if isinstance(outcome, Refused | Declined):
+    if isinstance(outcome, TextRejection | CodedRejection):
         return _encode(Trimmed(outcome.seq, outcome.time_us, outcome.code))
     if outcome.reservations or outcome.counts:
         data = _encode(msgspec.structs.replace(outcome, levels=()))
@@ -252,15 +252,15 @@ def decode_outcome(data: bytes) -> Outcome:
         outcome: Recorded = decode_tolerantly(_decoder, data)
     except ValueError:
         raise InvalidRequest("The server's reply is not a valid outcome.") from None
-    return with_message(outcome) if isinstance(outcome, Declined) else outcome
+    return with_message(outcome) if isinstance(outcome, CodedRejection) else outcome
 
 
-def with_message(rejection: Declined) -> Refused:
-    return Refused(
+def with_message(rejection: CodedRejection) -> TextRejection:
+    return TextRejection(
         rejection.seq,
         rejection.time_us,
         rejection.code,
-        text_of(rejection.reason, rejection.values),
+        message_of(rejection.reason, rejection.values),
         rejection.detail,
         rejection.operation,
     )

@@ -18,9 +18,9 @@ from distinv.config import Limits
 from distinv.errors import InvalidRequest, TooManyLines
 from distinv.inventory.protocol.declarations import (
     QUERIES,
-    Answered,
     ArrayStruct,
     BaseQuery,
+    QueryRouting,
     query,
     require_all,
 )
@@ -33,7 +33,7 @@ from distinv.inventory.protocol.outcomes import (
     State,
     ThresholdRow,
 )
-from distinv.inventory.protocol.refusals import Reason
+from distinv.inventory.protocol.rejections import Reason
 from distinv.inventory.protocol.rules import (
     LIMITS,
     check_location,
@@ -46,8 +46,8 @@ from distinv.inventory.protocol.tolerant import decode_tolerantly
 # --- queries ----------------------------------------------------------------------------------
 
 
-@query(right="read", answered=Answered.MERGED)
-class AskLevels(BaseQuery, frozen=True, tag=1):
+@query(right="read", routing=QueryRouting.MERGED)
+class LevelsQuery(BaseQuery, frozen=True, tag=1):
     """Read several levels from one consistent state, in the requested order."""
 
     keys: tuple[tuple[str, str], ...]
@@ -63,16 +63,16 @@ class AskLevels(BaseQuery, frozen=True, tag=1):
             check_location(location, limits)
 
 
-@query(right="read", answered=Answered.BY_SKU)
-class AskItem(BaseQuery, frozen=True, tag=2):
+@query(right="read", routing=QueryRouting.BY_SKU)
+class ItemQuery(BaseQuery, frozen=True, tag=2):
     sku: str
 
     def check(self, limits: Limits) -> None:
         check_sku(self.sku, limits)
 
 
-@query(right="read", answered=Answered.MERGED)
-class AskItems(BaseQuery, frozen=True, tag=3):
+@query(right="read", routing=QueryRouting.MERGED)
+class ItemListQuery(BaseQuery, frozen=True, tag=3):
     """List items, ordered by SKU."""
 
     prefix: str
@@ -83,14 +83,14 @@ class AskItems(BaseQuery, frozen=True, tag=3):
         _check_by_sku(self, limits)
 
 
-@query(right="read", answered=Answered.MERGED)
-class AskLocations(BaseQuery, frozen=True, tag=4):
+@query(right="read", routing=QueryRouting.MERGED)
+class LocationsQuery(BaseQuery, frozen=True, tag=4):
     def check(self, limits: Limits) -> None:
         """This query has no fields to validate."""
 
 
-@query(right="read", answered=Answered.MERGED)
-class AskLevelList(BaseQuery, frozen=True, tag=5):
+@query(right="read", routing=QueryRouting.MERGED)
+class LevelListQuery(BaseQuery, frozen=True, tag=5):
     """List the levels that any command has named so far, ordered by SKU and location."""
 
     prefix: str
@@ -112,8 +112,8 @@ class AskLevelList(BaseQuery, frozen=True, tag=5):
             check_text("after", self.after[1], limits.sku_chars)
 
 
-@query(right="read", answered=Answered.BY_SKU)
-class AskAvailable(BaseQuery, frozen=True, tag=6):
+@query(right="read", routing=QueryRouting.BY_SKU)
+class AvailableQuery(BaseQuery, frozen=True, tag=6):
     """Sum the available units over sellable locations, optionally restricted to `locations`."""
 
     sku: str
@@ -129,8 +129,8 @@ class AskAvailable(BaseQuery, frozen=True, tag=6):
             check_location(name, limits)
 
 
-@query(right="read", answered=Answered.BY_TIME)
-class AskLedger(BaseQuery, frozen=True, tag=7):
+@query(right="read", routing=QueryRouting.BY_TIME)
+class LedgerQuery(BaseQuery, frozen=True, tag=7):
     """List ledger entries, ordered by (seq, line) or in reverse."""
 
     sku: str | None
@@ -155,8 +155,8 @@ class AskLedger(BaseQuery, frozen=True, tag=7):
                 _check_signed("A ledger position", value)
 
 
-@query(right="read", answered=Answered.REFUSED)
-class AskResolve(BaseQuery, frozen=True, tag=8):
+@query(right="read", routing=QueryRouting.REJECTED)
+class ResolveQuery(BaseQuery, frozen=True, tag=8):
     """Look up the outcome of the command with this key."""
 
     key: str
@@ -165,14 +165,14 @@ class AskResolve(BaseQuery, frozen=True, tag=8):
         check_text("The key", self.key, limits.key_chars)
 
 
-@query(right="read", answered=Answered.MERGED)
-class AskDigest(BaseQuery, frozen=True, tag=9):
+@query(right="read", routing=QueryRouting.MERGED)
+class DigestQuery(BaseQuery, frozen=True, tag=9):
     def check(self, limits: Limits) -> None:
         """This query has no fields to validate."""
 
 
-@query(right="read", answered=Answered.BY_TIME)
-class AskReservations(BaseQuery, frozen=True, tag=10):
+@query(right="read", routing=QueryRouting.BY_TIME)
+class ReservationsQuery(BaseQuery, frozen=True, tag=10):
     """List reservations in order of creation, or in reverse."""
 
     id: int | None = None
@@ -195,8 +195,8 @@ class AskReservations(BaseQuery, frozen=True, tag=10):
             check_text("The reference", self.reference, limits.reference_chars)
 
 
-@query(right="read", answered=Answered.REFUSED)
-class AskCounts(BaseQuery, frozen=True, tag=11):
+@query(right="read", routing=QueryRouting.REJECTED)
+class CountsQuery(BaseQuery, frozen=True, tag=11):
     """List stocktakes. Lines are included only when a single stocktake is requested by id."""
 
     id: int | None = None
@@ -207,8 +207,8 @@ class AskCounts(BaseQuery, frozen=True, tag=11):
         _check_numbered(self, Reason.COUNT_NUMBER, limits)
 
 
-@query(right="read", answered=Answered.MERGED)
-class AskLowStock(BaseQuery, frozen=True, tag=12):
+@query(right="read", routing=QueryRouting.MERGED)
+class LowStockQuery(BaseQuery, frozen=True, tag=12):
     """List items at or below their reorder point, ordered by SKU."""
 
     prefix: str
@@ -219,8 +219,8 @@ class AskLowStock(BaseQuery, frozen=True, tag=12):
         _check_by_sku(self, limits)
 
 
-@query(right="read", answered=Answered.REFUSED)
-class AskHistory(BaseQuery, frozen=True, tag=13):
+@query(right="read", routing=QueryRouting.REJECTED)
+class HistoryQuery(BaseQuery, frozen=True, tag=13):
     """Read the raw ledger rows that follow a history position, in order."""
 
     after: tuple[int, int] | None
@@ -233,8 +233,8 @@ class AskHistory(BaseQuery, frozen=True, tag=13):
             _check_signed("A history position", position)
 
 
-@query(right="read", answered=Answered.MERGED)
-class AskUnknown(BaseQuery, frozen=True, tag=14):
+@query(right="read", routing=QueryRouting.MERGED)
+class UnknownNamesQuery(BaseQuery, frozen=True, tag=14):
     """Find the SKUs and locations that are missing from the catalogue or are discontinued."""
 
     skus: tuple[str, ...]
@@ -276,7 +276,7 @@ class LedgerRow(ArrayStruct, frozen=True):
     occurred_at_us: int | None
 
 
-class Fate(StrEnum):
+class KeyStatus(StrEnum):
     """Status of the command that a key identifies."""
 
     DECIDED = "decided"
@@ -329,8 +329,8 @@ class LedgerPage(ArrayStruct, frozen=True, tag=6):
 
 class Resolved(ArrayStruct, frozen=True, tag=7):
     seq: int
-    fate: str
-    """A `Fate` value."""
+    status: str
+    """A `KeyStatus` value."""
     session: int
     """The session id if the command is undecided, otherwise 0."""
     outcome: bytes
@@ -403,7 +403,7 @@ class Unknown(ArrayStruct, frozen=True, tag=13):
     locations: tuple[str, ...]
 
 
-Answer: TypeAlias = (
+QueryResult: TypeAlias = (
     Failure
     | Levels
     | Items
@@ -421,21 +421,21 @@ Answer: TypeAlias = (
 
 _encoder = msgspec.msgpack.Encoder()
 _query_decoder = msgspec.msgpack.Decoder(Query)
-_result_decoder = msgspec.msgpack.Decoder(Answer)
+_result_decoder = msgspec.msgpack.Decoder(QueryResult)
 
 
 def encode_query(query: Query) -> bytes:
     return _encoder.encode(query)
 
 
-def encode_answer(result: Answer) -> bytes:
+def encode_query_result(result: QueryResult) -> bytes:
     return _encoder.encode(result)
 
 
-def decode_answer(data: bytes) -> Answer:
+def decode_query_result(data: bytes) -> QueryResult:
     """Decode a query result from a server. Raises InvalidRequest if it is invalid."""
     try:
-        result: Answer = decode_tolerantly(_result_decoder, data)
+        result: QueryResult = decode_tolerantly(_result_decoder, data)
     except ValueError:
         raise InvalidRequest("Cannot decode the server's response to the query.") from None
     return result
@@ -456,14 +456,16 @@ def _check_page(limit: int, limits: Limits) -> None:
         raise InvalidRequest(f"The page limit must be between 1 and {limits.page_rows} rows.")
 
 
-def _check_by_sku(query: AskItems | AskLowStock, limits: Limits) -> None:
+def _check_by_sku(query: ItemListQuery | LowStockQuery, limits: Limits) -> None:
     _check_page(query.limit, limits)
     check_text("The prefix", query.prefix, limits.sku_chars)
     if query.after is not None:
         check_sku(query.after, limits)
 
 
-def _check_numbered(query: AskReservations | AskCounts, id_reason: Reason, limits: Limits) -> None:
+def _check_numbered(
+    query: ReservationsQuery | CountsQuery, id_reason: Reason, limits: Limits
+) -> None:
     _check_page(query.limit, limits)
     if query.id is not None:
         check_number(id_reason, query.id)

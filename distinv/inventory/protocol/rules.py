@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from distinv.config import Limits
 from distinv.errors import InvalidRequest
-from distinv.inventory.protocol.refusals import Reason, error_of
+from distinv.inventory.protocol.rejections import Reason, error_of
 
 LIMITS = Limits()
 

@@ -11,14 +11,14 @@ from collections.abc import Iterator
 from distinv.config import Limits
 from distinv.errors import StorageError
 from distinv.inventory.protocol.history import NON_MOVING_KINDS, Record, ledger_rows
-from distinv.inventory.protocol.queries import AskLedger, LedgerPage, LedgerRow
+from distinv.inventory.protocol.queries import LedgerPage, LedgerQuery, LedgerRow
 from distinv.inventory.state.ledger_table import read_record, read_records
 
 _LAST_LINE = 1 << 40
 
 
 def ledger_page(
-    database: sqlite3.Connection, query: AskLedger, last_seq: int, limits: Limits
+    database: sqlite3.Connection, query: LedgerQuery, last_seq: int, limits: Limits
 ) -> LedgerPage:
     """Run a ledger query against the state at `last_seq`."""
     first, last = _bounds(database, query, last_seq)
@@ -46,7 +46,7 @@ def _lines_of(record: Record) -> int:
 class _Page:
     """Collects matching lines until the page is full."""
 
-    def __init__(self, query: AskLedger, limits: Limits) -> None:
+    def __init__(self, query: LedgerQuery, limits: Limits) -> None:
         self.rows: list[LedgerRow] = []
         self.next: tuple[int, int] | None = None
         self._query = query
@@ -87,7 +87,7 @@ class _Page:
         return position < after if self._query.newest_first else position > after
 
 
-def _bounds(database: sqlite3.Connection, query: AskLedger, last_seq: int) -> tuple[int, int]:
+def _bounds(database: sqlite3.Connection, query: LedgerQuery, last_seq: int) -> tuple[int, int]:
     """Return the first and last seq that the page may contain."""
     first, last = max(1, query.since_seq or 1), last_seq
     if query.since_us is not None:
@@ -116,7 +116,7 @@ def _seq_at(database: sqlite3.Connection, time_us: int, last_seq: int) -> int:
 
 
 def _records(
-    database: sqlite3.Connection, query: AskLedger, first: int, last: int, limits: Limits
+    database: sqlite3.Connection, query: LedgerQuery, first: int, last: int, limits: Limits
 ) -> Iterator[Record]:
     if first > last:
         return iter(())
@@ -133,7 +133,7 @@ def _records(
 
 
 def _by_reference(
-    database: sqlite3.Connection, query: AskLedger, first: int, last: int
+    database: sqlite3.Connection, query: LedgerQuery, first: int, last: int
 ) -> Iterator[Record]:
     order = "DESC" if query.newest_first else "ASC"
     rows = database.execute(

@@ -20,7 +20,7 @@ from distinv.errors import (
 )
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.inventory.protocol.declarations import QUERIES, require_all
-from distinv.inventory.protocol.history import accepted_again
+from distinv.inventory.protocol.history import replayed_outcome
 from distinv.inventory.protocol.outcomes import (
     ItemRow,
     LevelRow,
@@ -32,37 +32,37 @@ from distinv.inventory.protocol.outcomes import (
     encode_within,
 )
 from distinv.inventory.protocol.queries import (
-    Answer,
-    AskAvailable,
-    AskCounts,
-    AskDigest,
-    AskHistory,
-    AskItem,
-    AskItems,
-    AskLedger,
-    AskLevelList,
-    AskLevels,
-    AskLocations,
-    AskLowStock,
-    AskReservations,
-    AskResolve,
-    AskUnknown,
+    AvailableQuery,
     Counts,
+    CountsQuery,
+    DigestQuery,
     DigestValue,
     Failure,
-    Fate,
     History,
+    HistoryQuery,
     HistoryRow,
+    ItemListQuery,
+    ItemQuery,
     Items,
+    KeyStatus,
     LedgerPage,
+    LedgerQuery,
+    LevelListQuery,
     Levels,
+    LevelsQuery,
     Locations,
+    LocationsQuery,
+    LowStockQuery,
     LowStocks,
     Number,
     Query,
+    QueryResult,
     Reservations,
+    ReservationsQuery,
     Resolved,
+    ResolveQuery,
     Unknown,
+    UnknownNamesQuery,
 )
 from distinv.inventory.state.cells import COUNT_MAX
 from distinv.inventory.state.digest import stock_digest
@@ -89,39 +89,39 @@ class Reader:
         self.cluster = 0
         self.skips: tuple[Skip, ...] = ()
 
-    def run(self, query: Query) -> Answer:
+    def run(self, query: Query) -> QueryResult:
         """Run a validated query. Errors such as a missing item are returned as a `Failure`."""
         try:
             return _HANDLERS[type(query)](self, query)
         except (NotFound, InvalidRequest) as error:
             return Failure(self.seq, error.code, str(error))
 
-    def resolve(self, query: AskResolve) -> Resolved:
-        """Return the status of the command that a key identifies; see `Fate`."""
+    def resolve(self, query: ResolveQuery) -> Resolved:
+        """Return the status of the command that a key identifies; see `KeyStatus`."""
         parsed = parse_session_key(query.key)
         if parsed is not None:
             return self._resolve_number(*parsed)
         row = self._keys.get(query.key, self.time_us)
         if row is None:
-            return Resolved(self.seq, Fate.ABSENT, 0, b"")
+            return Resolved(self.seq, KeyStatus.ABSENT, 0, b"")
         record = self._tables.ledger.record(row.seq)
         if record is None:
-            return Resolved(self.seq, Fate.DROPPED, 0, b"")
-        outcome = encode_within(accepted_again(record), self._limits.session_results_bytes)
-        return Resolved(self.seq, Fate.DECIDED, 0, outcome)
+            return Resolved(self.seq, KeyStatus.DROPPED, 0, b"")
+        outcome = encode_within(replayed_outcome(record), self._limits.session_results_bytes)
+        return Resolved(self.seq, KeyStatus.DECIDED, 0, outcome)
 
     def _resolve_number(self, session: int, number: int) -> Resolved:
         state = self._sessions.get(session)
         if state is None or number < 1:
-            return Resolved(self.seq, Fate.UNKNOWN, 0, b"")
+            return Resolved(self.seq, KeyStatus.UNKNOWN, 0, b"")
         if number > state.last:
             if state.closed:
-                return Resolved(self.seq, Fate.NEVER, 0, b"")
-            return Resolved(self.seq, Fate.UNDECIDED, session, b"")
+                return Resolved(self.seq, KeyStatus.NEVER, 0, b"")
+            return Resolved(self.seq, KeyStatus.UNDECIDED, session, b"")
         result = self.outcome(session, number)
         if result is None:
-            return Resolved(self.seq, Fate.DROPPED, 0, b"")
-        return Resolved(self.seq, Fate.DECIDED, 0, result)
+            return Resolved(self.seq, KeyStatus.DROPPED, 0, b"")
+        return Resolved(self.seq, KeyStatus.DECIDED, 0, result)
 
     def outcome(self, session: int, number: int) -> bytes | None:
         """Return the encoded outcome of a session's command, or None if it is no longer stored.
@@ -136,14 +136,14 @@ class Reader:
         record = self._tables.ledger.record(outcome.seq)
         if record is None:
             return result
-        again = msgspec.structs.replace(accepted_again(record), replayed=outcome.replayed)
+        again = msgspec.structs.replace(replayed_outcome(record), replayed=outcome.replayed)
         return encode_within(again, self._limits.session_results_bytes)
 
-    def levels(self, query: AskLevels) -> Levels:
+    def levels(self, query: LevelsQuery) -> Levels:
         level = self._tables.level
         return Levels(self.seq, tuple(level(sku, location).row() for sku, location in query.keys))
 
-    def available(self, query: AskAvailable) -> Number:
+    def available(self, query: AvailableQuery) -> Number:
         tables = self._tables
         tables.item(query.sku)
         if query.locations is None:
@@ -157,16 +157,16 @@ class Reader:
         )
         return Number(self.seq, min(total, COUNT_MAX))
 
-    def item(self, query: AskItem) -> Items:
+    def item(self, query: ItemQuery) -> Items:
         cell = self._tables.find_item(query.sku)
         if cell is None:
             raise UnknownItem(f"There is no item {query.sku!r}.")
         return Items(self.seq, (cell.row(),))
 
-    def locations(self, query: AskLocations) -> Locations:
+    def locations(self, query: LocationsQuery) -> Locations:
         return Locations(self.seq, tuple(cell.row() for cell in self._tables.locations()))
 
-    def items(self, query: AskItems) -> Items:
+    def items(self, query: ItemListQuery) -> Items:
         self._tables.write()
         where, values = _sku_range(query.prefix, query.after)
         rows = self._tables.database.execute(
@@ -179,7 +179,7 @@ class Reader:
         )
         return Items(self.seq, listed, listed[-1].sku if more else None)
 
-    def level_list(self, query: AskLevelList) -> Levels:
+    def level_list(self, query: LevelListQuery) -> Levels:
         """List levels. The page may be short, as at most `Limits.page_scan_rows` are scanned."""
         self._tables.write()
         where, values = _sku_range(query.prefix)
@@ -216,14 +216,14 @@ class Reader:
         ).fetchone()
         return Levels(self.seq, listed, end)
 
-    def ledger(self, query: AskLedger) -> LedgerPage:
+    def ledger(self, query: LedgerQuery) -> LedgerPage:
         for read_to in (query.after[0] if query.after else 0, (query.since_seq or 1) - 1):
             if is_lost(self.skips, read_to):
                 raise InvalidRequest(lost_seq(read_to))
         self._tables.write()
         return ledger_page(self._tables.database, query, self.seq, self._limits)
 
-    def reservations(self, query: AskReservations) -> Reservations:
+    def reservations(self, query: ReservationsQuery) -> Reservations:
         """List reservations. A page scans at most `Limits.page_scan_rows` and may be short."""
         rows = self._tables.reservations.rows
         if query.id is not None:
@@ -252,7 +252,7 @@ class Reader:
                 return Reservations(self.seq, tuple(listed), row.id)
         return Reservations(self.seq, tuple(listed))
 
-    def _scan_reservations(self, query: AskReservations) -> Iterator[ReservationRow]:
+    def _scan_reservations(self, query: ReservationsQuery) -> Iterator[ReservationRow]:
         order, beyond = ("DESC", "<") if query.newest_first else ("ASC", ">")
         where = f"WHERE id {beyond} ?"
         if query.state in (State.HELD, State.COMMITTED):
@@ -280,7 +280,7 @@ class Reader:
             if isinstance(effect.subject, ReservationRow)
         }
 
-    def _numbered(self, numbers: set[int], query: AskReservations) -> Iterator[ReservationRow]:
+    def _numbered(self, numbers: set[int], query: ReservationsQuery) -> Iterator[ReservationRow]:
         for number in sorted(numbers, reverse=query.newest_first):
             after = query.after
             if after is None or (number < after if query.newest_first else number > after):
@@ -289,7 +289,7 @@ class Reader:
                     raise StorageError(f"the store is damaged: reservation {number} is missing")
                 yield row
 
-    def counts(self, query: AskCounts) -> Counts:
+    def counts(self, query: CountsQuery) -> Counts:
         counts = self._tables.counts
         if query.id is not None:
             row = counts.get(query.id)
@@ -302,7 +302,7 @@ class Reader:
         listed = rows[: query.limit]
         return Counts(self.seq, listed, listed[-1].id if len(rows) > query.limit else None)
 
-    def low_stock(self, query: AskLowStock) -> LowStocks:
+    def low_stock(self, query: LowStockQuery) -> LowStocks:
         self._tables.write()
         where, values = _sku_range(query.prefix, query.after)
         rows = self._tables.database.execute(
@@ -320,7 +320,7 @@ class Reader:
             listed[-1][0] if len(rows) > query.limit else None,
         )
 
-    def history(self, query: AskHistory) -> History:
+    def history(self, query: HistoryQuery) -> History:
         """Return a page of history without forcing a write, so that watchers add no write load.
 
         `Limits.effects_bytes` guarantees that every row fits into a message.
@@ -348,7 +348,7 @@ class Reader:
         checksums = ledger.checksum(after), ledger.checksum(end)
         return History(self.seq, self.cluster, oldest, end, tuple(rows), *checksums)
 
-    def unknown(self, query: AskUnknown) -> Unknown:
+    def unknown(self, query: UnknownNamesQuery) -> Unknown:
         tables = self._tables
         items = [(sku, tables.find_item(sku)) for sku in query.skus]
         return Unknown(
@@ -358,26 +358,26 @@ class Reader:
             tuple(name for name in query.locations if tables.find_location(name) is None),
         )
 
-    def digest(self, query: AskDigest) -> DigestValue:
+    def digest(self, query: DigestQuery) -> DigestValue:
         self._tables.write()
         return DigestValue(self.seq, stock_digest(self._tables.database))
 
 
-_HANDLERS: dict[type, Callable[[Reader, Any], Answer]] = {
-    AskLevels: Reader.levels,
-    AskItem: Reader.item,
-    AskItems: Reader.items,
-    AskLocations: Reader.locations,
-    AskLevelList: Reader.level_list,
-    AskAvailable: Reader.available,
-    AskLedger: Reader.ledger,
-    AskResolve: Reader.resolve,
-    AskDigest: Reader.digest,
-    AskReservations: Reader.reservations,
-    AskCounts: Reader.counts,
-    AskLowStock: Reader.low_stock,
-    AskHistory: Reader.history,
-    AskUnknown: Reader.unknown,
+_HANDLERS: dict[type, Callable[[Reader, Any], QueryResult]] = {
+    LevelsQuery: Reader.levels,
+    ItemQuery: Reader.item,
+    ItemListQuery: Reader.items,
+    LocationsQuery: Reader.locations,
+    LevelListQuery: Reader.level_list,
+    AvailableQuery: Reader.available,
+    LedgerQuery: Reader.ledger,
+    ResolveQuery: Reader.resolve,
+    DigestQuery: Reader.digest,
+    ReservationsQuery: Reader.reservations,
+    CountsQuery: Reader.counts,
+    LowStockQuery: Reader.low_stock,
+    HistoryQuery: Reader.history,
+    UnknownNamesQuery: Reader.unknown,
 }
 require_all(QUERIES, _HANDLERS, "add a method to Reader and to _ANSWERS in state/reading.py")
 

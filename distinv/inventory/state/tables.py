@@ -18,7 +18,7 @@ import msgspec
 from distinv.config import Limits
 from distinv.inventory.protocol.commands import LineRow
 from distinv.inventory.protocol.outcomes import CountRow, CountState
-from distinv.inventory.protocol.refusals import Reason, error_of
+from distinv.inventory.protocol.rejections import Reason, error_of
 from distinv.inventory.state.cells import (
     DIGEST_MODULUS,
     LOW,

@@ -33,9 +33,9 @@ from distinv.entry import (
 )
 from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
-from distinv.inventory.database.check import every_problem
+from distinv.inventory.database.check import untrusted_problems
 from distinv.inventory.database.schema import MEMORY, StoreState, read_state
-from distinv.inventory.database.snapshot import DIGEST_BYTES, Snapshot, look_at_snapshot
+from distinv.inventory.database.snapshot import DIGEST_BYTES, Snapshot, verify_snapshot
 from distinv.inventory.protocol.outcomes import ReservationRow
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.inventory.state.cells import DIGEST_MODULUS, contribution
@@ -250,7 +250,7 @@ def _verify(data: bytes) -> None:
     """Run the checks of `distinv verify`, which must report any damage without crashing."""
     try:
         with closing(opened(data)) as database:
-            list(every_problem(database, read_state(database), LIMITS))
+            list(untrusted_problems(database, read_state(database), LIMITS))
     except (StorageError, sqlite3.Error, UnicodeDecodeError):
         pass
 
@@ -300,7 +300,7 @@ class _Snapshots(Fuzz):
             incoming = Path(directory) / "incoming.sqlite3"
             incoming.write_bytes(data)
             try:
-                look_at_snapshot(incoming, head)
+                verify_snapshot(incoming, head)
             except StorageError:
                 return False
             StateMachine(str(incoming), self._limits).close()

@@ -328,8 +328,8 @@ def _outcome(data: bytes) -> None:
 
 
 def _answer(data: bytes) -> None:
-    answer = queries.decode_answer(data)
-    assert queries.decode_answer(queries.encode_answer(answer)) == answer
+    answer = queries.decode_query_result(data)
+    assert queries.decode_query_result(queries.encode_query_result(answer)) == answer
     read_everything(data)
 
 

@@ -19,7 +19,7 @@ from distinv.inventory.protocol import queries
 from distinv.inventory.protocol.commands import (
     decode_command_untrusted,
     encode_command,
-    is_of_later_release,
+    is_from_later_release,
 )
 from distinv.inventory.protocol.outcomes import decode_outcome
 from distinv.testing.fuzzing.corpus import captured, voter_payloads, work
@@ -102,7 +102,7 @@ class _Commands(Decoding):
         super().__init__(seed, captured(False).commands, self._apply, InvalidRequest)
 
     def _apply(self, data: bytes) -> None:
-        if data and not is_of_later_release(data):
+        if data and not is_from_later_release(data):
             self.store.command(data)
         command = decode_command_untrusted(data, self.store.limits)
         again = decode_command_untrusted(encode_command(command), self.store.limits)
@@ -123,7 +123,7 @@ class _Queries(Decoding):
         super().__init__(seed, captured(False).queries, self._ask, InvalidRequest)
 
     def _ask(self, data: bytes) -> None:
-        answer = queries.decode_answer(self.store.machine.query(data))
+        answer = queries.decode_query_result(self.store.machine.query(data))
         query = queries.decode_query_untrusted(data, self.store.limits)
         again = queries.decode_query_untrusted(queries.encode_query(query), self.store.limits)
         assert again == query
@@ -167,7 +167,7 @@ def _is_batch_of_later_release(data: bytes) -> bool:
     if any(each.protocol > SPEAKS[1] or not are_known(each.limits) for each in agreements):
         return True
     commands = [each.command for each in batch if isinstance(each, SessionCommand)]
-    return any(command and is_of_later_release(command) for command in commands)
+    return any(command and is_from_later_release(command) for command in commands)
 
 
 def _batches(seed: int) -> list[bytes]:

@@ -284,10 +284,10 @@ def _compare(what: str, expected: Result | None, answer: outcomes.Outcome) -> No
     """Check a response against the model's result, which is None for a cancelled command."""
     got: object = None
     wanted: object = None if expected is None else expected.receipt
-    if isinstance(answer, outcomes.Refused):
+    if isinstance(answer, outcomes.TextRejection):
         got = plain(refusal_of(answer))
-    elif expected is None or isinstance(answer, outcomes.Voided):
-        got = None if isinstance(answer, outcomes.Voided) else answer
+    elif expected is None or isinstance(answer, outcomes.Cancelled):
+        got = None if isinstance(answer, outcomes.Cancelled) else answer
     elif isinstance(answer, outcomes.Accepted):
         receipt = receipt_of(answer, expected.receipt.get("idempotency_key"))
         got = plain(receipt), [plain(count_of(row, answer.seq)) for row in answer.counts]

@@ -409,7 +409,7 @@ class SimClient(Process):
 
     def _on_answer(self, query: _QueryCall, value: bytes) -> None:
         floor = query.floor if query.linearizable else (0, 0)
-        answer = queries.decode_answer(value)
+        answer = queries.decode_query_result(value)
         state: object = None
         match answer:
             case queries.Failure(code="unknown_item" | "unknown_location"):

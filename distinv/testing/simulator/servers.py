@@ -62,10 +62,10 @@ class WatchedMachine(StateMachine):
 
         return checkpoint
 
-    def apply(self, entry: Entry, *, answers: bool = True) -> list[Applied]:
+    def apply(self, entry: Entry, *, build_results: bool = True) -> list[Applied]:
         first = self.world.history.on_applied(self.who, entry)
         self.world.note(self.who, f"applies {entry.index} {entry.hash.hex()[:8]}", text=False)
-        applied = super().apply(entry, answers=answers)
+        applied = super().apply(entry, build_results=build_results)
         if first and self.world.lines is not None:
             what = f"{len(applied)} commands" if applied else EntryKind(entry.kind).name.lower()
             text = f"is the first to apply entry {entry.index} of term {entry.ballot.term}: {what}"

@@ -1,7 +1,7 @@
 """Reason codes and messages for rejected commands.
 
 Replicated state must be identical on every server, regardless of its Python version and of how its
-release words a message. The state therefore stores only a `Reason` and its values, and `text_of`
+release words a message. The state therefore stores only a `Reason` and its values, and `message_of`
 formats the message for display.
 """
 
@@ -268,7 +268,7 @@ def code_of(reason: Reason) -> str:
     return _MESSAGES[reason][0].code
 
 
-def text_of(reason: int, values: tuple[Value, ...]) -> str:
+def message_of(reason: int, values: tuple[Value, ...]) -> str:
     """Format the message for a reason. Return "" for an unknown reason from a later release."""
     try:
         return _MESSAGES[reason][1].format(*values)
@@ -278,7 +278,7 @@ def text_of(reason: int, values: tuple[Value, ...]) -> str:
 
 def error_of(reason: Reason, *values: Value) -> DistinvError:
     """Build the exception for a rejection. `reason_of` recovers the reason from the exception."""
-    error = _MESSAGES[reason][0](text_of(reason, values))
+    error = _MESSAGES[reason][0](message_of(reason, values))
     vars(error)[_REASON] = reason, values
     return error
 
