@@ -71,7 +71,7 @@ def check_keywords(options: Mapping[str, Any], known: frozenset[str], what: str)
         raise TypeError(f"unknown option {unknown!r}; {what} accepts {names}")
 
 
-def about_of(options: Mapping[str, Any]) -> Metadata:
+def metadata_of(options: Mapping[str, Any]) -> Metadata:
     """Return the metadata in a command's options. Raises TypeError for an unknown option."""
     if not options:
         return commands.NO_METADATA
@@ -87,7 +87,7 @@ def about_of(options: Mapping[str, Any]) -> Metadata:
     return Metadata(text(reason) or "", text(reference) or "", text(note) or "", occurred_at_us)
 
 
-def filled(about: Metadata, common: Metadata) -> Metadata:
+def with_defaults(about: Metadata, common: Metadata) -> Metadata:
     return Metadata(
         about.reason or common.reason,
         about.reference or common.reference,

@@ -15,9 +15,9 @@ from collections.abc import Awaitable, Callable, Iterable
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any, Generic, Protocol, Self, TypeVar
 
-from distinv.api.asks import Ask
 from distinv.api.calls import Call
-from distinv.api.values import Refusal
+from distinv.api.query_builders import PreparedQuery
+from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.credentials import Claims
 from distinv.errors import DistinvError
@@ -74,23 +74,23 @@ class Backend(ABC):
         """Wait for a command started by `begin`. Return its result or raise its rejection."""
 
     @abstractmethod
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
+    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
         """Look up the outcome of a command. See `AsyncInventory.resolve`."""
 
-    async def give_back(self, release: Callable[[], Awaitable[object]]) -> None:
+    async def release_on_error(self, release: Callable[[], Awaitable[object]]) -> None:
         """Try to release a reservation while an exception propagates, ignoring any DistinvError."""
         with suppress(DistinvError):
             await release()
 
     @abstractmethod
-    async def ask(self, ask: Ask[T]) -> T:
+    async def query(self, prepared: PreparedQuery[T]) -> T:
         """Run a query and return its result."""
 
-    async def ask_page(
-        self, ask_after: Callable[[Cursor | None], Ask[Page[T]]], after: Cursor | None
+    async def query_page(
+        self, query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]], after: Cursor | None
     ) -> Page[T]:
         """Return a page of a list in log order. Partitioned backends use their own cursors."""
-        return await self.ask(ask_after(after))
+        return await self.query(query_after(after))
 
     @abstractmethod
     async def next_history(self, watch: Watch) -> History:

@@ -17,16 +17,16 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypedDict, T
 import msgspec
 from attrs import evolve, frozen
 
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.api.arguments import (
-    about_of,
     attributes_of,
     duration_us,
     exact_int,
-    filled,
     id_of,
+    metadata_of,
     rows_of,
     text,
+    with_defaults,
 )
 from distinv.api.binding import AsyncMethod, blocking, described_as, value_type
 from distinv.api.locations import warn_if_reopened, with_outcome
@@ -215,7 +215,7 @@ def put_item(
         attributes_of(attributes),
         discontinued,
         exact_int(if_version),
-        about_of(options),
+        metadata_of(options),
     )
     if discontinued is not None and not isinstance(discontinued, bool):
         raise InvalidRequest("discontinued must be a bool.")
@@ -237,7 +237,7 @@ def delete_item(
         ItemNotEmpty: The item still has stock.
         StaleVersion: The item's version differs from `if_version`.
     """
-    operation = commands.DeleteItem(text(sku), exact_int(if_version), about_of(options))
+    operation = commands.DeleteItem(text(sku), exact_int(if_version), metadata_of(options))
     return _call(operation, options, receipt_of)
 
 
@@ -258,7 +258,7 @@ def set_thresholds(
     Raises:
         UnknownItem: The item does not exist.
     """
-    operation = commands.SetThresholds(text(sku), exact_int(reorder_point), about_of(options))
+    operation = commands.SetThresholds(text(sku), exact_int(reorder_point), metadata_of(options))
     return _call(operation, options, receipt_of)
 
 
@@ -280,7 +280,7 @@ def put_location(
     Raises:
         InvalidLocation: The name is invalid, or there are already `Limits.locations_max` locations.
     """
-    name, about = text(name), about_of(options)
+    name, about = text(name), metadata_of(options)
     if sellable is None:
         return _call(commands.EnsureLocation(name, about), options, last_location)
     if sellable is IMPLICIT_TRUE:
@@ -303,7 +303,7 @@ def delete_location(name: str, **options: Unpack[CommandOptions]) -> Call[Receip
         ItemNotEmpty: The location still has stock.
         InvalidLocation: The location is "main", which cannot be deleted.
     """
-    return _call(commands.DeleteLocation(text(name), about_of(options)), options, receipt_of)
+    return _call(commands.DeleteLocation(text(name), metadata_of(options)), options, receipt_of)
 
 
 # --- Stock ------------------------------------------------------------------------------------
@@ -328,7 +328,7 @@ def receive(
         UnknownLocation: A location does not exist.
         ItemDiscontinued: An item is discontinued.
     """
-    operation = commands.Receive(rows_of(lines), text(location), about_of(options))
+    operation = commands.Receive(rows_of(lines), text(location), metadata_of(options))
     return _call(operation, options, receipt_of)
 
 
@@ -350,7 +350,7 @@ def ship(lines: Lines, *, location: str = MAIN, **options: Unpack[CommandOptions
         UnknownLocation: A location does not exist.
         InvalidLocation: A location is not sellable.
     """
-    operation = commands.Ship(rows_of(lines), text(location), about_of(options))
+    operation = commands.Ship(rows_of(lines), text(location), metadata_of(options))
     return _call(operation, options, receipt_of)
 
 
@@ -413,7 +413,7 @@ def adjust(
         raise InvalidRequest("Pass adjust either a SKU and a delta, or lines without a delta.")
     else:
         rows = rows_of(lines)
-    return _call(commands.Adjust(rows, text(location), about_of(options)), options, receipt_of)
+    return _call(commands.Adjust(rows, text(location), metadata_of(options)), options, receipt_of)
 
 
 def set_on_hand(
@@ -458,7 +458,7 @@ def set_on_hand(
         exact_int(if_version),
         exact_int(if_on_hand),
         force,
-        about_of(options),
+        metadata_of(options),
     )
     return _call(operation, options, receipt_of)
 
@@ -487,7 +487,7 @@ def transfer(
         InvalidLocation: The source and destination are the same, or a line has a location.
     """
     operation = commands.Transfer(
-        rows_of(lines), text(source), text(destination), about_of(options)
+        rows_of(lines), text(source), text(destination), metadata_of(options)
     )
     return _call(operation, options, receipt_of)
 
@@ -510,7 +510,7 @@ def reverse(seq: int, **options: Unpack[CommandOptions]) -> Call[Receipt]:
         InsufficientStock: The units that the command added are no longer available.
         StaleVersion: The unit or scale of one of its items has changed since.
     """
-    return _call(commands.Reverse(exact_int(seq), about_of(options)), options, receipt_of)
+    return _call(commands.Reverse(exact_int(seq), metadata_of(options)), options, receipt_of)
 
 
 # --- Reservations -----------------------------------------------------------------------------
@@ -547,7 +547,7 @@ def reserve(
         Rejected: The open reservations would exceed `Limits.reservations_max` lines.
     """
     operation = commands.Reserve(
-        rows_of(lines), text(location), duration_us("ttl", ttl), about_of(options)
+        rows_of(lines), text(location), duration_us("ttl", ttl), metadata_of(options)
     )
     return _call(operation, options, last_reservation)
 
@@ -572,7 +572,7 @@ def extend(
         ReservationClosed: The reservation was fulfilled or released.
         UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Extend(id_of(reservation), duration_us("ttl", ttl), about_of(options))
+    operation = commands.Extend(id_of(reservation), duration_us("ttl", ttl), metadata_of(options))
     return _call(operation, options, last_reservation)
 
 
@@ -593,7 +593,7 @@ def commit(reservation: int | Reservation, **options: Unpack[CommandOptions]) ->
         ReservationClosed: The reservation was fulfilled or released.
         UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Commit(id_of(reservation), about_of(options))
+    operation = commands.Commit(id_of(reservation), metadata_of(options))
     return _call(operation, options, last_reservation)
 
 
@@ -613,7 +613,7 @@ def release(reservation: int | Reservation, **options: Unpack[CommandOptions]) -
         ReservationClosed: The reservation was fulfilled.
         UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Release(id_of(reservation), about_of(options))
+    operation = commands.Release(id_of(reservation), metadata_of(options))
     return _call(operation, options, last_reservation)
 
 
@@ -634,7 +634,7 @@ def fulfill(reservation: int | Reservation, **options: Unpack[CommandOptions]) -
         ReservationClosed: The reservation was already fulfilled or released.
         UnknownReservation: The reservation does not exist.
     """
-    operation = commands.Fulfill(id_of(reservation), about_of(options))
+    operation = commands.Fulfill(id_of(reservation), metadata_of(options))
     return _call(operation, options, last_reservation)
 
 
@@ -657,7 +657,7 @@ def open_count(*, location: str = MAIN, **options: Unpack[CommandOptions]) -> Ca
         UnknownLocation: The location does not exist.
         Rejected: `Limits.counts_max` stocktakes are already open.
     """
-    return _call(commands.OpenCount(text(location), about_of(options)), options, last_count)
+    return _call(commands.OpenCount(text(location), metadata_of(options)), options, last_count)
 
 
 def record_count(
@@ -683,7 +683,7 @@ def record_count(
         AlreadyExists: The stocktake has already been applied or discarded.
         TooManyLines: The stocktake would exceed `Limits.lines_per_command` SKUs.
     """
-    operation = commands.RecordCount(id_of(count), rows_of(lines), about_of(options))
+    operation = commands.RecordCount(id_of(count), rows_of(lines), metadata_of(options))
     return _call(operation, options, last_count_lines)
 
 
@@ -720,7 +720,9 @@ def apply_count(
         raise InvalidRequest(
             f"on_shortage must be 'reject' or 'release_held', not {on_shortage!r:.60}."
         )
-    operation = commands.ApplyCount(id_of(count), on_shortage == "release_held", about_of(options))
+    operation = commands.ApplyCount(
+        id_of(count), on_shortage == "release_held", metadata_of(options)
+    )
     return _call(operation, options, receipt_of)
 
 
@@ -735,7 +737,7 @@ def discard_count(count: int | Count, **options: Unpack[CommandOptions]) -> Call
         UnknownCount: The stocktake does not exist.
         AlreadyExists: The stocktake has already been applied or discarded.
     """
-    operation = commands.DiscardCount(id_of(count), about_of(options))
+    operation = commands.DiscardCount(id_of(count), metadata_of(options))
     return _call(operation, options, receipt_of)
 
 
@@ -758,7 +760,7 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
         DistinvError: An operation was rejected, so none was applied. This is the error of the first
             rejected operation, whose index is in `error.operation`.
     """
-    common = about_of(options)
+    common = metadata_of(options)
     operations: list[Operation] = []
     by_default: list[str] = []
     for call in ops:
@@ -769,7 +771,7 @@ def execute(ops: Iterable[Call[Any]], **options: Unpack[CommandOptions]) -> Call
                 "Pass the idempotency key to execute, not to one of its operations."
             )
         operations.extend(
-            msgspec.structs.replace(operation, about=filled(operation.about, common))
+            msgspec.structs.replace(operation, about=with_defaults(operation.about, common))
             for operation in call.operations
         )
         by_default += call.sellable_by_default
@@ -832,9 +834,13 @@ def _method(build: Callable[P, Call[T]]) -> AsyncMethod[P, T]:
         if isinstance(value, (Reservation, Count)) and value.replayed:
             # A replay returns the result of the first attempt. Read the current state, because the
             # reservation or stocktake may have ended, and its units may have been sold since.
-            get = asks.get_count if isinstance(value, Count) else asks.get_reservation
+            get = (
+                query_builders.get_count
+                if isinstance(value, Count)
+                else query_builders.get_reservation
+            )
             with reading_replayed_result(call.idempotency_key):
-                now: Any = await self._backend.ask(get(value.id, timeout=timeout))
+                now: Any = await self._backend.query(get(value.id, timeout=timeout))
             return evolve(now, replayed=True)
         return value
 

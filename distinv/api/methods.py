@@ -19,12 +19,12 @@ from contextlib import (
 from functools import partial
 from typing import Any, Literal, ParamSpec, TypeVar, Unpack
 
-from distinv.api import asks
-from distinv.api.asks import AsyncQueries, BlockingQueries, ReadOptions, checked
+from distinv.api import query_builders
 from distinv.api.backend import AsyncStream, Backend
 from distinv.api.binding import Method, blocking, described_as, run_now
 from distinv.api.calls import AsyncCommands, BlockingCommands, CommandOptions
-from distinv.api.values import Refusal, closed_error
+from distinv.api.query_builders import AsyncQueries, BlockingQueries, ReadOptions, checked
+from distinv.api.values import RejectionError, closed_error
 from distinv.errors import DistinvError
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.model import (
@@ -78,8 +78,10 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             nonlocal page
             after = None if page is None else page.next
             if page is None or after is not None:
-                ask = asks.list_levels(prefix, location, below, after, PAGE_ROWS, **options)
-                page = await self._backend.ask(ask)
+                prepared = query_builders.list_levels(
+                    prefix, location, below, after, PAGE_ROWS, **options
+                )
+                page = await self._backend.query(prepared)
                 return page
             return None
 
@@ -117,10 +119,12 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
         try:
             yield reservation
         except BaseException:
-            await self._backend.give_back(partial(self.release, reservation))
+            await self._backend.release_on_error(partial(self.release, reservation))
             raise
 
-    async def resolve(self, key: str, *, timeout: float | None = None) -> Receipt | Refusal | None:
+    async def resolve(
+        self, key: str, *, timeout: float | None = None
+    ) -> Receipt | RejectionError | None:
         """Look up the outcome of a command, typically after `OutcomeUnknown`.
 
         If the key refers to another client's undecided command, that client's session is closed,

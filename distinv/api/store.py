@@ -9,13 +9,13 @@ from threading import Condition, RLock
 from types import TracebackType
 from typing import Any, Self, TypeVar
 
-from distinv.api import asks
-from distinv.api.asks import Ask
+from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.calls import Call
 from distinv.api.methods import BlockingInventory
+from distinv.api.query_builders import PreparedQuery
 from distinv.api.store_clock import StoreClock, system_clock_us
-from distinv.api.values import Refusal
+from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.config import SECOND, Limits
 from distinv.entry import NO_BALLOT, EntryKind, make_entry
@@ -168,41 +168,41 @@ class StoreBackend(Backend):
             self._changed.notify_all()
         return applied.result, session_key(applied.session, applied.number)
 
-    async def ask(self, ask: Ask[T]) -> T:
-        read = ask.options.get("read", "linearizable")
+    async def query(self, prepared: PreparedQuery[T]) -> T:
+        read = prepared.options.get("read", "linearizable")
         if read not in ("linearizable", "local"):
             raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
         with self._checked_lock():
             self._tick()
-            answer = self.machine.query(ask.encode())
-        return ask.value(answer)
+            answer = self.machine.query(prepared.encode())
+        return prepared.value(answer)
 
     async def next_history(self, watch: Watch) -> History:
-        ask = watch.ask()
+        prepared = watch.query()
         with self._checked_lock():
             self._tick()
-            if watch.answered and self.machine.has_nothing_new(ask.encode()):
-                self._changed.wait(self._patience_s())
+            if watch.answered and self.machine.has_nothing_new(prepared.encode()):
+                self._changed.wait(self._wait_s())
                 self._tick()
-            return ask.value(self.machine.query(ask.encode()))
+            return prepared.value(self.machine.query(prepared.encode()))
 
     def state_digest(self) -> str:
         with self._checked_lock():
             return self.machine.state_digest()
 
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
-        ask = asks.resolve(key)
+    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
+        prepared = query_builders.resolve(key)
         with self._checked_lock():
-            found = ask.value(self.machine.query(ask.encode()))
+            found = prepared.value(self.machine.query(prepared.encode()))
             if found.status is KeyStatus.UNDECIDED:
                 self._append(CloseSession(found.session))
                 self.machine.flush()
-                found = ask.value(self.machine.query(ask.encode()))
+                found = prepared.value(self.machine.query(prepared.encode()))
         return found.conclude()
 
     # --- Internals ----------------------------------------------------------------------------
 
-    def _patience_s(self) -> float:
+    def _wait_s(self) -> float:
         due_us = self.machine.due_us
         if due_us is None:
             return WATCH_WAIT_S

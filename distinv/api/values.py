@@ -32,7 +32,7 @@ from distinv.model import (
 
 T = TypeVar("T")
 
-Refusal = DistinvError
+RejectionError = DistinvError
 """The error of a rejected command: Rejected, NotFound or InvalidRequest, with a seq."""
 
 
@@ -42,7 +42,7 @@ def accepted_or_raise(outcome: Outcome) -> Accepted:
         case Accepted():
             return outcome
         case TextRejection():
-            raise refusal_of(outcome)
+            raise rejection_error(outcome)
         case Trimmed(seq=seq, time_us=time_us, code="", replayed=replayed):
             return Accepted(seq, time_us, replayed=replayed)
         case Trimmed(seq=seq, code=code):
@@ -51,14 +51,14 @@ def accepted_or_raise(outcome: Outcome) -> Accepted:
             raise Unavailable("The command was cancelled before it took effect.")
 
 
-def refusal_of(refused: TextRejection) -> Refusal:
+def rejection_error(refused: TextRejection) -> RejectionError:
     """Return the exception for a rejected command."""
     error = _error_of(refused)
     error.operation = refused.operation
     return error
 
 
-def _error_of(refused: TextRejection) -> Refusal:
+def _error_of(refused: TextRejection) -> RejectionError:
     kind, message, seq = class_of(refused.code), refused.message, refused.seq
     match refused.detail:
         case outcomes.Shortages(rows=rows):
@@ -282,7 +282,7 @@ class Resolution:
     """For an undecided command, the session to close through the log before querying again."""
     outcome: Outcome | None
 
-    def conclude(self) -> Receipt | Refusal | None:
+    def conclude(self) -> Receipt | RejectionError | None:
         """Return the receipt, the rejection's error, or None if the command had no effect.
 
         For an explicit key, None means "no effect so far". Raises OutcomeUnknown if the outcome is

@@ -11,9 +11,9 @@ from collections.abc import Iterable, Iterator, Sequence
 from attrs import evolve, frozen
 from msgspec.structs import replace
 
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.api.arguments import text
-from distinv.api.asks import Ask
+from distinv.api.query_builders import PreparedQuery
 from distinv.api.values import (
     count_of,
     item_of,
@@ -56,7 +56,7 @@ EXECUTE = "execute"
 KINDS = (*(name for kind, name in KIND_NAMES.items() if kind != Kind.KEY), EXECUTE)
 """Possible values of `Change.kind`."""
 
-Place = tuple[int, int]
+HistoryPosition = tuple[int, int]
 """Position of a history row: its seq, and its number within that seq."""
 
 _END = 1 << 62
@@ -83,7 +83,7 @@ class WatchToken:
         return f"{self.cluster:x}.{self.seq}.{self.number}{parts}{checksum}"
 
     @property
-    def place(self) -> tuple[int, int]:
+    def position(self) -> tuple[int, int]:
         """The position to read after. A partially reported row is read again."""
         if self.parts is None:
             return self.seq, self.number
@@ -106,7 +106,7 @@ def parse_token(token: str) -> WatchToken:
 
 
 class Watch:
-    """The position and filters of one watch. Call `ask` and `read` alternately."""
+    """The position and filters of one watch. Call `query` and `read` alternately."""
 
     def __init__(
         self,
@@ -137,9 +137,11 @@ class Watch:
             self._token = parse_token(str(after))
             self._cluster = self._token.cluster
 
-    def ask(self) -> Ask[History]:
+    def query(self) -> PreparedQuery[History]:
         """Return the next history query."""
-        return asks.history(None if self._token is None else self._token.place, LIMITS.page_rows)
+        return query_builders.history(
+            None if self._token is None else self._token.position, LIMITS.page_rows
+        )
 
     def read(self, answer: History) -> Iterator[Change | Progress]:
         """Yield the events in a response, in order. Raises WatchCompacted.
@@ -156,7 +158,9 @@ class Watch:
         if not reported:
             yield Progress(str(self.token), self.token.seq)
 
-    def read_all(self, answer: History) -> Iterator[tuple[Place, Change, tuple[Effect, ...]]]:
+    def read_all(
+        self, answer: History
+    ) -> Iterator[tuple[HistoryPosition, Change, tuple[Effect, ...]]]:
         """Like `read`, but yield every change unfiltered, with its row's position and its
         effects.
         """
@@ -178,7 +182,7 @@ class Watch:
         end = WatchToken(answer.cluster, *answer.end, checksum=answer.end_checksum)
         if (
             before is None
-            or end.place > before.place
+            or end.position > before.position
             or (before.parts is None and end.checksum is not None)
         ):
             self._token = end

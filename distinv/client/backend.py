@@ -14,12 +14,12 @@ import anyio
 import anyio.to_thread
 
 from distinv._util.clock import monotonic_us
-from distinv.api import asks
-from distinv.api.asks import Ask
+from distinv.api import query_builders
 from distinv.api.backend import Backend
 from distinv.api.calls import Call
 from distinv.api.locations import needs_fallback, without_ensure
-from distinv.api.values import Refusal, Resolution
+from distinv.api.query_builders import PreparedQuery
+from distinv.api.values import RejectionError, Resolution
 from distinv.api.watching import Watch
 from distinv.client.attempts import Attempt, Attempts, is_rejection, still_unknown
 from distinv.client.availability import RETRY_AFTER
@@ -100,7 +100,7 @@ class ClientBackend(Backend):
         except (InvalidRequest, VersionMismatch) as error:
             if not needs_fallback(call, error):
                 raise
-        existing = await self.ask(asks.list_locations(timeout=timeout))
+        existing = await self.query(query_builders.list_locations(timeout=timeout))
         return await self.send(without_ensure(call, existing), timeout)
 
     async def begin(self, call: Call[T], timeout: float | None, trace: bytes = b"") -> _Begun[T]:
@@ -143,7 +143,7 @@ class ClientBackend(Backend):
         self.attempts.settle(attempt, value)
         return value
 
-    async def _confirm(self, rejection: Refusal, attempt: Attempt, deadline: int) -> None:
+    async def _confirm(self, rejection: RejectionError, attempt: Attempt, deadline: int) -> None:
         """Raise OutcomeUnknown if an earlier attempt may be applied despite this rejection."""
         key = attempt.key
         if isinstance(rejection, IdempotencyKeyReused):
@@ -168,12 +168,12 @@ class ClientBackend(Backend):
                 idempotency_key=key,
             )
 
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
+    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
         deadline = self.deadline(timeout)
         self.require_driver()
-        asks.resolve(key)  # Validates the key.
+        query_builders.resolve(key)  # Validates the key.
 
-        async def lookup() -> Receipt | Refusal | None:
+        async def lookup() -> Receipt | RejectionError | None:
             return (await self._decide(key, deadline)).conclude()
 
         return await self.attempts.resolve(key, partial(self.fence, key, deadline), lookup)
@@ -182,7 +182,7 @@ class ClientBackend(Backend):
         """Make the log decide a key's abandoned attempts. Return False if that is not permitted."""
         # Session ids are only meaningful within one cluster, so learn its id first.
         if not self.cluster_id():
-            await self._ask_until(asks.resolve(key), deadline)
+            await self._query_until(query_builders.resolve(key), deadline)
         try:
             for abandoned in self.attempts.abandoned(key):
                 await self._decide(abandoned, deadline)
@@ -202,40 +202,42 @@ class ClientBackend(Backend):
             ended = await driver.call(lambda now: session.outcome_of(*own, deadline))
             assert ended.value is not None
             return Resolution(key, KeyStatus.DECIDED, 0, decode_outcome(ended.value))
-        ask = asks.resolve(key)
-        found = await self._ask_until(ask, deadline)
+        prepared = query_builders.resolve(key)
+        found = await self._query_until(prepared, deadline)
         if found.status is KeyStatus.UNDECIDED:
             undecided = found.session
             await driver.call(lambda now: session.end_session(undecided, now, deadline))
-            found = await self._ask_until(ask, deadline)
+            found = await self._query_until(prepared, deadline)
         return found
 
     def cluster_id(self) -> int:
         """Return the id of the connected cluster, or 0 if it is not known yet."""
         return 0 if self.endpoint is None else self.endpoint.cluster_id
 
-    async def ask(self, ask: Ask[T]) -> T:
-        options = ask.options
+    async def query(self, prepared: PreparedQuery[T]) -> T:
+        options = prepared.options
         read, min_seq = options.get("read", "linearizable"), options.get("min_seq")
         if read not in ("linearizable", "local"):
             raise InvalidRequest(f"read must be 'linearizable' or 'local', not {read!r}.")
         if min_seq is not None and (type(min_seq) is not int or not 0 <= min_seq < 1 << 63):
             raise InvalidRequest(f"min_seq must be a non-negative integer, not {min_seq!r}.")
         deadline = self.deadline(options.get("timeout"))
-        return await self._ask_until(ask, deadline, read == "linearizable", min_seq or 0)
+        return await self._query_until(prepared, deadline, read == "linearizable", min_seq or 0)
 
     async def next_history(self, watch: Watch) -> History:
         """Return the next history rows. After its first response, a watch retries through
         outages.
         """
         if not watch.answered:
-            return await self.ask(watch.ask())
+            return await self.query(watch.query())
         half_us = self.timeout_us // 2  # Leave time for the response to arrive before the deadline.
         patience_us = min(self._timing.watch_patience_us, half_us)
         while True:
             try:
                 deadline = self.deadline(None)
-                return await self._ask_until(watch.ask(), deadline, False, patience_us=patience_us)
+                return await self._query_until(
+                    watch.query(), deadline, False, patience_us=patience_us
+                )
             except HistoryMismatch:
                 raise
             except Unavailable:
@@ -244,20 +246,20 @@ class ClientBackend(Backend):
     async def run_blocking(self, work: Callable[[], T]) -> T:
         return await anyio.to_thread.run_sync(work)
 
-    async def give_back(self, release: Callable[[], Awaitable[object]]) -> None:
+    async def release_on_error(self, release: Callable[[], Awaitable[object]]) -> None:
         with anyio.CancelScope(shield=True):
-            await super().give_back(release)
+            await super().release_on_error(release)
 
-    async def _ask_until(
+    async def _query_until(
         self,
-        ask: Ask[T],
+        prepared: PreparedQuery[T],
         deadline: int,
         linearizable: bool = True,
         min_seq: int = 0,
         patience_us: int = 0,
     ) -> T:
         driver = self.require_driver()
-        encoded = ask.encode()
+        encoded = prepared.encode()
         completion = await driver.call(
             lambda now: driver.session.query(
                 encoded,
@@ -269,7 +271,7 @@ class ClientBackend(Backend):
             )
         )
         assert completion.value is not None
-        return ask.value(completion.value)
+        return prepared.value(completion.value)
 
     def deadline(self, timeout: float | None) -> int:
         """Convert a timeout to a deadline on the monotonic clock. Raises InvalidRequest."""

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
 from distinv.errors import (
     IdempotencyKeyReused,
@@ -76,7 +76,7 @@ async def import_file(
             "an import into a partitioned inventory cannot skip lines; find the invalid lines "
             "with a dry run and correct the file"
         )
-    stocktake = None if count is None else await backend.ask(asks.get_count(count))
+    stocktake = None if count is None else await backend.query(query_builders.get_count(count))
     file_kind = kind_of(kind, stocktake)
     check_options(options)
     if backend.claims is not None and not backend.claims.may(file_kind.right):
@@ -87,7 +87,7 @@ async def import_file(
     path, show = Path(path), progress or (lambda done, of: None)
     if refused_to is not None:
         _check_target(Path(refused_to), path)
-    locations = await backend.ask(asks.list_locations())
+    locations = await backend.query(query_builders.list_locations())
     purpose = kind if stocktake is None else f"count {stocktake.id}"
     table = await backend.run_blocking(
         partial(open_table, path, file_kind.wanted, purpose, options, [at.name for at in locations])
@@ -108,7 +108,7 @@ async def import_file(
         strict = dry_run or on_error == "stop"
         await _validate(backend, job, locations, stocktake, strict=strict, dry_run=dry_run)
         largest = await backend.run_blocking(job.preview.largest)
-        top = await backend.ask(asks.level_rows(largest))
+        top = await backend.query(query_builders.level_rows(largest))
         changes = job.preview.changes(top)
         if not dry_run and not (job.tally.rejected and on_error == "stop"):
             await _send(backend, job, show, skip=on_error == "skip")
@@ -151,7 +151,7 @@ async def _validate(
         await _scan_items(backend, names.note_known)
     else:
         for sku in tuple(names.items):
-            found, _ = await backend.ask(asks.item_rows(sku, None, 1))
+            found, _ = await backend.query(query_builders.item_rows(sku, None, 1))
             names.note_known(found)
     if names.has_new:  # A new SKU may be a typo for any existing SKU.
         await _scan_items(backend, names.note_similar)
@@ -162,7 +162,7 @@ async def _validate(
     parts = job.parts()
     while job.has_preview and (part := await backend.run_blocking(partial(next, parts, None))):
         for keys in _parts(await backend.run_blocking(partial(job.unknown_levels, part))):
-            job.preview.load(await backend.ask(asks.level_rows(keys)))
+            job.preview.load(await backend.query(query_builders.level_rows(keys)))
         await backend.run_blocking(partial(job.simulate, part))
 
 
@@ -177,7 +177,7 @@ async def _scan_items(backend: Backend, callback: Callable[[Sequence[ItemRow]], 
     """Pass every item in the catalogue to the callback, one page at a time."""
     after: str | None = None
     while True:
-        items, after = await backend.ask(asks.item_rows("", after, PAGE_ROWS))
+        items, after = await backend.query(query_builders.item_rows("", after, PAGE_ROWS))
         await backend.run_blocking(partial(callback, items))
         if after is None:
             return
@@ -238,7 +238,7 @@ async def _complete_batch(
         except IdempotencyKeyReused as used:
             if backend.is_partitioned:
                 raise
-            (row,) = (await backend.ask(asks.command_at(used.original_seq))).rows
+            (row,) = (await backend.query(query_builders.command_at(used.original_seq))).rows
             job.reconcile(batch, effects_of(row))
             return
         except (Rejected, NotFound, InvalidRequest) as rejection:
@@ -256,7 +256,9 @@ async def _complete_batch(
             if isinstance(rejection, NotFound | ItemDiscontinued):
                 skus = list({row.sku: None for row in rest.rows})
                 locations = list({row.location: None for row in rest.rows})
-                job.reject_unknown(await backend.ask(asks.unknown(skus, locations)), rest.rows)
+                job.reject_unknown(
+                    await backend.query(query_builders.unknown(skus, locations)), rest.rows
+                )
             rest = job.without_rejected(rest, rejection)
             if not skip:
                 return
@@ -275,24 +277,26 @@ async def read_into(export: ConsistentExport, backend: Backend) -> int:
     """Add a consistent snapshot of the inventory to `export`, and return the snapshot's seq."""
     export.first_seq = None
     if export.needs_items:  # Read items first, so the history replay also updates them.
-        await _read_pages(backend, asks.list_items, export.describe)
-    listing = asks.list_levels if export.what == "levels" else asks.list_items
+        await _read_pages(backend, query_builders.list_items, export.describe)
+    listing = query_builders.list_levels if export.what == "levels" else query_builders.list_items
     last = await _read_pages(backend, listing, export.add)
     position = export.first_seq or 0, 0
     while position[0] < last:
-        history = await backend.ask(asks.history(position, PAGE_ROWS))
+        history = await backend.query(query_builders.history(position, PAGE_ROWS))
         export.replay(row for row in history.rows if row.seq <= last)
         position = history.end
     return last
 
 
 async def _read_pages(
-    backend: Backend, listing: Callable[..., asks.Ask[Any]], add: Callable[[Any, int], None]
+    backend: Backend,
+    listing: Callable[..., query_builders.PreparedQuery[Any]],
+    add: Callable[[Any, int], None],
 ) -> int:
     """Call `add` with each page and its seq, and return the last seq."""
     after = None
     while True:
-        page: Page[Any] = await backend.ask(listing(after=after, limit=PAGE_ROWS))
+        page: Page[Any] = await backend.query(listing(after=after, limit=PAGE_ROWS))
         add(page, page.as_of)
         if (after := page.next) is None:
             return page.as_of

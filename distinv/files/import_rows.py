@@ -14,7 +14,7 @@ import msgspec
 from attrs import frozen
 
 from distinv.api import calls
-from distinv.api.arguments import about_of, filled
+from distinv.api.arguments import metadata_of, with_defaults
 from distinv.errors import InvalidQuantity, InvalidRequest
 from distinv.files.cell_formats import exact, is_blank
 from distinv.files.columns import Wanted, heading_of
@@ -164,7 +164,7 @@ def _about(row: Row) -> Metadata:
     fields = {name: _text(row, name) for name in _ABOUT if name in row.values}
     if not fields:
         return NO_METADATA
-    about = about_of(fields)
+    about = metadata_of(fields)
     check_metadata(about)
     return about
 
@@ -237,7 +237,7 @@ MakeOps: TypeAlias = Callable[[Sequence[ImportRow], Metadata], list[Op]]
 
 
 def _with_defaults(about: Metadata, common: Metadata) -> Metadata:
-    return common if about == NO_METADATA else filled(about, common)
+    return common if about == NO_METADATA else with_defaults(about, common)
 
 
 def _merger_of(

@@ -16,7 +16,7 @@ from typing import Any, TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from distinv.api.asks import Ask
+from distinv.api.query_builders import PreparedQuery
 from distinv.errors import InvalidRequest
 from distinv.inventory.protocol.queries import LedgerQuery, ReservationsQuery
 from distinv.model import Cursor, LedgerEntry, Page, Reservation
@@ -32,16 +32,16 @@ _decode = msgspec.json.Decoder(dict[int, int | tuple[int, int] | None]).decode
 async def page_by_time(
     requests: Requests,
     numbers: Collection[int],
-    ask_after: Callable[[Cursor | None], Ask[Page[T]]],
+    query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]],
     after: Cursor | None,
 ) -> Page[T]:
     """Return the next merged page. Raises InvalidRequest if `after` is not a merged cursor."""
     cursors = _cursors(after, numbers)
-    query = ask_after(None).query
+    query = query_after(None).query
     assert isinstance(query, LedgerQuery | ReservationsQuery)
 
     async def read(number: int, limit: int) -> Page[T]:
-        ask = ask_after(cursors[number])
+        ask = query_after(cursors[number])
         limited: Any = ask.query
         return ask.read(await query_partition(requests, number, replace(limited, limit=limit)))
 

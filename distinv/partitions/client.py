@@ -28,11 +28,11 @@ from msgspec.structs import replace
 
 from distinv._util.eventloop import Detached, close_stack
 from distinv.api.arguments import rows_of, text
-from distinv.api.asks import Ask, ReadOptions
 from distinv.api.backend import AsyncStream, Backend, backend_of
 from distinv.api.calls import Call
 from distinv.api.methods import AsyncInventory
-from distinv.api.values import Refusal
+from distinv.api.query_builders import PreparedQuery, ReadOptions
+from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.client.attempts import Attempts
 from distinv.client.backend import ClientBackend, span_us
@@ -230,7 +230,7 @@ class PartitionedBackend(Backend):
         self._waiting: dict[anyio.Event, set[int]] = {}
         """The commands currently in `_check_before`, and the partitions of each."""
 
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
+    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
         requests, key = self.requests(timeout), text(key)
         check_text("A key", key, LIMITS.key_chars)
 
@@ -362,27 +362,27 @@ class PartitionedBackend(Backend):
             raise begun
         return begun
 
-    async def give_back(self, release: Callable[[], Awaitable[object]]) -> None:
+    async def release_on_error(self, release: Callable[[], Awaitable[object]]) -> None:
         with anyio.CancelScope(shield=True):
-            await super().give_back(release)
+            await super().release_on_error(release)
 
     # --- queries ------------------------------------------------------------------------------
 
-    async def ask(self, ask: Ask[T]) -> T:
-        parts = reading.split_query(ask.query, len(self._clients))
-        async with self._reads(parts, ask.options) as requests:
-            return ask.read(await reading.answer(requests, ask.query, parts))
+    async def query(self, prepared: PreparedQuery[T]) -> T:
+        parts = reading.split_query(prepared.query, len(self._clients))
+        async with self._reads(parts, prepared.options) as requests:
+            return prepared.read(await reading.answer(requests, prepared.query, parts))
 
-    async def ask_page(
-        self, ask_after: Callable[[Cursor | None], Ask[Page[T]]], after: Cursor | None
+    async def query_page(
+        self, query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]], after: Cursor | None
     ) -> Page[T]:
-        first = ask_after(None)
+        first = query_after(None)
         query, options = first.query, first.options
         if isinstance(query, LedgerQuery) and query.sku is not None:
-            return await self.ask(ask_after(after))
+            return await self.query(query_after(after))
         parts = reading.split_query(query, len(self._clients))
         async with self._reads(parts, options) as requests:
-            return await page_by_time(requests, parts, ask_after, after)
+            return await page_by_time(requests, parts, query_after, after)
 
     @asynccontextmanager
     async def _reads(
@@ -409,7 +409,7 @@ class PartitionedBackend(Backend):
         await self.layout.check(requests, numbers)
 
     async def next_history(self, watch: Watch) -> History:
-        return await self.ask(watch.ask())  # This always raises InvalidRequest.
+        return await self.query(watch.query())  # This always raises InvalidRequest.
 
     # --- helpers ------------------------------------------------------------------------------
 

@@ -28,7 +28,7 @@ from contextlib import suppress
 from attrs import frozen
 from msgspec.structs import replace
 
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.errors import (
     DistinvError,
     IdempotencyKeyReused,
@@ -114,9 +114,9 @@ async def decide(requests: Requests, attempt: Attempt) -> int | None:
 
     Return the seq at which it was fulfilled, or None.
     """
-    number, ask = attempt.numbers[0], asks.get_reservation(attempt.primary)
+    number, ask = attempt.numbers[0], query_builders.get_reservation(attempt.primary)
     try:
-        primary = await requests.ask(number, ask)
+        primary = await requests.query(number, ask)
     except UnknownReservation:
         raise lost_reservation(attempt, number) from None
     if primary.reference != attempt.order:
@@ -125,7 +125,7 @@ async def decide(requests: Requests, attempt: Attempt) -> int | None:
         try:
             await requests.send(number, Release(primary.id))
         except ReservationClosed:  # The original caller ended it first.
-            primary = await requests.ask(number, ask)
+            primary = await requests.query(number, ask)
     return primary.version if primary.state == "fulfilled" else None
 
 
@@ -175,7 +175,7 @@ async def fulfill(
         with suppress(IdempotencyKeyReused, TooManyKeys):
             return await requests.send(number, Fulfill(secondary, about), key=key)
         return await requests.send(number, Fulfill(secondary, about))
-    ended = await requests.ask(number, asks.get_reservation(secondary))
+    ended = await requests.query(number, query_builders.get_reservation(secondary))
     if ended.state != "fulfilled":
         raise lost_reservation(attempt, number)
     return replayed_outcome(await _record(requests, number, ended.version))
@@ -244,17 +244,17 @@ async def find(
     """Return all matching reservations in a partition, oldest first."""
     found: list[Reservation] = []
     while True:
-        ask = asks.list_reservations(
+        ask = query_builders.list_reservations(
             state, reference=reference, after=after, limit=LIMITS.page_rows
         )
-        page = await requests.ask(number, ask)
+        page = await requests.query(number, ask)
         found += page
         if (after := page.next) is None:
             return found
 
 
 async def _record(requests: Requests, number: int, seq: int) -> Record:
-    (row,) = (await requests.ask(number, asks.command_at(seq))).rows
+    (row,) = (await requests.query(number, query_builders.command_at(seq))).rows
     return Record(row.seq, row.time_us, row.actor, effects_of(row))
 
 

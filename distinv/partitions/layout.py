@@ -21,7 +21,7 @@ from secrets import token_hex
 import anyio
 from attrs import evolve
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.client.backend import ClientBackend
 from distinv.errors import ConfigError, DistinvError, StaleVersion, UnknownItem
 from distinv.model import Item
@@ -88,10 +88,10 @@ class Layout:
     async def _read(self, requests: Requests, number: int) -> Item | None:
         """Return a partition's layout record, or None if it has no items. Raises ConfigError."""
         name = self._names[number - 1]
-        if not await requests.ask(number, asks.list_items(limit=1)):
+        if not await requests.query(number, query_builders.list_items(limit=1)):
             return None
         try:
-            item = await requests.ask(number, asks.get_item(LAYOUT_SKU))
+            item = await requests.query(number, query_builders.get_item(LAYOUT_SKU))
         except UnknownItem:
             raise ConfigError(
                 f"cluster {name!r} has items but is not a partition. {_ADVICE}"
@@ -167,7 +167,7 @@ class Layout:
         ((own, record),) = only.items()
         mismatched: dict[int, Item] = {}
 
-        async def ask(number: int) -> None:
+        async def query(number: int) -> None:
             with suppress(DistinvError):
                 if (other := await self._read(requests, number)) is None:
                     return
@@ -182,7 +182,7 @@ class Layout:
             async with anyio.create_task_group() as group:
                 for number in requests.numbers:
                     if number != own:
-                        group.start_soon(ask, number)
+                        group.start_soon(query, number)
         if not witnesses:
             self._check_same_inventory(mismatched, only)
 
@@ -206,8 +206,8 @@ async def _is_in_use(requests: Requests, number: int, record: Item | None) -> bo
         return False
     if record.unit != _NO_ID and not _is_pending(record):
         return True
-    items = await requests.ask(number, asks.list_items(limit=2))
-    return len(items) > 1 or len(await requests.ask(number, asks.list_locations())) > 1
+    items = await requests.query(number, query_builders.list_items(limit=2))
+    return len(items) > 1 or len(await requests.query(number, query_builders.list_locations())) > 1
 
 
 def _recorded(found: Mapping[int, Item | None]) -> set[int]:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from msgspec.structs import replace
 
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.api.values import class_of
 from distinv.errors import DistinvError
 from distinv.inventory.protocol import commands as c
@@ -30,15 +30,17 @@ async def precheck(requests: Requests, number: int, share: Mapping[int, c.Operat
         if isinstance(operation, c.DeleteLocation):
             await _check_empty(requests, number, operation.name)
     # Query even if there are no SKUs, to confirm that the partition is reachable.
-    unknown = await requests.ask(number, asks.unknown(list({sku: None for sku, _ in keys})))
+    unknown = await requests.query(
+        number, query_builders.unknown(list({sku: None for sku, _ in keys}))
+    )
     for index, operation in share.items():
         for sku, _ in named[index]:
             _check_item(sku, operation, index, unknown)
     available: dict[_Key, int] = {}
     reserved: dict[_Key, int] = {}
     for start in range(0, len(keys), LIMITS.lines_per_command):
-        ask = asks.levels(keys[start : start + LIMITS.lines_per_command])
-        for level in await requests.ask(number, ask):  # This may raise UnknownLocation.
+        ask = query_builders.levels(keys[start : start + LIMITS.lines_per_command])
+        for level in await requests.query(number, ask):  # This may raise UnknownLocation.
             available[level.sku, level.location] = level.available
             reserved[level.sku, level.location] = level.reserved + level.committed
     for index in share:
@@ -79,8 +81,8 @@ def _check_item(sku: str, operation: c.Operation, index: int, unknown: Unknown) 
 async def _check_empty(requests: Requests, number: int, location: str) -> None:
     after = None
     while location != MAIN:  # Every partition rejects deleting the main location anyway.
-        ask = asks.list_levels("", location, None, after, LIMITS.page_rows)
-        page = await requests.ask(number, ask)
+        ask = query_builders.list_levels("", location, None, after, LIMITS.page_rows)
+        page = await requests.query(number, ask)
         if any(level.on_hand for level in page):
             raise _rejection(Reason.LOCATION_HAS_STOCK, location, 0)
         if (after := page.next) is None:

@@ -8,10 +8,10 @@ from typing import Any, TypeVar
 import anyio
 from attrs import evolve, frozen
 
-from distinv.api import asks, calls
-from distinv.api.asks import Ask, ReadOptions
+from distinv.api import calls, query_builders
 from distinv.api.backend import Backend
 from distinv.api.calls import Call
+from distinv.api.query_builders import PreparedQuery, ReadOptions
 from distinv.api.values import accepted_or_raise
 from distinv.errors import DistinvError, TimedOut
 from distinv.inventory.protocol.commands import Operation
@@ -52,13 +52,15 @@ class Requests:
     async def send(self, number: int, *operations: Operation, key: str | None = None) -> Accepted:
         return await self.call(number, calls.together(operations, key))
 
-    async def ask(self, number: int, ask: Ask[T]) -> T:
+    async def query(self, number: int, prepared: PreparedQuery[T]) -> T:
         options = ReadOptions(read=self.read, timeout=self.time_left_s())
-        return await self.clients[number - 1].ask(Ask(ask.query, ask.read, options))
+        return await self.clients[number - 1].query(
+            PreparedQuery(prepared.query, prepared.read, options)
+        )
 
     async def answer(self, number: int, query: Query) -> Any:
         """Return the server's raw result for a query."""
-        return await self.ask(number, Ask(query, lambda answer: answer))
+        return await self.query(number, PreparedQuery(query, lambda answer: answer))
 
     async def uses_of(self, key: str, numbers: Iterable[int]) -> dict[int, Accepted]:
         """Return the outcome stored under an explicit key, for each partition that has one."""
@@ -70,7 +72,9 @@ class Requests:
         self, key: str, numbers: Iterable[int]
     ) -> tuple[dict[int, Accepted], dict[int, DistinvError]]:
         """Like `uses_of`, but return the errors of failed partitions instead of raising them."""
-        found, errors = await try_each(numbers, lambda number: self.ask(number, asks.resolve(key)))
+        found, errors = await try_each(
+            numbers, lambda number: self.query(number, query_builders.resolve(key))
+        )
         uses = {
             number: accepted_or_raise(each.outcome)
             for number, each in found.items()

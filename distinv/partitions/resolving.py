@@ -7,7 +7,7 @@ import re
 from attrs import evolve
 from msgspec.structs import replace
 
-from distinv.api.values import Refusal, receipt_of
+from distinv.api.values import RejectionError, receipt_of
 from distinv.errors import InvalidRequest, OutcomeUnknown
 from distinv.inventory.protocol.commands import parse_session_key
 from distinv.model import Receipt
@@ -26,7 +26,7 @@ def session_key_in(number: int, key: str | None) -> str:
     return f"{RESERVED}{number}:{key}"
 
 
-async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | Refusal | None:
+async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | RejectionError | None:
     """Implement `AsyncInventory.resolve`.
 
     If the key belongs to an order, also finish that order.
@@ -53,7 +53,7 @@ async def resolve(requests: Requests, layout: Layout, key: str) -> Receipt | Ref
 
 async def _resolve_session_key(
     requests: Requests, number: int, key: str
-) -> Receipt | Refusal | None:
+) -> Receipt | RejectionError | None:
     found = await requests.clients[number - 1].resolve(key, requests.time_left_s())
     if not isinstance(found, Receipt):
         return found

@@ -13,13 +13,13 @@ import anyio
 import anyio.lowlevel
 from attrs import frozen
 
-from distinv.api.asks import Ask
 from distinv.api.backend import Backend, backend_of
 from distinv.api.binding import AsyncMethod, Method, described_as
 from distinv.api.calls import Call
 from distinv.api.methods import BlockingInventory
+from distinv.api.query_builders import PreparedQuery
 from distinv.api.stock_copy import StockCopy
-from distinv.api.values import Refusal
+from distinv.api.values import RejectionError
 from distinv.api.watching import Watch
 from distinv.client import client, live
 from distinv.client.attempts import Attempts
@@ -135,11 +135,11 @@ class ThreadBackend(Backend, Generic[Client]):
     async def end(self, begun: Any) -> Any:
         return self.call(lambda client: backend_of(client).end(begun))
 
-    async def resolve(self, key: str, timeout: float | None) -> Receipt | Refusal | None:
+    async def resolve(self, key: str, timeout: float | None) -> Receipt | RejectionError | None:
         return self.call(lambda client: backend_of(client).resolve(key, timeout))
 
-    async def ask(self, ask: Ask[T]) -> T:
-        return self.call(lambda client: backend_of(client).ask(ask))
+    async def query(self, prepared: PreparedQuery[T]) -> T:
+        return self.call(lambda client: backend_of(client).query(prepared))
 
     async def next_history(self, watch: Watch) -> History:
         return self.call(lambda client: backend_of(client).next_history(watch))

@@ -6,8 +6,8 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from distinv.api.asks import Ask
 from distinv.api.backend import AsyncStream, backend_of
+from distinv.api.query_builders import PreparedQuery
 from distinv.model import Change, Cursor, ExportReport, Line, Lines, Page, Progress
 from distinv.partitions import client as partitioned
 from distinv.sync.client import InventoryClient, ThreadBackend, Threaded, borrow, in_loop
@@ -23,10 +23,10 @@ class _PartitionedThreadBackend(ThreadBackend[partitioned.PartitionedClient]):
 
     is_partitioned = True
 
-    async def ask_page(
-        self, ask_after: Callable[[Cursor | None], Ask[Page[T]]], after: Cursor | None
+    async def query_page(
+        self, query_after: Callable[[Cursor | None], PreparedQuery[Page[T]]], after: Cursor | None
     ) -> Page[T]:
-        return self.call(lambda client: backend_of(client).ask_page(ask_after, after))
+        return self.call(lambda client: backend_of(client).query_page(query_after, after))
 
     def watch(self, *arguments: Any, **keywords: Any) -> AsyncStream[Change | Progress]:
         changes = backend_of(self.connection().client).watch(*arguments, **keywords)

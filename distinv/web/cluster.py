@@ -9,7 +9,7 @@ from datetime import datetime
 
 from attrs import frozen
 
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.client.status import ClusterStatus
 from distinv.credentials.rights import RIGHTS
@@ -49,7 +49,7 @@ async def _check_credential(call: Call) -> None:
     Every valid credential may make this query, and a server answers it without a quorum.
     """
     if backend_of(call.client).claims is not None:
-        await backend_of(call.client).ask(asks.resolve("-", read="local"))
+        await backend_of(call.client).query(query_builders.resolve("-", read="local"))
 
 
 @operation("GET", "/cluster")

@@ -7,7 +7,7 @@ from collections import Counter, OrderedDict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.client.attempts import still_unknown
 from distinv.client.client import InventoryClient
@@ -62,7 +62,9 @@ async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = Fa
 
 async def is_stored(client: InventoryClient, key: str) -> bool:
     with suppress(InvalidRequest):  # its quotes can make a key too long
-        return (await backend_of(client).ask(asks.resolve(key))).status is not KeyStatus.ABSENT
+        return (
+            await backend_of(client).query(query_builders.resolve(key))
+        ).status is not KeyStatus.ABSENT
     return False
 
 

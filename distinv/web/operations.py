@@ -19,12 +19,12 @@ from typing import Any, Literal, TypeVar, get_args, get_type_hints
 import msgspec
 from attrs import Factory, define, frozen
 
-from distinv.api import asks, calls
-from distinv.api.asks import ReadOptions
+from distinv.api import calls, query_builders
 from distinv.api.backend import backend_of
 from distinv.api.calls import CommandOptions
 from distinv.api.json_values import plain_error
 from distinv.api.locations import with_outcome
+from distinv.api.query_builders import ReadOptions
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError, InvalidRequest, StaleVersion
 from distinv.model import Item, Level, Location, Page, Receipt
@@ -187,7 +187,10 @@ def command(
 
 
 def query(
-    path: str, builder: Callable[..., asks.Ask[Any]], kind: type[Question], summary: str = ""
+    path: str,
+    builder: Callable[..., query_builders.PreparedQuery[Any]],
+    kind: type[Question],
+    summary: str = "",
 ) -> None:
     """Offer a query whose arguments are the fields of `kind`, but for a first one in the path.
 
@@ -253,8 +256,8 @@ def shown_cursor(after: Any) -> str | None:
 # --- catalogue ------------------------------------------------------------------------------------
 
 
-query("/items", asks.list_items, Listing, "Items by sku.")
-query("/items/{sku}", asks.get_item, Question, "The catalogue entry of a sku.")
+query("/items", query_builders.list_items, Listing, "Items by sku.")
+query("/items/{sku}", query_builders.get_item, Question, "The catalogue entry of a sku.")
 
 
 @operation("PUT", "/items/{sku}", compares=True)
@@ -283,8 +286,10 @@ async def delete_item(call: Call) -> Receipt:
 
 
 command("PUT", "/reorder-points/{sku}", calls.set_thresholds, title="Thresholds")
-query("/low-stock", asks.list_low_stock, Listing, "Items at or below their reorder point.")
-query("/locations", asks.list_locations, Question, "All locations.")
+query(
+    "/low-stock", query_builders.list_low_stock, Listing, "Items at or below their reorder point."
+)
+query("/locations", query_builders.list_locations, Question, "All locations.")
 
 
 @operation("PUT", "/locations/{name}", compares=True)
@@ -321,8 +326,8 @@ async def _find_location(call: Call) -> Location | None:
 # --- stock ----------------------------------------------------------------------------------------
 
 
-query("/levels", asks.list_levels, LevelListing, "Stock by sku and location.")
-query("/levels/{sku}", asks.level, Place)
+query("/levels", query_builders.list_levels, LevelListing, "Stock by sku and location.")
+query("/levels/{sku}", query_builders.level, Place)
 
 
 @operation("PUT", "/levels/{sku}", compares=True)
@@ -396,11 +401,11 @@ command("POST", "/reservations/{id}/release", calls.release)
 command("POST", "/reservations/{id}/fulfill", calls.fulfill)
 query(
     "/reservations",
-    asks.list_reservations,
+    query_builders.list_reservations,
     ReservationListing,
     "Reservations in the order in which they were made.",
 )
-query("/reservations/{id}", asks.get_reservation, Question)
+query("/reservations/{id}", query_builders.get_reservation, Question)
 
 
 # --- stocktakes -----------------------------------------------------------------------------------
@@ -410,15 +415,15 @@ command("POST", "/counts", calls.open_count, status=201, title="CountPlace")
 command("POST", "/counts/{id}/record", calls.record_count, title="Counted")
 command("POST", "/counts/{id}/apply", calls.apply_count)
 command("POST", "/counts/{id}/discard", calls.discard_count)
-query("/counts", asks.list_counts, Numbered)
-query("/counts/{id}", asks.get_count, Question)
+query("/counts", query_builders.list_counts, Numbered)
+query("/counts/{id}", query_builders.get_count, Question)
 
 
 # --- looking back ---------------------------------------------------------------------------------
 
 
-query("/ledger", asks.ledger, LedgerListing, "What happened, by seq.")
-query("/digest", asks.digest, Question, "The fingerprint of all stock.")
+query("/ledger", query_builders.ledger, LedgerListing, "What happened, by seq.")
+query("/digest", query_builders.digest, Question, "The fingerprint of all stock.")
 
 
 @frozen

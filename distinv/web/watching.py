@@ -20,7 +20,7 @@ from starlette.types import Send
 
 from distinv.api.backend import backend_of
 from distinv.api.json_values import plain_error
-from distinv.api.watching import Place, Watch, WatchToken
+from distinv.api.watching import HistoryPosition, Watch, WatchToken
 from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError
 from distinv.http_errors import detail_of
@@ -75,8 +75,8 @@ async def _events(
                 token, feed = own.token, _feed_of(client, own.token)
                 feed.streams += 1
                 try:
-                    while (batch := await feed.after(token.place)) is not None:
-                        yield batch.events(token.place, own, filter_key)
+                    while (batch := await feed.after(token.position)) is not None:
+                        yield batch.events(token.position, own, filter_key)
                         token = batch.end
                 finally:
                     feed.streams -= 1
@@ -108,12 +108,12 @@ class _Batch:
     """The changes behind `start`, up to `end`; there may be none."""
 
     def __init__(self, shared: Watch, history: History) -> None:
-        self.start = shared.token.place
+        self.start = shared.token.position
         self._changes = list(shared.read_all(history))
         self.end = shared.token
         self._encoded: dict[Hashable, bytes] = {}
 
-    def events(self, after: Place, own: Watch, filter_key: Hashable) -> bytes:
+    def events(self, after: HistoryPosition, own: Watch, filter_key: Hashable) -> bytes:
         """What passes the filter of `own`; filters with equal keys are equal."""
         key = after, filter_key
         if key not in self._encoded:
@@ -138,17 +138,17 @@ class Feed:
         self._fetching: anyio.Event | None = None
         self._fetch_at = float("-inf")
 
-    async def after(self, place: Place) -> _Batch | None:
+    async def after(self, place: HistoryPosition) -> _Batch | None:
         """The batch that goes on from a place; None if that is no longer kept."""
         batches = self._batches
-        while place >= self._watch.token.place:
+        while place >= self._watch.token.position:
             last = batches[-1] if batches else None
             await (self._fetch() if self._fetching is None else self._fetching.wait())
             if self.failure is not None:
                 return None  # each stream finds out for itself
             if batches and batches[-1] is not last and batches[-1].start == place:
                 return batches[-1]
-        return next((each for each in batches if each.start <= place < each.end.place), None)
+        return next((each for each in batches if each.start <= place < each.end.position), None)
 
     async def _fetch(self) -> None:
         done = self._fetching = anyio.Event()

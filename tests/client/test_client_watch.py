@@ -71,7 +71,7 @@ async def test_watch_resumes_from_token_on_any_server() -> None:
         for server in cluster.servers:
             machine = server.cluster._engine.machine
             watch = Watch(after=whole[4].token)
-            ask = watch.ask()
+            ask = watch.query()
             assert list(watch.read(ask.value(machine.query(ask.encode())))) == whole[5:]
 
 

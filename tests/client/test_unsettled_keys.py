@@ -250,7 +250,7 @@ async def test_replayed_reservation_that_cannot_be_read_stays_unknown(
 
     async with stocked() as (cluster, till):
         await till.reserve({"MUG": 1}, idempotency_key=KEY)
-        monkeypatch.setattr(backend_of(till), "ask", no_server)
+        monkeypatch.setattr(backend_of(till), "query", no_server)
         with pytest.raises(OutcomeUnknown):
             await till.reserve({"MUG": 1}, idempotency_key=KEY)
         assert isinstance(await failure(cluster), OutcomeUnknown)

@@ -16,7 +16,7 @@ from documents import DOCS, documented_blocks, table
 
 import distinv
 from distinv import errors
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.files.import_rows import FILE_KINDS, kind_of
 from distinv.plugins import hookspecs
 from distinv.wire import frame, messages
@@ -212,7 +212,7 @@ def test_sphinx_shows_no_internals_as_defaults(sphinx_reference: str) -> None:
 
 def test_sphinx_shows_each_derived_method_with_its_signature(sphinx_reference: str) -> None:
     """For the two clients and the store, and for a command also in `distinv.calls`."""
-    for name, builder in (calls.BUILDERS | asks.BUILDERS).items():
+    for name, builder in (calls.BUILDERS | query_builders.BUILDERS).items():
         parameters = "[^()]*?".join(
             rf"\b{each}: " for each in inspect.signature(builder).parameters
         )

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.api.watching import Watch
 from distinv.config import Limits
 from distinv.core.events import ServerState
@@ -344,7 +344,7 @@ def test_ledger_query_detects_a_corrupt_ledger(change: str) -> None:
     data = forged(worked_copy(), lambda database: database.execute(change) and None)
     machine = StateMachine.from_snapshot(data, head_of(data))
     with pytest.raises(StorageError, match="damaged"):
-        machine.query(asks.ledger(sku="apple", limit=1_000).encode())
+        machine.query(query_builders.ledger(sku="apple", limit=1_000).encode())
 
 
 def test_reservation_missing_from_its_table_raises_storage_error() -> None:
@@ -353,7 +353,7 @@ def test_reservation_missing_from_its_table_raises_storage_error() -> None:
     data = forged(worked_copy(), lambda database: database.execute(change) and None)
     machine = StateMachine.from_snapshot(data, head_of(data))
     with pytest.raises(StorageError, match="reservation 1 is missing"):
-        machine.query(asks.list_reservations(reference="cart-1").encode())
+        machine.query(query_builders.list_reservations(reference="cart-1").encode())
 
 
 @pytest.mark.parametrize("table", ["reservations", "counts"])
@@ -369,7 +369,7 @@ def test_verify_reports_undecodable_rows(table: str) -> None:
 def test_query_rejects_result_of_the_wrong_type(answer: queries.QueryResult) -> None:
     """Regression: AttributeError and IndexError reached the caller."""
     with pytest.raises(InvalidRequest):
-        asks.level("apple").value(queries.encode_query_result(answer))
+        query_builders.level("apple").value(queries.encode_query_result(answer))
 
 
 def test_watch_reports_no_change_for_command_without_effects() -> None:

@@ -61,7 +61,7 @@ class CheckedStore(InventoryStore):
     def __init__(self, path: str = ":memory:", limits: Limits | None = None) -> None:
         self.now = Clock()
         super().__init__(path, name="till", clock=self.now, limits=limits)
-        self._backend._patience_s = lambda: 0  # Make an idle watch return immediately.
+        self._backend._wait_s = lambda: 0  # Make an idle watch return immediately.
         intercept(self, "send", self._checked)
 
     def stock(self) -> dict[tuple[str, str], Level]:

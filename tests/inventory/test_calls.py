@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from distinv import errors
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.values import class_of
 from distinv.errors import (
     DistinvError,
@@ -89,7 +89,7 @@ def test_invalid_location_is_rejected(name: Any) -> None:
         lambda: calls.transfer({"A": 1}, "main", name),
         lambda: calls.put_location(name),
         lambda: calls.delete_location(name),
-        lambda: asks.level("A", name),
+        lambda: query_builders.level("A", name),
     ):
         with pytest.raises(InvalidLocation):
             build()
@@ -186,27 +186,27 @@ def test_invalid_item_fields_are_rejected(options: dict[str, Any]) -> None:
 
 @pytest.mark.parametrize("limit", [0, -1, 1_001, True, 1.0, None])
 def test_invalid_page_limit_is_rejected(limit: Any) -> None:
-    for build in (asks.list_items, asks.list_levels, asks.ledger):
+    for build in (query_builders.list_items, query_builders.list_levels, query_builders.ledger):
         with pytest.raises(InvalidRequest):
             build(limit=limit)
 
 
 def test_invalid_query_arguments_are_rejected() -> None:
     with pytest.raises(InvalidSku):
-        asks.level("")
+        query_builders.level("")
     with pytest.raises(InvalidSku):
-        asks.levels(["A", ""])
+        query_builders.levels(["A", ""])
     with pytest.raises(InvalidRequest):
-        asks.levels([("A", "main", "x")])  # type: ignore[list-item]
+        query_builders.levels([("A", "main", "x")])  # type: ignore[list-item]
     with pytest.raises(TooManyLines):
-        asks.levels([str(number) for number in range(5_001)])
+        query_builders.levels([str(number) for number in range(5_001)])
     with pytest.raises(InvalidRequest):
-        asks.ledger(since=datetime(2010, 12, 1))
+        query_builders.ledger(since=datetime(2010, 12, 1))
     with pytest.raises(InvalidRequest):
-        asks.ledger(after="A")
+        query_builders.ledger(after="A")
     with pytest.raises(InvalidRequest):
-        asks.list_items(after=(1, 2))
-    asks.ledger(since=datetime(2010, 12, 1, tzinfo=UTC), after=(3, 1))
+        query_builders.list_items(after=(1, 2))
+    query_builders.ledger(since=datetime(2010, 12, 1, tzinfo=UTC), after=(3, 1))
 
 
 # --- results ----------------------------------------------------------------------------------
@@ -255,6 +255,6 @@ def test_invalid_or_failed_response_raises() -> None:
     with pytest.raises(DistinvError):
         calls.receive({"A": 1}).value(b"\xc1")
     with pytest.raises(DistinvError):
-        asks.level("A").value(b"")
+        query_builders.level("A").value(b"")
     with pytest.raises(errors.UnknownItem):
-        asks.level("A").value(encode_query_result(Failure(3, "unknown_item", "no")))
+        query_builders.level("A").value(encode_query_result(Failure(3, "unknown_item", "no")))

@@ -14,11 +14,11 @@ from attrs import frozen
 
 import distinv
 import distinv.sync
-from distinv.api import asks, calls
-from distinv.api.asks import ReadOptions
+from distinv.api import calls, query_builders
 from distinv.api.binding import run_now
 from distinv.api.calls import CommandOptions
 from distinv.api.methods import AsyncInventory
+from distinv.api.query_builders import ReadOptions
 
 PAGE = Path(__file__).parents[2] / "docs" / "inventory.md"
 _BLOCK = re.compile(r"^<!-- test: interface -->\n```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -146,7 +146,7 @@ def test_every_command_builder_is_exported() -> None:
 @pytest.mark.parametrize("face", CLASSES.values(), ids=CLASSES)
 def test_every_builder_is_exposed_as_a_method(face: type) -> None:
     """Each builder must be listed in both classes at the end of its file."""
-    for name, builder in (calls.BUILDERS | asks.BUILDERS).items():
+    for name, builder in (calls.BUILDERS | query_builders.BUILDERS).items():
         assert getattr(face, name).__qualname__ == builder.__qualname__
         assert getattr(face, name).__doc__ == builder.__doc__
 

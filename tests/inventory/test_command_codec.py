@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.errors import (
     InvalidLocation,
@@ -41,15 +41,15 @@ SAMPLES: list[calls.Call[Any]] = [
     calls.execute([calls.receive({"A": 1}), calls.ship({"A": 1})]),
 ]
 QUERIES: list[calls.Ask[Any]] = [
-    asks.level("A"),
-    asks.get_item("A"),
-    asks.list_items("A", "AB", 5),
-    asks.list_locations(),
-    asks.list_levels("A", "main", 3, ("A", "main"), 5),
-    asks.available("A", locations=["main"]),
-    asks.ledger(sku="A", since=3, after=(4, 0)),
-    asks.resolve("k"),
-    asks.digest(),
+    query_builders.level("A"),
+    query_builders.get_item("A"),
+    query_builders.list_items("A", "AB", 5),
+    query_builders.list_locations(),
+    query_builders.list_levels("A", "main", 3, ("A", "main"), 5),
+    query_builders.available("A", locations=["main"]),
+    query_builders.ledger(sku="A", since=3, after=(4, 0)),
+    query_builders.resolve("k"),
+    query_builders.digest(),
 ]
 ENCODED = [call.encode() for call in SAMPLES] + [ask.encode() for ask in QUERIES]
 

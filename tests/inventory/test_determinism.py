@@ -11,7 +11,7 @@ SCRIPT = """
 import hashlib, sys
 sys.path.insert(0, {here!r})
 from inventory_kit import Log
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.api import calls
 from distinv.model import Line
 

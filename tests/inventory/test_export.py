@@ -57,7 +57,7 @@ class Trading(InventoryStore):
     trades: Callable[[int], None] | None = None
     pages = 0
 
-    def ask(self, ask: Any, query: Any) -> Any:
+    def query(self, ask: Any, query: Any) -> Any:
         value = ask(query)
         if self.trades is not None:
             trades, self.trades = self.trades, None
@@ -72,7 +72,7 @@ def test_export_is_consistent_during_concurrent_writes(
 ) -> None:
     monkeypatch.setattr("distinv.files.exchange.PAGE_ROWS", 2)
     with Trading() as store:
-        intercept(store, "ask", store.ask)
+        intercept(store, "query", store.query)
         skus = [f"sku-{number}" for number in range(9)]
         for sku in skus:
             store.put_item(sku)
@@ -208,7 +208,7 @@ def test_export_keeps_every_digit_of_large_quantities(tmp_path: Path, options: A
 
 def test_export_uses_item_scale_as_of_the_exported_seq(tmp_path: Path) -> None:
     with Trading() as store:
-        intercept(store, "ask", store.ask)
+        intercept(store, "query", store.query)
         store.put_item("FLOUR", unit="kg", scale=3)
         store.receive({"FLOUR": 25_000})
 

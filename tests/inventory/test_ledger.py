@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from inventory_kit import CheckedStore, Log
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import InsufficientStock
@@ -143,7 +143,7 @@ def test_ledger_actor_is_the_session_name() -> None:
     log.send(one, 1, calls.put_item("A"))
     log.send(one, 2, calls.receive({"A": 1}))
     log.send(two, 1, calls.receive({"A": 1}))
-    page = asks.ledger().value(log.machine.query(asks.ledger().encode()))
+    page = query_builders.ledger().value(log.machine.query(query_builders.ledger().encode()))
     assert [entry.actor for entry in page] == ["till-1", "till-2"]
 
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from inventory_kit import CheckedStore, Log
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.errors import InvalidRequest, UnknownItem, UnknownLocation
@@ -168,7 +168,7 @@ def test_cache_eviction_by_a_read_keeps_unflushed_changes() -> None:
     log = Log(limits=Limits(levels_cached=1))
     session = log.open()
     log.send(session, 1, calls.execute([calls.put_item(sku) for sku in "ABC"]))
-    ask = asks.levels(["A", "B", "C"])
+    ask = query_builders.levels(["A", "B", "C"])
     for number in range(2, 6):
         log.send(session, number, calls.receive({"A": 1, "B": 2}))
         levels = ask.value(log.machine.query(ask.encode()))

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from inventory_kit import BALLOT, START_US, Log
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.calls import Call
 from distinv.credentials import RIGHTS, make_claims
 from distinv.entry import EntryKind, make_entry
@@ -113,12 +113,12 @@ def test_stock_change_at_another_location_is_denied(call: Call[Any]) -> None:
 
 def test_query_needs_read_right_except_to_resolve_own_commands() -> None:
     shop, seller, reader = machine(), make_claims("a", "sell"), make_claims("b", "read")
-    query = asks.get_item("MUG").encode()
+    query = query_builders.get_item("MUG").encode()
     assert "needs the right 'read'" in shop.check_query_access(query, seller)
     assert shop.check_query_access(query, reader) == ""
-    assert shop.check_query_access(asks.resolve("my-key").encode(), seller) == ""
+    assert shop.check_query_access(query_builders.resolve("my-key").encode(), seller) == ""
     (session,) = shop._sessions._sessions
-    theirs = asks.resolve(session_key(session, 1)).encode()
+    theirs = query_builders.resolve(session_key(session, 1)).encode()
     assert "needs the right 'read'" in shop.check_query_access(theirs, seller)
     assert shop.check_query_access(theirs, make_claims("till", "sell")) == "", (
         "the session's owner may resolve it"

@@ -13,7 +13,7 @@ from inventory_kit import Log, outcome
 
 from distinv import InventoryStore
 from distinv.api import calls
-from distinv.api.values import refusal_of
+from distinv.api.values import rejection_error
 from distinv.errors import InsufficientStock, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import SCHEMA_VERSION, TABLES_VERSION
@@ -100,7 +100,7 @@ def test_unknown_reason_falls_back_to_the_default_message() -> None:
         coded = CodedRejection(5, 0, "insufficient_stock", reason, values)
         rejected = decode_outcome(msgspec.msgpack.encode(coded))
         assert isinstance(rejected, TextRejection)
-        error = refusal_of(rejected)
+        error = rejection_error(rejected)
         assert type(error) is InsufficientStock
         assert str(error).startswith("Not enough stock")
 

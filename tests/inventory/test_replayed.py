@@ -54,7 +54,7 @@ def test_replay_with_failed_read_raises_outcome_unknown(shop: CheckedStore) -> N
 
     shop.reserve({"A": 1}, idempotency_key="cart-7")
     shop.open_count(idempotency_key="monday")
-    intercept(shop, "ask", unreadable)
+    intercept(shop, "query", unreadable)
     with pytest.raises(OutcomeUnknown, match=r"was applied earlier.*nobody leads") as unknown:
         shop.reserve({"A": 1}, idempotency_key="cart-7")
     assert unknown.value.idempotency_key == "cart-7"

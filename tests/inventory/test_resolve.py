@@ -8,7 +8,7 @@ import pytest
 from attrs import evolve
 from inventory_kit import DAY_US, CheckedStore, Clock, Log
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.store import InventoryStore
 from distinv.api.values import Resolution
 from distinv.errors import InsufficientStock, OutcomeUnknown, UnknownItem
@@ -17,8 +17,8 @@ from distinv.inventory.protocol.queries import KeyStatus
 from distinv.model import Receipt
 
 
-def ask(log: Log, key: str) -> Resolution:
-    query = asks.resolve(key)
+def lookup(log: Log, key: str) -> Resolution:
+    query = query_builders.resolve(key)
     return query.value(log.machine.query(query.encode()))
 
 
@@ -35,7 +35,7 @@ def test_resolve_reports_each_status_of_a_session_key(log: Log) -> None:
     log.send(session, 2, calls.receive({"A": 1}), lowest=2)
     log.send(session, 3, calls.ship({"A": 9}), lowest=2)
     log.send(session, 4, b"", lowest=2)
-    fates = [ask(log, session_key(session, number)).status for number in range(7)]
+    fates = [lookup(log, session_key(session, number)).status for number in range(7)]
     assert fates == [
         KeyStatus.UNKNOWN,
         KeyStatus.DROPPED,
@@ -45,33 +45,33 @@ def test_resolve_reports_each_status_of_a_session_key(log: Log) -> None:
         KeyStatus.UNDECIDED,
         KeyStatus.UNDECIDED,
     ]
-    receipt = ask(log, session_key(session, 2)).conclude()
+    receipt = lookup(log, session_key(session, 2)).conclude()
     assert isinstance(receipt, Receipt)
     assert (receipt.seq, receipt.levels[0].on_hand) == (3, 2)
     assert receipt.idempotency_key == session_key(session, 2)
-    rejection = ask(log, session_key(session, 3)).conclude()
+    rejection = lookup(log, session_key(session, 3)).conclude()
     assert isinstance(rejection, InsufficientStock)
     assert (rejection.seq, rejection.shortages[0].requested) == (4, 9)
-    assert ask(log, session_key(session, 4)).conclude() is None
+    assert lookup(log, session_key(session, 4)).conclude() is None
     for number in (0, 1, 5):
         with pytest.raises(OutcomeUnknown) as caught:
-            ask(log, session_key(session, number)).conclude()
+            lookup(log, session_key(session, number)).conclude()
         assert caught.value.idempotency_key == session_key(session, number)
 
 
 def test_closing_the_session_decides_undecided_commands(log: Log) -> None:
     session = log.open()
     log.send(session, 1, calls.receive({"A": 1}))
-    undecided = ask(log, session_key(session, 2))
+    undecided = lookup(log, session_key(session, 2))
     assert (undecided.status, undecided.session) == (KeyStatus.UNDECIDED, session)
     log.close(undecided.session)
-    assert ask(log, session_key(session, 2)).conclude() is None
+    assert lookup(log, session_key(session, 2)).conclude() is None
     assert log.send(session, 2, calls.receive({"A": 1})).kind == "expired"
-    assert isinstance(ask(log, session_key(session, 1)).conclude(), Receipt)
+    assert isinstance(lookup(log, session_key(session, 1)).conclude(), Receipt)
     log.now_us += DAY_US
     log.open(7)
     for number in (1, 2):
-        assert ask(log, session_key(session, number)).status is KeyStatus.UNKNOWN
+        assert lookup(log, session_key(session, number)).status is KeyStatus.UNKNOWN
 
 
 def test_resolve_with_explicit_keys(shop: CheckedStore) -> None:

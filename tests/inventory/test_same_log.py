@@ -12,7 +12,7 @@ from attrs import evolve
 from inventory_kit import START_US, Log, outcome
 from reference_model_kit import LIMITS, Workload
 
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.api.watching import Watch
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, TextRejection
@@ -49,8 +49,8 @@ def draw_log(random: Random) -> list[Batch]:
 def all_changes(machine: StateMachine) -> list[Change | Progress]:
     """Return everything that a watch from the beginning reports."""
     watch, found = Watch(after=0), []
-    while not machine.has_nothing_new(watch.ask().encode()):
-        found += watch.read(watch.ask().value(machine.query(watch.ask().encode())))
+    while not machine.has_nothing_new(watch.query().encode()):
+        found += watch.read(watch.query().value(machine.query(watch.query().encode())))
     return found
 
 
@@ -62,7 +62,7 @@ def after(activity: str, machine: StateMachine) -> StateMachine:
         case "digest":
             machine.state_digest()
         case "ask":
-            machine.query(asks.list_levels().encode())
+            machine.query(query_builders.list_levels().encode())
         case "check":
             assert machine.problems() == []
         case "restore":

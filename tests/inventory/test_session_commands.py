@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from inventory_kit import DAY_US, Log, outcome
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.entry import ORIGIN, EntryKind, make_entry
 from distinv.errors import StorageError, UpgradeNeeded
@@ -37,7 +37,7 @@ def session(log: Log) -> int:
 
 
 def on_hand(log: Log) -> int:
-    ask = asks.level("A")
+    ask = query_builders.level("A")
     return ask.value(log.machine.query(ask.encode())).on_hand
 
 

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from inventory_kit import START_US, CheckedStore, Log, outcome
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.errors import (
     InsufficientStock,
@@ -268,7 +268,7 @@ def test_largest_level_is_stored_exactly() -> None:
     rejected = outcome(log.send(session, 3, calls.receive({"A": 1})))
     assert isinstance(rejected, TextRejection)
     assert rejected.code == "invalid_quantity"
-    ask = asks.level("A")
+    ask = query_builders.level("A")
     assert ask.value(log.machine.query(ask.encode())).available == 2**63 - 1
     assert log.machine.problems() == []
 

@@ -15,7 +15,7 @@ import msgspec
 import pytest
 from inventory_kit import BALLOT, VOTERS, Clock, Log
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.store import InventoryStore
 from distinv.config import Limits
 from distinv.entry import NO_BALLOT, EntryKind, Position, Voter, VoterSet
@@ -401,7 +401,7 @@ def test_reads_leave_no_transaction_open(tmp_path: Path) -> None:
     for command in (calls.ship({"A": 1}), calls.ship({"C": 1}), calls.put_item("A", name="new")):
         log.send(log.open(), 1, command)
         assert not log.machine._database.in_transaction
-    log.machine.query(asks.get_item("C").encode())
+    log.machine.query(query_builders.get_item("C").encode())
     assert not log.machine._database.in_transaction
     assert log.machine.problems() == [], (
         "a row that was loaded and rewritten counts once in the digest"

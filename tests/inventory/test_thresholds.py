@@ -7,7 +7,7 @@ from itertools import takewhile
 import pytest
 from inventory_kit import CheckedStore, Log
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.errors import InsufficientStock, InvalidQuantity, UnknownItem
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.history import Kind, decode_effects
@@ -134,7 +134,7 @@ def crossed_by_a_location(log: Log, session: int) -> None:
 def low_stock(machine: StateMachine) -> int:
     count, after = 0, None
     while True:
-        ask = asks.list_low_stock(after=after, limit=1_000)
+        ask = query_builders.list_low_stock(after=after, limit=1_000)
         page = ask.value(machine.query(ask.encode()))
         count, after = count + len(page.items), page.next
         if after is None:

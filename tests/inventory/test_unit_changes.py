@@ -12,7 +12,7 @@ import pytest
 from inventory_kit import CheckedStore, Log, outcome
 
 from distinv import ItemNotEmpty, LowStock, Rejected, StaleVersion, UnknownItem, calls
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.api.backend import backend_of
 from distinv.api.binding import run_now
 from distinv.api.stock_copy import StockCopy
@@ -67,7 +67,7 @@ def test_new_scale_converts_the_reorder_point(
     change = next(mill.watch(after=item.version - 1))
     assert (change.kind, change.subject) == ("put_item", item)
     copy = StockCopy()
-    copy.apply(run_now(backend_of(mill).ask(asks.history((0, 0), 100))))
+    copy.apply(run_now(backend_of(mill).query(query_builders.history((0, 0), 100))))
     assert copy.reorder_points == {"FLOUR": expected}
 
 
@@ -152,7 +152,7 @@ def test_unit_rules_start_with_protocol_3() -> None:
         return all(isinstance(each, Accepted) for each in results)
 
     def point() -> int | None:
-        ask = asks.list_low_stock()
+        ask = query_builders.list_low_stock()
         return ask.value(log.machine.query(ask.encode())).items[0].reorder_point
 
     assert accepted(

@@ -25,7 +25,7 @@ def follow(machine: StateMachine, **options: Any) -> list[Event]:
     watch = Watch(**options)
     reported: list[Event] = []
     while True:
-        ask = watch.ask()
+        ask = watch.query()
         reported += watch.read(ask.value(machine.query(ask.encode())))
         if isinstance(reported[-1], Progress):
             return reported

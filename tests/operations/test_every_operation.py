@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from distinv import InvalidRequest, InventoryStore, PartitionedClient
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.credentials import RIGHTS, make_claims
 from distinv.inventory.permissions import check_read
@@ -325,8 +325,8 @@ def query_examples():
     for step in OPENING:
         model.execute([step])
     built = [
-        asks.BUILDERS[name](**draw.arguments(name, model.state))
-        for name in QUERIES.keys() & asks.BUILDERS.keys()
+        query_builders.BUILDERS[name](**draw.arguments(name, model.state))
+        for name in QUERIES.keys() & query_builders.BUILDERS.keys()
         for _ in range(8)
     ]
     return [each.query for each in built] + [

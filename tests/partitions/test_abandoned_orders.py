@@ -61,7 +61,7 @@ def scanner(shop: PartitionedClient) -> AbandonedOrders:
 async def record_queries(shop: PartitionedClient, sku: str) -> AsyncIterator[list[Any]]:
     """Record the results of reservation queries sent to the partition of `sku`."""
     backend, answers = backend_of(shop.partition(sku)), []
-    ask = backend.ask
+    ask = backend.query
 
     async def record(request: Any) -> Any:
         answer = await ask(request)
@@ -69,9 +69,9 @@ async def record_queries(shop: PartitionedClient, sku: str) -> AsyncIterator[lis
             answers.append(answer)
         return answer
 
-    backend.ask = record
+    backend.query = record
     yield answers
-    del backend.ask
+    del backend.query
 
 
 def test_scan_interval_is_at_least_the_order_time_limit() -> None:

@@ -96,8 +96,8 @@ class FakeClient:
             lambda: run_now(self._store.send(call, None)), OutcomeUnknown, risk
         )
 
-    async def ask(self, ask: Any) -> Any:
-        return await self._process.request(lambda: run_now(self._store.ask(ask)), NoServer)
+    async def query(self, ask: Any) -> Any:
+        return await self._process.request(lambda: run_now(self._store.query(ask)), NoServer)
 
 
 class AnyLayout:

@@ -136,11 +136,11 @@ async def test_layout_is_rechecked_if_cluster_changes_during_a_read() -> None:
     ):
         backend = backend_of(shop.partition(B))
 
-        async def ask(*arguments: Any) -> Any:
+        async def query(*arguments: Any) -> Any:
             backend.cluster_id = backend_of(moved).cluster_id
-            return await backend_of(moved).ask(*arguments)
+            return await backend_of(moved).query(*arguments)
 
-        backend.ask = ask
+        backend.query = query
         with pytest.raises(ConfigError, match="'shop-2' is empty"):
             await shop.list_levels()
 

@@ -30,7 +30,7 @@ async def test_single_partition_order_is_one_command() -> None:
         seq = (await shop.level(B)).as_of
         cut(clusters[0])
         cut(clusters[2])
-        backend_of(shop.partition(B)).ask = None  # Any query would fail.
+        backend_of(shop.partition(B)).query = None  # Any query would fail.
         receipt = await shop.ship({B: 1})
         assert receipt.seq == seq + 1
         assert await shop.resolve(receipt.idempotency_key) == receipt

@@ -7,7 +7,7 @@ from zlib import crc32
 import pytest
 from msgspec.msgpack import decode, encode
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.stock_copy import StockCopy
 from distinv.errors import (
     InvalidRequest,
@@ -174,7 +174,7 @@ def test_new_states_appear_as_open_without_reserved_lines() -> None:
     assert decode_query_result(query_result_for_protocol_2(result)).counts == (
         count(CountState.OPEN),
     )
-    assert asks.get_count(1).value(result).state == "open"
+    assert query_builders.get_count(1).value(result).state == "open"
 
     closed = encode(TextRejection(1, 1, ReservationClosed.code, "Closed.", ClosedState(NEW)))
     assert decode_recorded(outcome_for_protocol_2(closed)).detail is None

@@ -10,7 +10,7 @@ import pytest
 from attrs import define
 from virtual_cluster import log_of, new_network, start
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
@@ -167,8 +167,8 @@ EARLIER, PRESENT = NodeId(1), NodeId(2)
 def test_only_older_clients_receive_rejections_as_text(machine: StateMachine) -> None:
     clients = OlderClients({EARLIER: 2, PRESENT: 3}.__getitem__)
     result, key = refused(machine)
-    resolved = machine.query(asks.resolve(key).encode())
-    level = machine.query(asks.list_levels().encode())
+    resolved = machine.query(query_builders.resolve(key).encode())
+    level = machine.query(query_builders.list_levels().encode())
     other = NotTaken(1, 1, 1, "gap", "", 0, None)
     for message in (Reply(1, 1, result), Answer(1, resolved), Answer(2, level), other):
         assert clients.convert(PRESENT, message, machine) is message
@@ -189,7 +189,7 @@ def test_history_has_only_the_fields_that_the_client_knows(
     machine: StateMachine, protocol: int, fields: int
 ) -> None:
     """Released clients reject a response with extra fields, which would end their watches."""
-    answer = Answer(1, machine.query(asks.history((0, 0), 10).encode()))
+    answer = Answer(1, machine.query(query_builders.history((0, 0), 10).encode()))
     fitted = OlderClients(lambda client: protocol).convert(NodeId(9), answer, machine)
     assert msgspec.msgpack.decode(fitted.result) == msgspec.msgpack.decode(answer.result)[:fields]
     assert len(msgspec.msgpack.decode(fitted.result)) == fields

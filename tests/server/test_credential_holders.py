@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from virtual_cluster import log_of, new_network, start
 
-from distinv.api import asks
+from distinv.api import query_builders
 from distinv.credentials import make_claims
 from distinv.entry import NO_BALLOT, Ballot, NodeId
 from distinv.testing.virtual_hosts import Server
@@ -81,7 +81,9 @@ def asked_by_the_till(message: Message) -> tuple[Server, list[Message]]:
 
 
 def test_revoked_watcher_is_denied_after_its_client_is_forgotten() -> None:
-    server, sent = asked_by_the_till(Query(1, False, 0, asks.history((0, 0), 9).encode(), 9))
+    server, sent = asked_by_the_till(
+        Query(1, False, 0, query_builders.history((0, 0), 9).encode(), 9)
+    )
     server.engine.front.forget_silent(30_000)
     server.engine.machine.revoked["till-7"] = Revoked(1, "")
     server.wake(30_000)

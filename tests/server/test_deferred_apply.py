@@ -8,7 +8,7 @@ from contextlib import contextmanager
 import pytest
 from virtual_cluster import VirtualCluster, status
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.server.engine import Engine
 from distinv.testing.virtual_hosts import Server
 
@@ -120,7 +120,7 @@ def test_follower_does_not_defer_while_serving_a_client(cluster: VirtualCluster)
     assert not would_defer(cluster, home)
     cluster.ends(call)
     assert would_defer(cluster, home)
-    cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=False))
+    cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=False))
     assert not would_defer(cluster, home), "the client will probably read again"
     cluster.run(cluster.timing.client_read_us)
     assert would_defer(cluster, home)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from virtual_cluster import MS, VirtualCluster, status
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.core.clocks import SETTLED_US
 from distinv.model import Reservation
 from distinv.testing.virtual_hosts import Server
@@ -23,7 +23,7 @@ def held_mugs(cluster: VirtualCluster) -> int:
 
 
 def state_on(server: Server, number: int) -> str:
-    ask = asks.get_reservation(number)
+    ask = query_builders.get_reservation(number)
     reservation: Reservation = ask.value(server.engine.machine.query(ask.encode()))
     return reservation.state
 

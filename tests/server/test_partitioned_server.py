@@ -6,7 +6,7 @@ import pytest
 from sweeps import sweep
 from virtual_cluster import VirtualCluster, level_of, status
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.errors import Unavailable
 
 
@@ -20,7 +20,10 @@ def test_client_leaves_server_without_quorum_within_a_heartbeat(who: str, seed: 
     home = leader
     if who == "follower":
         cluster.blocked.add((cluster.till.address, leader.address))
-        assert cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=True)).error is None
+        assert (
+            cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=True)).error
+            is None
+        )
         home = cluster.server_of(cluster.till.session.home)
         assert home is not leader
         cluster.blocked.clear()
@@ -51,13 +54,15 @@ def test_server_without_quorum_serves_only_local_reads() -> None:
     cluster.until(lambda: status(home).leader == 0)
     seq = status(home).seq
     write = cluster.till.submit(calls.ship({"mug": 1}), seconds=4)
-    fresh = cluster.till.ask(asks.level("mug"), linearizable=False, seconds=1)
-    strict = cluster.till.ask(asks.level("mug"), linearizable=True, seconds=3)
+    fresh = cluster.till.ask(query_builders.level("mug"), linearizable=False, seconds=1)
+    strict = cluster.till.ask(query_builders.level("mug"), linearizable=True, seconds=3)
     assert level_of(cluster.ends(fresh)) == (5, seq)
     for _ in range(5):
         cluster.run(500_000)
         asked_at = cluster.now
-        local = cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=False, seconds=1))
+        local = cluster.ends(
+            cluster.till.ask(query_builders.level("mug"), linearizable=False, seconds=1)
+        )
         assert level_of(local) == (5, seq)
         assert cluster.now - asked_at <= cluster.timing.heartbeat_us
     assert isinstance(cluster.ends(strict).error, Unavailable)
@@ -91,5 +96,5 @@ def test_client_is_served_promptly_when_majority_returns(seed: int, spared: bool
     for number in (*before, *after):
         assert cluster.ends(number).error is None
     assert cluster.now - serves_at <= cluster.timing.heartbeat_us
-    level = cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=True))
+    level = cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=True))
     assert level_of(level)[0] == 5

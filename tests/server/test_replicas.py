@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from virtual_cluster import VirtualCluster, level_of, shown, status
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.errors import Unavailable
 
 
@@ -16,7 +16,7 @@ def test_replica_serves_linearizable_reads() -> None:
     cluster.until(lambda: ("learner", False) in shown(leader).values())
     (replica,) = (each for each in cluster.servers if shown(leader)[each.name][0] == "learner")
     cluster.partition([cluster.till], [each for each in cluster.servers if each is not replica])
-    read = cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=True))
+    read = cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=True))
     assert level_of(read) == (5, status(leader).seq)
     assert cluster.till.session.home == replica.id
     seen = {each.name: each.role for each in cluster.till.session.servers}
@@ -40,9 +40,9 @@ def test_replica_without_leader_serves_local_reads() -> None:
     cluster.partition([cluster.till], [each for each in cluster.servers if each is not replica])
     cluster.isolate(replica)
     cluster.until(lambda: status(replica).no_quorum_us > 0)
-    read = cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=False))
+    read = cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=False))
     assert level_of(read) == (5, status(replica).seq)
-    read = cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=True, seconds=1))
+    read = cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=True, seconds=1))
     assert isinstance(read.error, Unavailable)
 
 
@@ -69,7 +69,7 @@ def test_client_survives_replacement_of_all_servers() -> None:
     cluster.until(
         lambda: sum(votes for _, votes in shown(cluster.settle()).values()) == 3, 120_000_000
     )
-    read = cluster.ends(cluster.till.ask(asks.level("mug"), linearizable=True))
+    read = cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=True))
     assert level_of(read)[0] == 8
     assert cluster.till.session.home in [each.id for each in cluster.servers[3:]]
     cluster.run(2 * cluster.timing.link_idle_us)

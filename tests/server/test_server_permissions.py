@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.config import Limits
 from distinv.core.protocols import Holdout
 from distinv.credentials import (
@@ -180,7 +180,7 @@ def test_follower_forwards_the_clients_claims() -> None:
 
 def test_queries_require_the_read_right() -> None:
     shop = LeaderHarness()
-    question = Query(1, True, 0, asks.get_item("MUG").encode())
+    question = Query(1, True, 0, query_builders.get_item("MUG").encode())
     assert shop.front.reads.denies_query(TILL, question)
     (denied,) = shop.replies()
     assert isinstance(denied, QueryFailed)
@@ -218,7 +218,9 @@ def test_no_command_of_a_revoked_name_follows_its_revocation() -> None:
         assert denied.detail.startswith("till-7 was revoked")
         shop.front.on_open(TILL, OpenSession(3, "till-7", 1))
         assert shop.replies()[0].reason == "permission_denied"
-        assert shop.front.reads.denies_query(TILL, Query(1, True, 0, asks.resolve("x").encode()))
+        assert shop.front.reads.denies_query(
+            TILL, Query(1, True, 0, query_builders.resolve("x").encode())
+        )
         assert shop.replies()[0].reason == "permission_denied"
         shop.apply(revocation)
     assert [message for _, message in shop.admin.take_messages()] == [Answer(5, SEEN)]
@@ -268,7 +270,7 @@ def test_waiting_watcher_is_denied_after_revocation() -> None:
     shop = LeaderHarness()
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.apply(shop.admin_request(BOSS, "revoke", "reader"))
-    query = Query(1, False, 0, asks.history((0, 0), 9).encode(), 9)
+    query = Query(1, False, 0, query_builders.history((0, 0), 9).encode(), 9)
     shop.front.reads.answer_watchers([(THIEF, query, shop.front.holders[THIEF])])
     (denied,) = shop.replies()
     assert denied.reason == "permission_denied"
@@ -339,7 +341,7 @@ def test_admin_requests_require_the_operate_right() -> None:
 
 def ask_ahead(shop: LeaderHarness, *, linearizable: bool) -> None:
     """Send a query from `THIEF` that cannot be answered yet."""
-    question = asks.get_item("MUG").encode()
+    question = query_builders.get_item("MUG").encode()
     query = Query(1, linearizable, 0 if linearizable else shop.machine.seq + 1, question)
     assert not shop.front.reads.denies_query(THIEF, query)
     shop.front.reads.on_query(THIEF, query)

@@ -6,7 +6,7 @@ from attrs import evolve
 from virtual_cluster import MS, VirtualCluster, log_of, new_network, start
 
 from distinv import config
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.watching import Watch
 from distinv.entry import Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
@@ -41,7 +41,7 @@ def _apply(machine: StateMachine, command: LogCommand) -> None:
 
 
 def ask(number: int, after: int, patience_us: int = PATIENCE) -> Query:
-    return Query(number, False, 0, asks.history((after, 0), 10).encode(), patience_us)
+    return Query(number, False, 0, query_builders.history((after, 0), 10).encode(), patience_us)
 
 
 def answered(watchers: Watchers, machine: StateMachine, now: int) -> list[tuple[NodeId, int]]:
@@ -120,7 +120,7 @@ class Watcher:
 
     def next(self) -> list[Change | Progress]:
         """Poll once, and return the events in the response."""
-        till, question = self._cluster.till, self._watch.ask()
+        till, question = self._cluster.till, self._watch.query()
         number = till.ask(question, linearizable=False, patience_us=PATIENCE)
         value = self._cluster.ends(number).value
         assert isinstance(value, bytes)

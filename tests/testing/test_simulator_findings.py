@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.calls import Call
 from distinv.api.watching import Watch
 from distinv.entry import Ballot, EntryKind, make_entry
@@ -51,7 +51,7 @@ def test_watch_survives_a_server_that_does_not_know_its_cluster_yet() -> None:
     watch = Watch()
     list(watch.read(History(5, 77, 0, (5, 0), ())))
     blank = StateMachine()
-    ask = watch.ask()
+    ask = watch.query()
     (progress,) = watch.read(ask.value(blank.query(ask.encode())))
     assert isinstance(progress, Progress)
     assert (progress.token, progress.seq) == ("4d.5.0", 5), "the watch should keep its position"
@@ -59,7 +59,7 @@ def test_watch_survives_a_server_that_does_not_know_its_cluster_yet() -> None:
 
 def test_watch_from_a_seq_can_start_on_a_server_with_an_empty_store() -> None:
     watch = Watch(after=0)
-    ask = asks.history((0, 0), 10)
+    ask = query_builders.history((0, 0), 10)
     list(watch.read(ask.value(StateMachine().query(ask.encode()))))
     (progress,) = watch.read(History(0, 77, 0, (0, 0), ()))
     (again,) = Watch(after=progress.token).read(History(0, 77, 0, (0, 0), ()))

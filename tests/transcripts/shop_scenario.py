@@ -15,7 +15,7 @@ from script import ScriptError, duration_ms, expect
 from shop import Shop, ShopServer
 from words import letter, node_of
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.api.calls import Call
 from distinv.client.open_calls import Completion
 from distinv.core.events import Submit
@@ -186,7 +186,9 @@ class ShopScenario:
     def _stock(self, sku: str) -> dict[str, int]:
         found: dict[str, int] = {}
         for server in self._living():
-            answer = queries.decode_query_result(server.machine.query(asks.level(sku).encode()))
+            answer = queries.decode_query_result(
+                server.machine.query(query_builders.level(sku).encode())
+            )
             assert isinstance(answer, queries.Levels), answer
             found[letter(server.id)] = answer.levels[0].on_hand
         return found

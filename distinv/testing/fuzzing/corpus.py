@@ -9,9 +9,9 @@ from typing import Any
 
 from attrs import define, field
 
-from distinv.api import asks, calls
-from distinv.api.asks import Ask
+from distinv.api import calls, query_builders
 from distinv.api.calls import Call
+from distinv.api.query_builders import PreparedQuery
 from distinv.entry import Voter, VoterSet, encode_voters
 from distinv.errors import BadDatagram
 from distinv.testing.fuzzing.fixtures import start_cluster, start_server, tight_network
@@ -68,7 +68,7 @@ def captured(sealed: bool, election: str = "bully") -> Corpus:
     for ask in sample_queries():
         client.session.query(ask.encode(), net.now, net.now + 5_000_000)
     client.session.query(sample_queries()[0].encode(), net.now, net.now + 1_000, min_seq=1)
-    news = asks.history((10**6, 0), 10).encode()
+    news = query_builders.history((10**6, 0), 10).encode()
     client.session.query(
         news, net.now, net.now + 5_000_000, linearizable=False, patience_us=100_000
     )
@@ -156,18 +156,18 @@ def _is_of(kind: type, operation: Operation) -> bool:
     return _kind(operation) is kind
 
 
-def sample_queries() -> list[Ask[Any]]:
+def sample_queries() -> list[PreparedQuery[Any]]:
     """Return each query at least once."""
     state, draw = ReferenceModel().state, Draw(Random(0), ("apple",), ("main",))
     return [
-        asks.level("apple"),
-        *(getattr(asks, name)(**draw.arguments(name, state)) for name in QUERIES),
-        asks.get_item("nothing"),
-        asks.ledger(sku="apple", limit=3),
-        asks.list_reservations(reference="cart-1"),
-        asks.resolve("order-7"),
-        asks.history((3, 0), 10),
-        asks.unknown(["apple", "nothing"], ["main"]),
+        query_builders.level("apple"),
+        *(getattr(query_builders, name)(**draw.arguments(name, state)) for name in QUERIES),
+        query_builders.get_item("nothing"),
+        query_builders.ledger(sku="apple", limit=3),
+        query_builders.list_reservations(reference="cart-1"),
+        query_builders.resolve("order-7"),
+        query_builders.history((3, 0), 10),
+        query_builders.unknown(["apple", "nothing"], ["main"]),
     ]
 
 

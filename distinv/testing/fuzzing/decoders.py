@@ -9,8 +9,8 @@ from typing import Any
 
 import msgspec
 
-from distinv.api.asks import Ask
 from distinv.api.calls import Call
+from distinv.api.query_builders import PreparedQuery
 from distinv.api.watching import Watch
 from distinv.config import Timing
 from distinv.credentials import make_claims
@@ -298,10 +298,10 @@ class _WatchReader:
 
     def value(self, answer: bytes) -> list[object]:
         watch = Watch(after=0)
-        return list(watch.read(watch.ask().value(answer)))
+        return list(watch.read(watch.query().value(answer)))
 
 
-_READERS: tuple[Call[Any] | Ask[Any] | _WatchReader, ...] = (
+_READERS: tuple[Call[Any] | PreparedQuery[Any] | _WatchReader, ...] = (
     *work(),
     *sample_queries(),
     _WatchReader(),

@@ -13,7 +13,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from distinv.api import asks, calls
+from distinv.api import calls, query_builders
 from distinv.core.events import Effect, Event, InvariantBroken
 from distinv.core.node import Node
 from distinv.credentials import make_claims
@@ -117,7 +117,7 @@ class ServerFuzz(Fuzz):
         client = Client(net, ("10.0.1.1", 6_000 + self._probes))
         sku, count = f"probe-{self._probes}-{self._fed}", 1 + self._probes % 9
         call = calls.execute([calls.put_item(sku), calls.receive({sku: count})])
-        ask, deadline = asks.level(sku), net.now + _PROGRESS_US
+        ask, deadline = query_builders.level(sku), net.now + _PROGRESS_US
         try:
             written = client.wait(client.session.submit(call.encode(), net.now, deadline))
             if written is None or written.error:

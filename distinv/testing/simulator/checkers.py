@@ -12,8 +12,8 @@ from functools import partial
 
 from attrs import define
 
-from distinv.api import asks
-from distinv.api.values import count_of, receipt_of, refusal_of
+from distinv.api import query_builders
+from distinv.api.values import count_of, receipt_of, rejection_error
 from distinv.config import Limits
 from distinv.entry import Ballot, Entry, EntryKind, NodeId, Position, decode_voters
 from distinv.inventory.apply.machine import StateMachine
@@ -169,7 +169,7 @@ class History:
         """Check that a fully caught-up store matches the reference model."""
 
         def page(name: str, after: object) -> object:
-            ask = getattr(asks, name)(after=after)
+            ask = getattr(query_builders, name)(after=after)
             return ask.value(store.query(ask.encode()))
 
         for name in ("list_items", "list_levels", "list_reservations"):
@@ -285,7 +285,7 @@ def _compare(what: str, expected: Result | None, answer: outcomes.Outcome) -> No
     got: object = None
     wanted: object = None if expected is None else expected.receipt
     if isinstance(answer, outcomes.TextRejection):
-        got = plain(refusal_of(answer))
+        got = plain(rejection_error(answer))
     elif expected is None or isinstance(answer, outcomes.Cancelled):
         got = None if isinstance(answer, outcomes.Cancelled) else answer
     elif isinstance(answer, outcomes.Accepted):

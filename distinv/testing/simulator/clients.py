@@ -6,8 +6,8 @@ from random import Random
 
 from attrs import define
 
-from distinv.api import asks
-from distinv.api.asks import Ask
+from distinv.api import query_builders
+from distinv.api.query_builders import PreparedQuery
 from distinv.client.open_calls import Completion
 from distinv.client.session import ClientSession
 from distinv.client.stream import PendingCommand
@@ -236,20 +236,20 @@ class SimClient(Process):
         self._calls[number] = _QueryCall(what, world.history.observed, linearizable)
         return number
 
-    def _draw_query(self) -> tuple[LevelKey | int, Ask[object]]:
+    def _draw_query(self) -> tuple[LevelKey | int, PreparedQuery[object]]:
         random = self._random
         if random.random() < 0.3:
             number = random.randrange(len(self.world.history.model.state.reservations) + 1) + 1
-            return number, asks.get_reservation(number)
+            return number, query_builders.get_reservation(number)
         level = random.choice(SKUS), random.choice(LOCATIONS)
-        return level, asks.level(*level)
+        return level, query_builders.level(*level)
 
     def _poll_watch(self, watch: SimWatch) -> None:
         """Send the watch's next long-poll query, as the real client's `watch` does."""
         assert self.session is not None
         timing, now = self.world.timing, self.now
         self._watching = self.session.query(
-            watch.ask(),
+            watch.query(),
             now,
             now + timing.client_deadline_us,
             linearizable=not watch.answered,

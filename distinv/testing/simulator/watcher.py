@@ -58,13 +58,13 @@ class SimWatch:
     def up_to_date(self) -> bool:
         return self.answered and self._next == len(self._history.model.changes)
 
-    def ask(self) -> bytes:
-        return self._watch.ask().encode()
+    def query(self) -> bytes:
+        return self._watch.query().encode()
 
     def on_answer(self, answer: bytes) -> None:
         begins = not self._saved
         try:
-            history = self._watch.ask().value(answer)
+            history = self._watch.query().value(answer)
             if self._restored and self.answered and history.end_checksum is None:
                 return  # The server has not reached the token yet, so it cannot validate it.
             for event in self._watch.read(history):

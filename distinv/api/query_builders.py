@@ -90,7 +90,7 @@ def checked(options: ReadOptions) -> ReadOptions:
     return options
 
 
-class Ask(msgspec.Struct, Generic[T_co], frozen=True):
+class PreparedQuery(msgspec.Struct, Generic[T_co], frozen=True):
     """A validated query, with the function that converts its response to a value of type T."""
 
     query: queries.Query
@@ -111,7 +111,7 @@ class Ask(msgspec.Struct, Generic[T_co], frozen=True):
             raise InvalidRequest("The server's response has an unexpected type.") from None
 
 
-def level(sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> Ask[Level]:
+def level(sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> PreparedQuery[Level]:
     """Get the stock of one SKU at one location.
 
     Args:
@@ -127,12 +127,12 @@ def level(sku: str, location: str = MAIN, **options: Unpack[ReadOptions]) -> Ask
         UnknownLocation: The location does not exist.
     """
     query = queries.LevelsQuery(((text(sku), text(location)),))
-    return _ask(query, options, lambda answer: level_of(answer.levels[0], answer.seq))
+    return _prepare(query, options, lambda answer: level_of(answer.levels[0], answer.seq))
 
 
 def levels(
     keys: Iterable[str | tuple[str, str]], **options: Unpack[ReadOptions]
-) -> Ask[tuple[Level, ...]]:
+) -> PreparedQuery[tuple[Level, ...]]:
     """Get several stock levels from one consistent snapshot.
 
     Args:
@@ -149,7 +149,7 @@ def levels(
     """
     _check_not_a_string("keys", keys)
     pairs = tuple((key, MAIN) if isinstance(key, str) else pair_of(key) for key in keys)
-    return _ask(
+    return _prepare(
         queries.LevelsQuery(pairs),
         options,
         lambda answer: tuple(level_of(row, answer.seq) for row in answer.levels),
@@ -168,7 +168,7 @@ def available(
     location: str | None = None,
     locations: Sequence[str] | None = None,
     **options: Unpack[ReadOptions],
-) -> Ask[int]:
+) -> PreparedQuery[int]:
     """Get the number of units of an item that can be sold.
 
     By default, this is the total across all locations. A location that is not sellable counts as 0.
@@ -189,10 +189,12 @@ def available(
         locations = (location,)
     _check_not_a_string("locations", locations)
     names = None if locations is None else tuple(text(name) for name in locations)
-    return _ask(queries.AvailableQuery(text(sku), names), options, lambda answer: int(answer.value))
+    return _prepare(
+        queries.AvailableQuery(text(sku), names), options, lambda answer: int(answer.value)
+    )
 
 
-def get_item(sku: str, **options: Unpack[ReadOptions]) -> Ask[Item]:
+def get_item(sku: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Item]:
     """Get an item from the catalogue.
 
     Args:
@@ -202,14 +204,14 @@ def get_item(sku: str, **options: Unpack[ReadOptions]) -> Ask[Item]:
     Raises:
         UnknownItem: The item does not exist.
     """
-    return _ask(
+    return _prepare(
         queries.ItemQuery(text(sku)), options, lambda answer: item_of(answer.items[0], answer.seq)
     )
 
 
 def list_items(
     prefix: str = "", after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
-) -> Ask[Page[Item]]:
+) -> PreparedQuery[Page[Item]]:
     """List the items in the catalogue, sorted by SKU.
 
     Args:
@@ -221,16 +223,18 @@ def list_items(
     if after is not None and not isinstance(after, str):
         raise InvalidRequest("after must be a SKU or the `next` of a page of items.")
     query = queries.ItemListQuery(text(prefix), text(after), exact_int(limit))
-    return _ask_page(query, options, lambda page: [item_of(row, page.seq) for row in page.items])
+    return _prepare_page(
+        query, options, lambda page: [item_of(row, page.seq) for row in page.items]
+    )
 
 
-def list_locations(**options: Unpack[ReadOptions]) -> Ask[tuple[Location, ...]]:
+def list_locations(**options: Unpack[ReadOptions]) -> PreparedQuery[tuple[Location, ...]]:
     """List all locations, sorted by name.
 
     Args:
         **options: See `ReadOptions`.
     """
-    return _ask(
+    return _prepare(
         queries.LocationsQuery(),
         options,
         lambda answer: tuple(location_of(row) for row in answer.locations),
@@ -244,7 +248,7 @@ def list_levels(
     after: Cursor | None = None,
     limit: int = 100,
     **options: Unpack[ReadOptions],
-) -> Ask[Page[Level]]:
+) -> PreparedQuery[Page[Level]]:
     """List stock levels, sorted by SKU and location.
 
     Args:
@@ -265,7 +269,9 @@ def list_levels(
         None if after is None else level_cursor(after),
         exact_int(limit),
     )
-    return _ask_page(query, options, lambda page: [level_of(row, page.seq) for row in page.levels])
+    return _prepare_page(
+        query, options, lambda page: [level_of(row, page.seq) for row in page.levels]
+    )
 
 
 def ledger(
@@ -278,7 +284,7 @@ def ledger(
     limit: int = 100,
     newest_first: bool = False,
     **options: Unpack[ReadOptions],
-) -> Ask[Page[LedgerEntry]]:
+) -> PreparedQuery[Page[LedgerEntry]]:
     """List ledger entries in the order in which they were applied.
 
     Args:
@@ -305,10 +311,10 @@ def ledger(
         exact_int(limit),
         bool(newest_first),
     )
-    return _ask_page(query, options, lambda page: map(ledger_entry_of, page.entries))
+    return _prepare_page(query, options, lambda page: map(ledger_entry_of, page.entries))
 
 
-def digest(**options: Unpack[ReadOptions]) -> Ask[Digest]:
+def digest(**options: Unpack[ReadOptions]) -> PreparedQuery[Digest]:
     """Get a fingerprint of all stock, for comparing inventories.
 
     Args:
@@ -318,18 +324,20 @@ def digest(**options: Unpack[ReadOptions]) -> Ask[Digest]:
         The digest. Two inventories have the same digest if each SKU has the same total on hand in
         both.
     """
-    return _ask(queries.DigestQuery(), options, lambda answer: Digest(answer.seq, answer.value))
+    return _prepare(queries.DigestQuery(), options, lambda answer: Digest(answer.seq, answer.value))
 
 
-def resolve(key: str, **options: Unpack[ReadOptions]) -> Ask[Resolution]:
+def resolve(key: str, **options: Unpack[ReadOptions]) -> PreparedQuery[Resolution]:
     """Look up a command's outcome. See `Resolution.session` if it is still undecided."""
     plain = text(key)
-    return _ask(queries.ResolveQuery(plain), options, lambda answer: resolution_of(plain, answer))
+    return _prepare(
+        queries.ResolveQuery(plain), options, lambda answer: resolution_of(plain, answer)
+    )
 
 
 def get_reservation(
     reservation: int | Reservation, **options: Unpack[ReadOptions]
-) -> Ask[Reservation]:
+) -> PreparedQuery[Reservation]:
     """Get a reservation, whether it is open or has ended.
 
     Args:
@@ -339,7 +347,7 @@ def get_reservation(
     Raises:
         UnknownReservation: The reservation does not exist.
     """
-    return _ask(
+    return _prepare(
         queries.ReservationsQuery(id_of(reservation)),
         options,
         lambda answer: reservation_of(answer.reservations[0], answer.seq),
@@ -355,7 +363,7 @@ def list_reservations(
     limit: int = 100,
     newest_first: bool = False,
     **options: Unpack[ReadOptions],
-) -> Ask[Page[Reservation]]:
+) -> PreparedQuery[Page[Reservation]]:
     """List reservations in order of creation, including those that have ended.
 
     Args:
@@ -376,12 +384,12 @@ def list_reservations(
         exact_int(limit),
         bool(newest_first),
     )
-    return _ask_page(
+    return _prepare_page(
         query, options, lambda page: [reservation_of(row, page.seq) for row in page.reservations]
     )
 
 
-def get_count(count: int | Count, **options: Unpack[ReadOptions]) -> Ask[Count]:
+def get_count(count: int | Count, **options: Unpack[ReadOptions]) -> PreparedQuery[Count]:
     """Get a stocktake with all its lines.
 
     Args:
@@ -391,7 +399,7 @@ def get_count(count: int | Count, **options: Unpack[ReadOptions]) -> Ask[Count]:
     Raises:
         UnknownCount: The stocktake does not exist.
     """
-    return _ask(
+    return _prepare(
         queries.CountsQuery(id_of(count)),
         options,
         lambda answer: count_of(answer.counts[0], answer.seq),
@@ -400,7 +408,7 @@ def get_count(count: int | Count, **options: Unpack[ReadOptions]) -> Ask[Count]:
 
 def list_counts(
     after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
-) -> Ask[Page[Count]]:
+) -> PreparedQuery[Page[Count]]:
     """List stocktakes in the order in which they were opened, without their lines.
 
     Args:
@@ -409,12 +417,14 @@ def list_counts(
         **options: See `ReadOptions`.
     """
     query = queries.CountsQuery(None, None if after is None else id_of(after), exact_int(limit))
-    return _ask_page(query, options, lambda page: [count_of(row, page.seq) for row in page.counts])
+    return _prepare_page(
+        query, options, lambda page: [count_of(row, page.seq) for row in page.counts]
+    )
 
 
 def list_low_stock(
     prefix: str = "", after: Cursor | None = None, limit: int = 100, **options: Unpack[ReadOptions]
-) -> Ask[Page[LowStock]]:
+) -> PreparedQuery[Page[LowStock]]:
     """List the items that are at or below their reorder point, sorted by SKU.
 
     Args:
@@ -426,39 +436,39 @@ def list_low_stock(
     if after is not None and not isinstance(after, str):
         raise InvalidRequest("after must be a SKU or the `next` of a page of low stock.")
     query = queries.LowStockQuery(text(prefix), text(after), exact_int(limit))
-    return _ask_page(query, options, lambda page: map(low_stock_of, page.rows))
+    return _prepare_page(query, options, lambda page: map(low_stock_of, page.rows))
 
 
-def history(after: tuple[int, int] | None, limit: int) -> Ask[queries.History]:
+def history(after: tuple[int, int] | None, limit: int) -> PreparedQuery[queries.History]:
     """Read the raw history after a position. The `watching` module turns it into changes."""
-    return _ask(queries.HistoryQuery(after, limit), {}, _expect(queries.History))
+    return _prepare(queries.HistoryQuery(after, limit), {}, _expect(queries.History))
 
 
-def command_at(seq: int) -> Ask[queries.History]:
+def command_at(seq: int) -> PreparedQuery[queries.History]:
     """Read the raw history of one command."""
     return history((seq - 1, 1 << 62), 1)
 
 
 def item_rows(
     prefix: str, after: str | None, limit: int
-) -> Ask[tuple[tuple[ItemRow, ...], str | None]]:
+) -> PreparedQuery[tuple[tuple[ItemRow, ...], str | None]]:
     """Read a page of raw item rows, and the cursor of the next page."""
-    return _ask(
+    return _prepare(
         queries.ItemListQuery(prefix, after, limit),
         {},
         lambda answer: (tuple(answer.items), answer.next),
     )
 
 
-def level_rows(keys: Sequence[tuple[str, str]]) -> Ask[tuple[LevelRow, ...]]:
+def level_rows(keys: Sequence[tuple[str, str]]) -> PreparedQuery[tuple[LevelRow, ...]]:
     """Read the raw level rows for `(sku, location)` pairs."""
-    return _ask(queries.LevelsQuery(tuple(keys)), {}, lambda answer: tuple(answer.levels))
+    return _prepare(queries.LevelsQuery(tuple(keys)), {}, lambda answer: tuple(answer.levels))
 
 
-def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> Ask[queries.Unknown]:
+def unknown(skus: Sequence[str], locations: Sequence[str] = ()) -> PreparedQuery[queries.Unknown]:
     """Find which of these SKUs and locations do not exist, and which items are discontinued."""
     names = tuple(map(text, skus)), tuple(map(text, locations))
-    return _ask(queries.UnknownNamesQuery(*names), {}, _expect(queries.Unknown))
+    return _prepare(queries.UnknownNamesQuery(*names), {}, _expect(queries.Unknown))
 
 
 def _expect(kind: type[T]) -> Callable[[Any], T]:
@@ -472,39 +482,41 @@ def _expect(kind: type[T]) -> Callable[[Any], T]:
     return read
 
 
-def _ask(query: queries.Query, options: ReadOptions, read: Callable[[Any], T]) -> Ask[T]:
+def _prepare(
+    query: queries.Query, options: ReadOptions, read: Callable[[Any], T]
+) -> PreparedQuery[T]:
     query.check(LIMITS)
-    return Ask(query, read, options and checked(options))
+    return PreparedQuery(query, read, options and checked(options))
 
 
-def _ask_page(
+def _prepare_page(
     query: queries.Query, options: ReadOptions, rows: Callable[[Any], Iterable[T]]
-) -> Ask[Page[T]]:
-    return _ask(query, options, lambda page: Page(tuple(rows(page)), page.next, page.seq))
+) -> PreparedQuery[Page[T]]:
+    return _prepare(query, options, lambda page: Page(tuple(rows(page)), page.next, page.seq))
 
 
 # --- Derived methods --------------------------------------------------------------------------
 
 
-def _method(build: Callable[P, Ask[T]]) -> AsyncMethod[P, T]:
+def _method(build: Callable[P, PreparedQuery[T]]) -> AsyncMethod[P, T]:
     """Derive the method that builds a query and returns its value."""
 
     async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> T:
-        return await self._backend.ask(build(*args, **kwargs))
+        return await self._backend.query(build(*args, **kwargs))
 
     method: AsyncMethod[P, T] = described_as(build, query, value_type(build))
     return method
 
 
-def _log_method(build: Callable[P, Ask[Page[T]]]) -> AsyncMethod[P, Page[T]]:
+def _log_method(build: Callable[P, PreparedQuery[Page[T]]]) -> AsyncMethod[P, Page[T]]:
     """Derive the method for a list in log order, whose `after` cursor depends on the backend."""
 
     async def query(self: AsyncQueries, /, *args: Any, **kwargs: Any) -> Page[T]:
-        def ask_after(cursor: Cursor | None) -> Ask[Page[T]]:
+        def query_after(cursor: Cursor | None) -> PreparedQuery[Page[T]]:
             kwargs["after"] = cursor
             return build(*args, **kwargs)
 
-        return await self._backend.ask_page(ask_after, kwargs.get("after"))
+        return await self._backend.query_page(query_after, kwargs.get("after"))
 
     method: AsyncMethod[P, Page[T]] = described_as(build, query, value_type(build))
     return method
@@ -550,6 +562,6 @@ class BlockingQueries:
     list_low_stock = blocking(AsyncQueries.list_low_stock)
 
 
-BUILDERS: dict[str, Callable[..., Ask[Any]]] = {
+BUILDERS: dict[str, Callable[..., PreparedQuery[Any]]] = {
     name: globals()[name] for name in vars(AsyncQueries) if not name.startswith("_")
 }
