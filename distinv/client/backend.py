@@ -80,7 +80,7 @@ class ClientBackend(Backend):
         self.driver: ClientDriver | None = None
         self.endpoint: Endpoint | None = None
         self.is_closed = False
-        self.is_called_inside: Callable[[], bool] = lambda: True
+        self.is_in_own_loop: Callable[[], bool] = lambda: True
         """Function that returns whether the caller runs in the event loop that opened the
         client.
         """
@@ -280,7 +280,7 @@ class ClientBackend(Backend):
     def require_driver(self) -> ClientDriver:
         """Return the driver, checking that the client is open and used from its own event loop."""
         driver = self.opened()
-        if not self.is_called_inside():
+        if not self.is_in_own_loop():
             raise wrong_event_loop()
         return driver
 

@@ -158,7 +158,7 @@ class InventoryClient(AsyncInventory):
         """
         if self._backend.driver is not None:
             raise ConfigError("an InventoryClient can be entered only once; create a new one")
-        self._backend.is_called_inside = task_check()
+        self._backend.is_in_own_loop = task_check()
         async with AsyncExitStack() as stack:
             self._backend.driver = await self._open(stack)
             self._stack = stack.pop_all()
@@ -175,7 +175,7 @@ class InventoryClient(AsyncInventory):
 
         An exception from the block propagates unchanged, not wrapped in an exception group.
         """
-        if not self._backend.is_called_inside():
+        if not self._backend.is_in_own_loop():
             raise wrong_event_loop()
         self._backend.is_closed = True
         if self._backend.driver is not None:
@@ -212,7 +212,7 @@ class InventoryClient(AsyncInventory):
             raise ConfigError(
                 "aclose() requires a client from open(); exit the `async with` block instead"
             )
-        if not self._backend.is_called_inside():
+        if not self._backend.is_in_own_loop():
             raise wrong_event_loop()
         await self._detached.aclose()
 
@@ -291,7 +291,7 @@ class InventoryClient(AsyncInventory):
         `cluster` to query the servers.
         """
         session = self._backend.opened().session
-        return known_servers(session.servers, session.home, monotonic_us())
+        return known_servers(session.servers, session.current_server, monotonic_us())
 
     @property
     def noticed(self) -> tuple[Notice, ...]:

@@ -139,7 +139,7 @@ class LiveStock(LiveReads):
             )
         self._client = client
         self._copy: StockCopy | None = None
-        self._refusal: DistinvError | None = None
+        self._error: DistinvError | None = None
         self._current = False
         self._leader: int | None = None
         self._changed: anyio.Event | None = None
@@ -162,8 +162,8 @@ class LiveStock(LiveReads):
 
     @property
     def copy(self) -> StockCopy:
-        if self._refusal is not None:
-            raise type(self._refusal)(str(self._refusal))
+        if self._error is not None:
+            raise type(self._error)(str(self._error))
         if self._copy is None:
             raise NoServer("The stock has not been loaded from the servers yet.")
         return self._copy
@@ -177,7 +177,7 @@ class LiveStock(LiveReads):
     def servers(self) -> tuple[KnownServer, ...]:
         """The client's known servers. All are marked unreachable while none of them answers."""
         servers = self._client.servers
-        is_connected = self._current or self._backend.opened().session.home is not None
+        is_connected = self._current or self._backend.opened().session.current_server is not None
         return tuple(
             [
                 each
@@ -199,7 +199,7 @@ class LiveStock(LiveReads):
             ConfigError: The client is closed or has failed.
         """
         with anyio.move_on_after(timeout):
-            while self._refusal is None and (self._copy is None or self._copy.seq < seq):
+            while self._error is None and (self._copy is None or self._copy.seq < seq):
                 if self._ended:
                     raise ConfigError("the client of this LiveStock is closed or has failed")
                 self._changed = self._changed or anyio.Event()
@@ -219,13 +219,13 @@ class LiveStock(LiveReads):
         while True:
             try:
                 copy, watch = await self._load()
-                self._copy, self._refusal = copy, None
+                self._copy, self._error = copy, None
                 await self._keep_up(copy, watch)
             except (ConfigError, PluginError):
                 self._ended = True
                 return
             except (HistoryMismatch, PermissionDenied, VersionMismatch) as error:
-                self._refusal = error
+                self._error = error
             except (Unavailable, WatchCompacted):
                 pass  # The client already logs outages.
             except DistinvError as error:

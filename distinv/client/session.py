@@ -24,7 +24,7 @@ from distinv.client.availability import RETRY_AFTER, ConnectionState
 from distinv.client.cluster_requests import Poll, PollRequest, Polls, SessionClose, SessionCloser
 from distinv.client.history import HistoryCheck
 from distinv.client.open_calls import Completion, OpenCalls
-from distinv.client.questions import PendingRead, Reads
+from distinv.client.reads import PendingRead, Reads
 from distinv.client.router import Router
 from distinv.client.servers import Server
 from distinv.client.stream import CommandStream, PendingCommand
@@ -299,7 +299,7 @@ class ClientSession:
         return self._stream.session
 
     @property
-    def home(self) -> NodeId | None:
+    def current_server(self) -> NodeId | None:
         """Id of the server that the client currently talks to, or None."""
         return self._router.current
 
@@ -580,7 +580,7 @@ class ClientSession:
         if message.session and not message.number:
             self._closer.rejected(message)
             return
-        self._stream.not_taken(message, now)
+        self._stream.not_appended(message, now)
         self._router.on_not_appended(
             server, message.reason, message.leader, message.leader_address, now
         )

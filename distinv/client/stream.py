@@ -277,7 +277,7 @@ class CommandStream:
         if self._draining:
             self._drain()
 
-    def not_taken(self, message: NotTaken, now: int) -> None:
+    def not_appended(self, message: NotTaken, now: int) -> None:
         """Handle a "not appended" reply to one attempt, usually by backing off and resending."""
         if message.session == 0:
             self._open_not_appended(message, now)

@@ -153,7 +153,7 @@ class PartitionedClient(AsyncInventory):
     async def aclose(self) -> None:
         """Close a client that was opened with `open`, like `InventoryClient.aclose`."""
         first = backend_of(self._clients[0])
-        if self._detached is not None and not first.is_closed and first.is_called_inside():
+        if self._detached is not None and not first.is_closed and first.is_in_own_loop():
             await self._detached.aclose()
         else:
             await self._clients[0].aclose()  # This is a no-op or raises the appropriate error.

@@ -8,7 +8,7 @@ import pytest
 
 from distinv import config
 from distinv.client.open_calls import OpenCalls
-from distinv.client.questions import PendingRead, Reads
+from distinv.client.reads import PendingRead, Reads
 from distinv.errors import DistinvError, NoLeader, NotFound, OutcomeUnknown
 from distinv.wire.messages import AdminRequest, QueryFailed
 

@@ -74,7 +74,7 @@ def test_client_does_not_switch_to_follower_of_current_server() -> None:
     world.servers[0].intercept = reject
     world.submit(b"a")
     world.run_for(2 * SECOND)
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)
     assert requests(world.servers[1]) == []
 
 

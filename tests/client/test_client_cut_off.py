@@ -117,11 +117,11 @@ def test_nothing_is_forwarded_during_an_election() -> None:
 def test_client_returns_to_leader_once_it_is_reachable() -> None:
     world = world_behind_a_firewall()
     world.answer(world.submit(b"a"))
-    assert world.client.home != NodeId(1)
+    assert world.client.current_server != NodeId(1)
     world.cut.clear()
     world.run_for(2 * SECOND)
     world.answer(world.submit(b"b"))
     world.run_for(10 * MILLISECOND)
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)
     world.answer(world.submit(b"c"))
     assert not requests(world.servers[0])[-1].pass_on

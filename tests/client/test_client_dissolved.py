@@ -63,9 +63,9 @@ def send_dissolution(world: World, message: ClusterDissolved) -> None:
 def test_connected_client_ignores_dissolution(message: ClusterDissolved) -> None:
     world = World(2)
     world.answer(world.query(b"0"))
-    home = world.client.home
+    home = world.client.current_server
     send_dissolution(world, message)
-    assert world.client.home == home
+    assert world.client.current_server == home
     assert world.client_endpoint.cluster_id == CLUSTER_ID
     (end,) = world.answer(world.submit(b"a"))
     assert end.value == b"ok:a"
@@ -85,7 +85,7 @@ def test_dissolution_of_another_cluster_is_ignored(message: ClusterDissolved, he
     world.crash(1)
     world.crash(2)
     world.answer(world.query(b"1", seconds=2))
-    assert world.client.home is None
+    assert world.client.current_server is None
     send_dissolution(world, message)
     assert world.client_endpoint.cluster_id == held
 
@@ -99,6 +99,6 @@ def test_client_without_cluster_id_ignores_dissolution() -> None:
     world.crash(1)
     world.crash(2)
     world.answer(world.query(b"1", seconds=2))
-    assert world.client.home is None
+    assert world.client.current_server is None
     send_dissolution(world, ClusterDissolved(CLUSTER, 0, OTHER))
     assert len(world.client.servers) == 2

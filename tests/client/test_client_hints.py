@@ -67,7 +67,7 @@ def test_flood_of_leader_hints_is_not_amplified(naming: Naming, per_turn: int) -
     assert 0 < world.misaddressed <= 300, "the client must not send more datagrams than it received"
     (end,) = world.answer(world.submit(b"a"))
     assert end.value == b"ok:a"
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)
 
 
 def test_real_leader_is_found_after_flood_of_hints() -> None:
@@ -84,5 +84,5 @@ def test_real_leader_is_found_after_flood_of_hints() -> None:
     began = world.now
     (end,) = world.answer(world.submit(b"a"))
     assert end.value == b"ok:a"
-    assert world.client.home == NodeId(3)
+    assert world.client.current_server == NodeId(3)
     assert world.now - began < world.timing.heartbeat_us

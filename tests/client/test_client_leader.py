@@ -16,7 +16,7 @@ def test_client_connects_to_the_leader() -> None:
     world = World(3)
     world.lead(2)
     world.answer(world.submit(b"a"))
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)
     assert [len(requests(server)) for server in world.servers] == [0, 1, 0]
 
 
@@ -58,7 +58,7 @@ def test_leader_on_lossy_link_is_pinged_until_it_answers() -> None:
     world.servers[2].intercept = loses_most
     call = world.submit(b"a")
     began = world.now
-    world.run_until(lambda: world.client.home == NodeId(3), began + 20 * SECOND)
+    world.run_until(lambda: world.client.current_server == NodeId(3), began + 20 * SECOND)
     assert world.now - began < SECOND
     world.servers[2].intercept = None
     (end,) = world.answer(call)
@@ -114,7 +114,7 @@ def test_client_leaves_leaderless_server_for_one_with_a_leader() -> None:
     began = world.now
     (end,) = world.answer(world.submit(b"b"))
     assert end.value == b"ok:b"
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)
     assert world.now - began < world.timing.heartbeat_us
 
 
@@ -125,7 +125,7 @@ def test_client_does_not_wait_for_unreachable_leader() -> None:
     world.servers[1].intercept = serving(2)
     (end,) = world.answer(world.submit(b"a"))
     assert end.value == b"ok:a"
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)
 
 
 def test_commands_are_resent_when_new_leader_is_unreachable() -> None:
@@ -171,5 +171,5 @@ def test_client_returns_to_leader_when_follower_loses_it() -> None:
     world.servers[1].intercept = leaderless
     began = world.now
     world.answer(world.submit(b"1"))
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)
     assert world.now - began < world.timing.heartbeat_us

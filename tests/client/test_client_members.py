@@ -38,13 +38,13 @@ def test_removed_server_is_used_until_it_stops_then_forgotten() -> None:
     world.lead(2)
     world.by_node[2].alive = False  # The reported leader is not up yet.
     world.run_for(10 * MILLISECOND)
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)
     world.by_node[2].alive = True
     world.crash(1)
     began = world.now
     (end,) = world.answer(world.submit(b"a"))
     assert end.value == b"ok:a"
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)
     assert world.now - began < world.timing.client_silence_us + world.timing.client_ping_us
     world.lead(2)
     world.run_for(10 * MILLISECOND)
@@ -67,7 +67,7 @@ def test_new_servers_are_found_through_the_server_list() -> None:
     world.lead(4, push=False)
     (end,) = world.answer(world.submit(b"a", seconds=3))
     assert end.value == b"ok:a"
-    assert world.client.home == NodeId(4)
+    assert world.client.current_server == NodeId(4)
 
 
 def test_address_can_be_reused_by_a_new_server() -> None:
@@ -87,11 +87,11 @@ def test_address_can_be_reused_by_a_new_server() -> None:
     call = world.submit(b"a", seconds=3)
     (end,) = world.answer(call)
     assert end.value == b"ok:a"
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)
     world.lead(9)
     (end,) = world.answer(world.submit(b"b", seconds=3))
     assert end.value == b"ok:b"
-    assert world.client.home == NodeId(9)
+    assert world.client.current_server == NodeId(9)
     assert sorted(known(world)) == [2, 9]
     assert world.log.effects == [b"0", b"a", b"b"]
 
@@ -122,11 +122,11 @@ def test_only_reachable_follower_serves_reads_and_names_leader() -> None:
         world.cut.add(server.address)
     (end,) = world.answer(world.query(b"q"))
     assert end.value == b"answer:q"
-    assert (world.client.home, world.client.leader) == (NodeId(3), NodeId(1))
+    assert (world.client.current_server, world.client.leader) == (NodeId(3), NodeId(1))
     world.servers[2].intercept = None
     (end,) = world.answer(world.submit(b"a", seconds=1))
     assert isinstance(end.error, NoLeader)
     world.cut.clear()
     (end,) = world.answer(world.submit(b"b"))
     assert end.value == b"ok:b"
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)

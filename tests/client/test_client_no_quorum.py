@@ -39,7 +39,7 @@ def test_idle_client_leaves_server_that_reports_no_leader() -> None:
     world.lead(2, push=False)
     isolate(world, 1)
     began = world.now
-    world.run_until(lambda: world.client.home == NodeId(2), world.now + SECOND)
+    world.run_until(lambda: world.client.current_server == NodeId(2), world.now + SECOND)
     assert world.now - began < world.timing.heartbeat_us
     heard = len(world.servers[0].received)
     for _ in range(40):
@@ -47,7 +47,7 @@ def test_idle_client_leaves_server_that_reports_no_leader() -> None:
         world.run_for(250 * MILLISECOND)
         (end,) = world.answer(world.submit(b"a"))
         assert end.error is None
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)
     assert len(world.servers[0].received) == heard
 
 
@@ -59,12 +59,12 @@ def test_client_leaves_isolated_follower_for_known_leader() -> None:
     world.targets = lambda: [world.servers[0].address]
     world.query(b"q", linearizable=False)
     world.run_for(SECOND)
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)
     assert world.client.leader == NodeId(2)
     world.cut.clear()
     isolate(world, 1)
     began = world.now
-    world.run_until(lambda: world.client.home == NodeId(2), world.now + SECOND)
+    world.run_until(lambda: world.client.current_server == NodeId(2), world.now + SECOND)
     assert world.now - began < world.timing.heartbeat_us
 
 
@@ -80,7 +80,7 @@ def test_leader_loss_is_believed_despite_old_server_list() -> None:
         ("10.0.0.100", 5000), encode(world.servers[0]._beacon()), world.now
     )
     world.run_for(SECOND)
-    assert (world.client.home, world.client.leader) == (NodeId(1), NodeId(2))
+    assert (world.client.current_server, world.client.leader) == (NodeId(1), NodeId(2))
     world.leader, world.log.ballot = 1, 1
     before = [each.role for each in world.client.servers]
     isolate(world, 1)
@@ -89,8 +89,8 @@ def test_leader_loss_is_believed_despite_old_server_list() -> None:
     world.cut.clear()
     world.leader, world.log.ballot = 2, 9
     began = world.now
-    world.run_until(lambda: world.client.home == NodeId(2), world.now + SECOND)
-    assert world.client.home == NodeId(2)
+    world.run_until(lambda: world.client.current_server == NodeId(2), world.now + SECOND)
+    assert world.client.current_server == NodeId(2)
     assert world.now - began < 2 * world.timing.client_ping_us
 
 

@@ -47,7 +47,7 @@ def test_read_ignored_by_live_server_is_retried_elsewhere() -> None:
     began = world.now
     (end,) = world.answer(world.query(b"q", linearizable=False))
     assert end.value == b"answer:q"
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)
     assert world.now - began < world.timing.client_read_us + 100 * MILLISECOND
 
 
@@ -75,10 +75,12 @@ def test_rejection_resets_increased_read_timeout() -> None:
     world.run_for(world.timing.client_read_us - 100 * MILLISECOND)
     world.lead(None, push=False)
     world.run_for(SECOND)
-    assert world.client.home == NodeId(2), "the client must have moved to the rejecting server"
+    assert world.client.current_server == NodeId(2), (
+        "the client must have moved to the rejecting server"
+    )
     world.lead(1)
     world.run_for(100 * MILLISECOND)
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)
     world.servers[1].intercept = serving(2)
     began = world.now
     (end,) = world.answer(call)
@@ -94,7 +96,7 @@ def test_slow_read_does_not_increase_timeout_of_other_reads() -> None:
         server.intercept = swallow_reads
     world.query(b"long", seconds=60, linearizable=False)
     world.run_for(world.timing.client_read_us + 200 * MILLISECOND)
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)
     world.servers[0].intercept = serving(1)
     began = world.now
     (end,) = world.answer(world.query(b"q", linearizable=False))
@@ -130,7 +132,7 @@ def test_read_timeout_excludes_time_the_client_was_paused() -> None:
     world.client.deadline()
     world.now += world.timing.client_read_us + SECOND
     world.client.on_deadline(world.now)
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)
     assert world.client.deadline() < world.now + world.timing.client_read_us
 
 

@@ -109,7 +109,7 @@ def test_paused_client_does_not_abandon_its_server() -> None:
     world.client.deadline()
     world.now += 5 * SECOND
     world.client.on_deadline(world.now)
-    assert world.client.home == NodeId(1)
+    assert world.client.current_server == NodeId(1)
     (end,) = world.answer(call)
     assert end.value == b"ok:1"
 
@@ -138,4 +138,4 @@ def test_live_server_that_ignores_commands_is_abandoned() -> None:
     world.servers[1].intercept = serving(2)
     (end,) = world.answer(call)
     assert end.value == b"ok:a"
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)

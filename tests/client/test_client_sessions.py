@@ -144,7 +144,7 @@ def test_end_session_moves_from_follower_to_leader() -> None:
     world.answer(world.query(b"q", linearizable=False))
     world.cut.clear()
     world.run_for(SECOND)
-    assert (world.client.home, world.client.leader) == (2, 1)
+    assert (world.client.current_server, world.client.leader) == (2, 1)
     call = world.client.end_session(12_345, world.now, world.now + 10 * SECOND)
     began = world.now
     (end,) = world.answer(call)
@@ -173,7 +173,7 @@ def test_end_session_without_reachable_leader_does_not_resend_reads() -> None:
     world.answer(world.query(b"1", linearizable=False))
     world.lead(1)
     world.run_for(SECOND)
-    assert world.client.home == NodeId(2)
+    assert world.client.current_server == NodeId(2)
     world.servers[1].intercept = swallow_reads
     asked = len(world.servers[1].received_of_type(Query))
     world.query(b"slow", linearizable=False)

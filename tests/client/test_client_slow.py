@@ -38,9 +38,9 @@ def test_silence_timeout_doubles_when_abandoned_server_returns() -> None:
     world.cut.add(world.servers[0].address)
     call = world.submit(b"a", seconds=30)
     world.run_for(TIMING.client_silence_us + SECOND)
-    assert world.client.home is None
+    assert world.client.current_server is None
     world.cut.clear()
-    world.run_until(lambda: world.client.home is not None, world.now + 10 * SECOND)
+    world.run_until(lambda: world.client.current_server is not None, world.now + 10 * SECOND)
     detector = world.client._router._silence
     assert detector.timeout_us == 2 * TIMING.client_silence_us
     world.answer(call)

@@ -124,4 +124,4 @@ def test_client_keeps_the_first_of_two_clusters() -> None:
     world.answer(world.query(b"0"))
     world.run_for(60 * SECOND)
     world.answer(world.query(b"1"))
-    assert [server.node for server in world.client.servers] == [world.client.home]
+    assert [server.node for server in world.client.servers] == [world.client.current_server]

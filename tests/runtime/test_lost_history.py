@@ -204,7 +204,7 @@ class TestSharedLog:
             await go_back(site, backup)
             with pytest.raises(HistoryMismatch):
                 await anext(changes)
-            await wait_until(lambda: stock._refusal is not None, 60, "the copy is still served")
+            await wait_until(lambda: stock._error is not None, 60, "the copy is still served")
             assert not stock.is_current
             with pytest.raises(HistoryMismatch):
                 stock.available("MUG")

@@ -24,24 +24,24 @@ def test_client_leaves_server_without_quorum_within_a_heartbeat(who: str, seed: 
             cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=True)).error
             is None
         )
-        home = cluster.server_of(cluster.till.session.home)
+        home = cluster.server_of(cluster.till.session.current_server)
         assert home is not leader
         cluster.blocked.clear()
-    assert cluster.till.session.home == home.id
+    assert cluster.till.session.current_server == home.id
     cluster.isolate(home)
     cluster.until(lambda: status(home).leader == 0)
     if who == "leader":
         # The old leader's clients stay until the other servers have elected a new leader.
         cluster.until(lambda: any(each.serves for each in cluster.servers))
     said_at = cluster.now
-    cluster.until(lambda: cluster.till.session.home not in (None, home.id))
+    cluster.until(lambda: cluster.till.session.current_server not in (None, home.id))
     assert cluster.now - said_at <= cluster.timing.heartbeat_us
     homes = len(cluster.till.homes)
     assert cluster.ends(cluster.till.submit(calls.receive({"mug": 1}))).error is None
     cluster.run(20_000_000)
     assert home.id not in cluster.till.homes[homes:]
     assert cluster.ends(cluster.till.submit(calls.receive({"mug": 1}))).error is None
-    assert cluster.till.session.home != home.id
+    assert cluster.till.session.current_server != home.id
 
 
 def test_server_without_quorum_serves_only_local_reads() -> None:

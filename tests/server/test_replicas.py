@@ -18,7 +18,7 @@ def test_replica_serves_linearizable_reads() -> None:
     cluster.partition([cluster.till], [each for each in cluster.servers if each is not replica])
     read = cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=True))
     assert level_of(read) == (5, status(leader).seq)
-    assert cluster.till.session.home == replica.id
+    assert cluster.till.session.current_server == replica.id
     seen = {each.name: each.role for each in cluster.till.session.servers}
     assert (seen[leader.name], seen[replica.name]) == ("leader", "learner")
     write = cluster.ends(cluster.till.submit(calls.ship({"mug": 1})))
@@ -27,7 +27,7 @@ def test_replica_serves_linearizable_reads() -> None:
     for _ in range(2):  # An active client retries the leader once a second.
         cluster.run(1_000_000)
         assert cluster.ends(cluster.till.submit(calls.receive({"mug": 1}))).error is None
-    assert cluster.till.session.home == leader.id
+    assert cluster.till.session.current_server == leader.id
 
 
 def test_replica_without_leader_serves_local_reads() -> None:
@@ -71,7 +71,7 @@ def test_client_survives_replacement_of_all_servers() -> None:
     )
     read = cluster.ends(cluster.till.ask(query_builders.level("mug"), linearizable=True))
     assert level_of(read)[0] == 8
-    assert cluster.till.session.home in [each.id for each in cluster.servers[3:]]
+    assert cluster.till.session.current_server in [each.id for each in cluster.servers[3:]]
     cluster.run(2 * cluster.timing.link_idle_us)
     assert cluster.ends(cluster.till.submit(calls.receive({"mug": 1}))).error is None
     cluster.run(100_000)

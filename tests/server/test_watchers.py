@@ -141,12 +141,12 @@ def test_watch_fails_over_when_its_server_crashes() -> None:
     cluster.put_mugs()
     watcher = Watcher(cluster)
     assert watcher.until(2) == [(1, "put_item"), (2, "receive")]
-    home = cluster.server_of(cluster.till.session.home)
+    home = cluster.server_of(cluster.till.session.current_server)
     home.crash()
     write = cluster.till.submit(calls.ship({"mug": 1}))
     assert watcher.until(3) == [(3, "ship")]
     assert cluster.ends(write).error is None
-    assert cluster.till.session.home != home.id
+    assert cluster.till.session.current_server != home.id
 
 
 def test_watch_fails_over_when_its_servers_disk_stalls() -> None:
@@ -158,14 +158,14 @@ def test_watch_fails_over_when_its_servers_disk_stalls() -> None:
     watcher = Watcher(cluster)
     cluster.ends(cluster.till.submit(calls.reserve({"mug": 1}, ttl=5)))
     watcher.until(3)
-    home = cluster.server_of(cluster.till.session.home)
+    home = cluster.server_of(cluster.till.session.current_server)
     assert home is not cluster.leader
     home.sync_us = 1 << 60
     expired: list[Change | Progress] = []
     while not expired:
         assert watcher.answers < 60, "the stalled server keeps reporting no changes"
         expired = [each for each in watcher.next() if isinstance(each, Change)]
-    assert cluster.till.session.home not in (home.id, cluster.leader.id)
+    assert cluster.till.session.current_server not in (home.id, cluster.leader.id)
 
 
 def test_idle_watcher_causes_few_responses() -> None:

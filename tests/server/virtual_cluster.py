@@ -83,8 +83,8 @@ class Till(Client):
 
     def turn(self) -> None:
         super().turn()
-        if self.session.home != self.homes[-1]:
-            self.homes.append(self.session.home)
+        if self.session.current_server != self.homes[-1]:
+            self.homes.append(self.session.current_server)
 
     def on_refused(self, address: Address) -> None:
         pass

@@ -106,13 +106,13 @@ async def test_size_rejection_does_not_move_the_client_to_another_server(monkeyp
                 await client.execute(LARGE)
 
         await cluster.converged()
-        reasons, not_taken = set(), CommandStream.not_taken
+        reasons, not_appended = set(), CommandStream.not_appended
 
         def record(stream, message, now):
             reasons.add(message.reason)
-            not_taken(stream, message, now)
+            not_appended(stream, message, now)
 
-        monkeypatch.setattr(CommandStream, "not_taken", record)
+        monkeypatch.setattr(CommandStream, "not_appended", record)
         async with anyio.create_task_group() as tasks:
             for _ in range(6):
                 tasks.start_soon(too_large)

@@ -225,7 +225,7 @@ class Scenario:
 
     def server_of(self, client: SimClient) -> SimServer | None:
         """Return the server that the client is connected to, or None."""
-        home = None if client.session is None else client.session.home
+        home = None if client.session is None else client.session.current_server
         return next((each for each in self.servers if each.alive and each.node_id == home), None)
 
     def forwarded(self, server: SimServer) -> set[Key]:

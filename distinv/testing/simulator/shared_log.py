@@ -197,7 +197,9 @@ class LogSimulation(Simulation):
         return [server for server in servers if isinstance(server, RelayServer)]
 
     def servers_at(self, target: str) -> list[SimServer]:
-        homes = [client.session.home for client in self.clients if client.session is not None]
+        homes = [
+            client.session.current_server for client in self.clients if client.session is not None
+        ]
         return sorted(super().servers_at(target), key=lambda each: each.node_id not in homes)[:1]
 
     def start_client(self, client: SimClient) -> None:
