@@ -27,15 +27,15 @@ from distinv.inventory.protocol.queries import History, KeyStatus
 from distinv.inventory.protocol.rules import LIMITS, check_text
 from distinv.model import Receipt
 from distinv.wire.batch import (
-    Agreement,
     CloseSession,
+    ClusterSettings,
     LogCommand,
     OpenCommand,
     SessionCommand,
     encode_batch,
 )
 from distinv.wire.frame import SPEAKS
-from distinv.wire.shared_limits import told
+from distinv.wire.shared_limits import encode_limits
 
 T = TypeVar("T")
 
@@ -115,7 +115,7 @@ class StoreBackend(Backend):
     ) -> None:
         check_text("A name", name, LIMITS.name_chars)
         self.machine = StateMachine(path, limits, durable=True)
-        self._agreement = Agreement(SPEAKS[1], told(limits or LIMITS))
+        self._agreement = ClusterSettings(SPEAKS[1], encode_limits(limits or LIMITS))
         self._name = name
         self._clock = StoreClock(clock)
         self._lock = RLock()

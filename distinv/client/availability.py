@@ -50,7 +50,7 @@ class ConnectionProblems:
     def note(self, notice: Notice, now: int) -> None:
         if notice.kind not in ("wrong_key", "version_mismatch"):
             return
-        if notice.kind == "wrong_key" and not notice.refused:
+        if notice.kind == "wrong_key" and not notice.rejected:
             return  # This may be a late reply to an earlier client that used the same address.
         self._denied = notice
         if self.denied_since is None:

@@ -21,14 +21,16 @@ from distinv.entry import (
 )
 from distinv.storage.api import BirthRecord
 from distinv.wire.messages import BirthAnswer, BirthOffer, Join
-from distinv.wire.shared_limits import TOLD_SINCE, told
+from distinv.wire.shared_limits import LIMITS_REPORTED_SINCE, encode_limits
 
 
 def on_beacon(node: Replica, event: BeaconSeen) -> None:
     beacon = event.beacon
     if beacon.cluster_name != node.cluster_name or event.source == node.self_id:
         return
-    if beacon.newest_protocol >= TOLD_SINCE and beacon.limits != told(node.limits):
+    if beacon.newest_protocol >= LIMITS_REPORTED_SINCE and beacon.limits != encode_limits(
+        node.limits
+    ):
         if node.birth is not None:
             node.birth.wait(node.now)
         return

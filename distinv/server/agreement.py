@@ -1,8 +1,8 @@
 """Cluster settings: the protocol version and shared limits, recorded in the log.
 
-Once all servers support the settings, the leader appends an `Agreement` ahead of its next commands.
+Once all servers support the settings, the leader appends an `ClusterSettings` ahead of its next commands.
 The settings therefore change at a single log position, and a cluster without commands has no such
-entry. An operation of a newer protocol is accepted only after that protocol's `Agreement` has been
+entry. An operation of a newer protocol is accepted only after that protocol's `ClusterSettings` has been
 applied.
 """
 
@@ -15,10 +15,10 @@ from distinv.config import Limits, Timing
 from distinv.core.sequencer import Sequencer
 from distinv.entry import NO_BALLOT, NodeId
 from distinv.server.machine import Machine
-from distinv.wire.batch import KEY_DROPS_SINCE, Agreement, KeyDrop, LogCommand, Revocation
+from distinv.wire.batch import KEY_DROPS_SINCE, ClusterSettings, KeyDrop, LogCommand, Revocation
 from distinv.wire.endpoint import Endpoint, Incoming
 from distinv.wire.messages import Beacon
-from distinv.wire.shared_limits import TOLD_SINCE, differences, told
+from distinv.wire.shared_limits import LIMITS_REPORTED_SINCE, differences, encode_limits
 
 CLUSTER_SETTINGS_SINCE = 2
 """First protocol version that allows cluster settings in the log."""
@@ -27,13 +27,13 @@ CLUSTER_SETTINGS_SINCE = 2
 class SettingsProposer:
     def __init__(self, node: Sequencer, limits: Limits) -> None:
         self._node = node
-        self._limits = told(limits)
+        self._limits = encode_limits(limits)
         """This server's shared limits. `OtherLimits` excludes peers whose limits differ."""
         self.forget()
 
     def forget(self) -> None:
         """Forget the last proposal, which may not have reached the log if leadership changed."""
-        self._proposed = NO_BALLOT, Agreement(0)
+        self._proposed = NO_BALLOT, ClusterSettings(0)
         """The settings that this server last proposed, and the ballot in which it did so."""
         self.settled_in = NO_BALLOT
         """Ballot in which nothing is left to propose, so that `prepend_settings` can be skipped."""
@@ -57,7 +57,7 @@ class SettingsProposer:
         if protocol < KEY_DROPS_SINCE:
             # A key drop must follow the settings entry that allows it. The client will retry.
             commands = [each for each in commands if not isinstance(each, KeyDrop)]
-        wanted = Agreement(protocol, self._limits)
+        wanted = ClusterSettings(protocol, self._limits)
         if not node.serving or protocol < CLUSTER_SETTINGS_SINCE:
             return commands
         if wanted == present:
@@ -85,7 +85,7 @@ class OtherLimits:
     ) -> None:
         """`log(text, level)` logs a message."""
         self._endpoint = endpoint
-        self._own = told(limits)
+        self._own = encode_limits(limits)
         self._max_servers = limits.servers_max
         self._log = log
         self._alarms = Throttle(timing.alarm_us, limits.servers_max)
@@ -98,7 +98,7 @@ class OtherLimits:
         present = incoming.fresh or incoming.known
         if not present and self._endpoint.connected(peer):
             return  # The beacon is from an earlier process.
-        if beacon.limits == self._own or beacon.newest_protocol < TOLD_SINCE:
+        if beacon.limits == self._own or beacon.newest_protocol < LIMITS_REPORTED_SINCE:
             self.servers.pop(peer, None)
             return
         if peer not in self.servers and len(self.servers) >= self._max_servers:

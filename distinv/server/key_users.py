@@ -34,7 +34,7 @@ class KeyUsers:
         front, keys, seen = self._front, self._endpoint.key_prints, self._seen
         if not keys:
             return
-        for peer, address, key, seen_at in self._endpoint.speakers():
+        for peer, address, key, seen_at in self._endpoint.connected_peers():
             user: tuple[str, str, int] | None = None
             # A credential holder keeps its identity when its address changes.
             if peer in front.holders:

@@ -10,7 +10,7 @@ from typing import Any, Protocol
 
 from distinv.credentials import Claims
 from distinv.entry import Entry, Position
-from distinv.wire.batch import Agreement, Revoked
+from distinv.wire.batch import ClusterSettings, Revoked
 
 
 class CommandResult(Protocol):
@@ -57,7 +57,7 @@ class Machine(Protocol):
         ...
 
     @property
-    def agreement(self) -> Agreement:
+    def agreement(self) -> ClusterSettings:
         """The cluster settings in effect: the last ones applied, initially those of protocol 1."""
         ...
 

@@ -17,7 +17,7 @@ from distinv.server.front import Front
 from distinv.server.presence import Presence
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
-from distinv.wire.endpoint import DuplicateHeard, Incoming, Notice, PeerSeen
+from distinv.wire.endpoint import DuplicateSeen, Incoming, Notice, PeerSeen
 from distinv.wire.messages import (
     Beacon,
     Claim,
@@ -84,7 +84,7 @@ class Neighbours:
             self.presence.server_list.changed()
             if protocol := self._endpoint.protocol_of(event.peer):
                 self._step(events.ProtocolHeard(event.peer, protocol), now)
-        elif isinstance(event, DuplicateHeard):
+        elif isinstance(event, DuplicateSeen):
             probe = self.duplicates.on_own_id_seen(event.address, now)
             if probe is not None:
                 self._endpoint.send_to(event.address, encode(probe), now, event.seal)

@@ -22,7 +22,7 @@ from distinv.wire import messages
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import Incoming, Notice
 from distinv.wire.messages import Beacon
-from distinv.wire.shared_limits import told
+from distinv.wire.shared_limits import encode_limits
 
 
 class Presence:
@@ -46,7 +46,7 @@ class Presence:
         self._targets = targets
         self._mark = mark
         self._timing = timing
-        self._limits = told(limits)
+        self._limits = encode_limits(limits)
         self._random = context.random
         self._log = context.log
         self.announce_at = now

@@ -45,7 +45,7 @@ from distinv.sharedlog.records import Envelope, Header, Sender
 from distinv.storage.api import EntryRecord
 from distinv.transport.api import Address
 from distinv.wire.batch import (
-    Agreement,
+    ClusterSettings,
     KeyDrop,
     LogCommand,
     Revocation,
@@ -53,7 +53,7 @@ from distinv.wire.batch import (
     encode_batch,
 )
 from distinv.wire.messages import Join, LogStatus, ServerInfo
-from distinv.wire.shared_limits import told
+from distinv.wire.shared_limits import encode_limits
 
 _BALLOT = Ballot(1, 0)
 """The ballot that every relay reports to clients, so that no relay outranks another."""
@@ -119,7 +119,7 @@ class Relay(Sequencer):
             self.server_name,
             (),
             *startup.speaks,
-            told(limits),
+            encode_limits(limits),
             settings.advertised,
         )
         self._addresses_at = now
@@ -369,7 +369,7 @@ class Relay(Sequencer):
             size += 64 + len(body)
             if batch and size > self._batch_bytes_max:
                 break
-            if type(command) in (Agreement, Revocation, KeyDrop):
+            if type(command) in (ClusterSettings, Revocation, KeyDrop):
                 pending.ends_term = True
             batch.append(queue.popleft())
         if batch:

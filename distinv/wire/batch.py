@@ -36,7 +36,7 @@ class CloseSession(msgspec.Struct, frozen=True, array_like=True, tag=3):
     session: int
 
 
-class Agreement(msgspec.Struct, frozen=True, array_like=True, tag=4):
+class ClusterSettings(msgspec.Struct, frozen=True, array_like=True, tag=4):
     """Cluster settings: the protocol version and limits for executing all later commands.
 
     During a rolling upgrade or configuration change, all servers thus switch at the same log
@@ -72,7 +72,7 @@ class KeyDrop(msgspec.Struct, frozen=True, array_like=True, tag=6):
 KEY_DROPS_SINCE = 3
 
 LogCommand: TypeAlias = (
-    OpenCommand | SessionCommand | CloseSession | Agreement | Revocation | KeyDrop
+    OpenCommand | SessionCommand | CloseSession | ClusterSettings | Revocation | KeyDrop
 )
 
 OFFSET_BITS = 12

@@ -18,7 +18,7 @@ from distinv.entry import NodeId
 from distinv.errors import BadDatagram, ConfigError
 from distinv.transport.api import Address
 from distinv.wire.events import (
-    DuplicateHeard,
+    DuplicateSeen,
     EndpointEvent,
     Incoming,
     LinkReset,
@@ -128,13 +128,13 @@ class Endpoint:
         self._timers: dict[NodeId, int] = {}
         self._soonest = NEVER
         """Earliest deadline in `_timers`."""
-        self._strays: dict[tuple[Address, Seal], list[bytes]] = {}
+        self._by_address: dict[tuple[Address, Seal], list[bytes]] = {}
         """Unordered chunks queued by `send_to`, by destination address and seal."""
-        self._answers: list[tuple[Address, bytes]] = []
+        self._cleartext_replies: list[tuple[Address, bytes]] = []
         """Complete unencrypted datagrams to send at the next flush."""
         self.events: list[EndpointEvent] = []
         """Events since the last `take_events`."""
-        self._noticed: OrderedDict[tuple[str, Address, bool], int] = OrderedDict()
+        self._next_notice_at: OrderedDict[tuple[str, Address, bool], int] = OrderedDict()
         """Earliest time at which each warning may be repeated."""
         self._sender_auth: tuple[Seal, Claims | None] = seal, None
         """The seal for replying to the current datagram, and the claims of its sender."""
@@ -161,12 +161,12 @@ class Endpoint:
         stats.received_bytes += len(data)
         try:
             if data[2:3] != _VERSION_BYTE:
-                self._refuse_version_untrusted(data, address, now)
+                self._reject_version_untrusted(data, address, now)
             header = parse_header_untrusted(data)
             if header.flags & WRONG_KEY:
                 return self._take_wrong_key_untrusted(data, header, address, now)
             if header.fingerprint == self._fingerprint:
-                seal, starts = self._seal, HEADER_BYTES
+                seal, body_offset = self._seal, HEADER_BYTES
                 self._sender_auth = seal, None
             else:
                 found = self._find_untrusted(header, data[HEADER_BYTES:])
@@ -175,12 +175,12 @@ class Endpoint:
                         raise BadDatagram("earlier process")  # Our earlier run had another key.
                     self._reply_wrong_key(header, address, now)
                     raise BadDatagram("other key")
-                seal, starts = found.seal, HEADER_BYTES + found.starts
+                seal, body_offset = found.seal, HEADER_BYTES + found.body_offset
                 self._sender_auth = found.reply_seal, found.claims
                 if found.sender != header.sender:
                     header = Header(*header[:3], found.sender, *header[4:])
             body = seal.open_untrusted(
-                header.sender_boot, header.counter, data[:starts], data[starts:]
+                header.sender_boot, header.counter, data[:body_offset], data[body_offset:]
             )
             chunks = parse_chunks_untrusted(body)
             if header.cluster_id != self.cluster_id and self._is_foreign(header):
@@ -230,7 +230,7 @@ class Endpoint:
         prints = [seal.key_print for seal in (self._seal, *self._others)]
         return tuple([each for each in prints if any(each)])
 
-    def speakers(self) -> list[tuple[NodeId, Address | None, bytes, int]]:
+    def connected_peers(self) -> list[tuple[NodeId, Address | None, bytes, int]]:
         """Return (id, address, key fingerprint, last-seen time) for each connected peer."""
         return [
             (peer.id, peer.address, peer.seal.key_print, peer.seen_at)
@@ -238,7 +238,7 @@ class Endpoint:
             if peer.boot
         ]
 
-    def _refuse_version_untrusted(self, data: bytes, address: Address, now: int) -> None:
+    def _reject_version_untrusted(self, data: bytes, address: Address, now: int) -> None:
         version = version_untrusted(data)
         detail = mismatch((version, version), (VERSION, VERSION))
         self._notice("version_mismatch", address, detail, now)
@@ -301,7 +301,7 @@ class Endpoint:
         """Handle a datagram that carries our own id. No link is ever opened to its sender."""
         if header.sender_boot == self._boot:
             raise BadDatagram("own")
-        self.events.append(DuplicateHeard(address, self._sender_auth[0]))
+        self.events.append(DuplicateSeen(address, self._sender_auth[0]))
         return self._unordered_only(chunks, header, address)
 
     def _handle_slow_path(
@@ -393,7 +393,7 @@ class Endpoint:
             peer.seen_at = now
             self._peers.move_to_end(peer.id)
             self.events.append(PeerSeen(peer.id, address))
-        if hello.wants_answer:
+        if hello.wants_reply:
             peer.send_hello(address, boot, self._sender_auth[0], hello.challenge)
         elif boot == peer.boot:
             peer.path.on_probe_reply()
@@ -418,7 +418,7 @@ class Endpoint:
                 counter=header.counter,
             )
         )
-        self._answers.append((address, answer + _CLEAR.seal(0, 0, answer, b"")))
+        self._cleartext_replies.append((address, answer + _CLEAR.seal(0, 0, answer, b"")))
 
     def _take_wrong_key_untrusted(
         self, data: bytes, header: Header, address: Address, now: int
@@ -440,7 +440,7 @@ class Endpoint:
         else:
             own = _key_name(self._seal.key_print)
             detail = f"the peer has {_key_name(header.fingerprint)}, but this process has {own}"
-            self._notice("wrong_key", address, detail, now, refused=True)
+            self._notice("wrong_key", address, detail, now, rejected=True)
         return []
 
     # --- sending ----------------------------------------------------------------------------
@@ -505,7 +505,7 @@ class Endpoint:
         """
         chunk = self._unordered(body)
         if chunk is not None:
-            self._strays.setdefault((address, seal or self._seal), []).append(chunk)
+            self._by_address.setdefault((address, seal or self._seal), []).append(chunk)
 
     def _unordered(self, body: bytes) -> bytes | None:
         if CHUNK_BYTES + len(body) > self._room_bytes:
@@ -573,9 +573,9 @@ class Endpoint:
 
     def flush(self, now: int) -> list[tuple[Address, bytes]]:
         """Return the datagrams to send now, at most one link window per peer."""
-        out, self._answers = self._answers, []
-        if self._strays:
-            strays, self._strays = self._strays, {}
+        out, self._cleartext_replies = self._cleartext_replies, []
+        if self._by_address:
+            strays, self._by_address = self._by_address, {}
             for (address, seal), chunks in strays.items():
                 bodies = packed(chunks, self._room_bytes)
                 out += [(address, self._datagram(0, body, seal)) for body in bodies]
@@ -705,17 +705,17 @@ class Endpoint:
         self.dropped[reason] = self.dropped.get(reason, 0) + 1
 
     def _notice(
-        self, kind: str, address: Address, detail: str, now: int, *, refused: bool = False
+        self, kind: str, address: Address, detail: str, now: int, *, rejected: bool = False
     ) -> bool:
         """Emit a warning and return True, unless the same one was emitted recently."""
-        key = (kind, address, refused)
-        if self._noticed.get(key, now) > now:
+        key = (kind, address, rejected)
+        if self._next_notice_at.get(key, now) > now:
             return False
-        self._noticed[key] = now + self._timing.notice_us
-        self._noticed.move_to_end(key)
-        if len(self._noticed) > self._limits.notices_max:
-            self._noticed.popitem(last=False)
-        self.events.append(Notice(kind, address, detail, refused))
+        self._next_notice_at[key] = now + self._timing.notice_us
+        self._next_notice_at.move_to_end(key)
+        if len(self._next_notice_at) > self._limits.notices_max:
+            self._next_notice_at.popitem(last=False)
+        self.events.append(Notice(kind, address, detail, rejected))
         return True
 
 
@@ -742,5 +742,5 @@ __all__ = [
     "Notice",
     "PeerSeen",
     "Stats",
-    "DuplicateHeard",
+    "DuplicateSeen",
 ]

@@ -72,12 +72,12 @@ class Notice:
     """One of wrong_key, version_mismatch, foreign_cluster, same_id, small_mtu."""
     address: Address
     detail: str
-    refused: bool = False
+    rejected: bool = False
     """Whether the peer rejected our datagram, as opposed to us just receiving one from it."""
 
 
 @frozen
-class DuplicateHeard:
+class DuplicateSeen:
     """A datagram from `address` carried this process's own id.
 
     The sender is either a duplicate of this server or a replay of an earlier run. The event is
@@ -89,7 +89,7 @@ class DuplicateHeard:
     """The seal that the sender used, which may be the only one that it has."""
 
 
-EndpointEvent: TypeAlias = LinkReset | PeerSeen | Notice | DuplicateHeard
+EndpointEvent: TypeAlias = LinkReset | PeerSeen | Notice | DuplicateSeen
 
 
 @define

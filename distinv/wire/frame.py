@@ -147,19 +147,19 @@ class Hello(msgspec.Struct, frozen=True, gc=False):
     challenge: int
     echo: int
     """The receiver's challenge, or 0 if the sender does not know it."""
-    wants_answer: bool
+    wants_reply: bool
     speaks: tuple[int, int] = SPEAKS
 
 
-class Refuse(msgspec.Struct, frozen=True, gc=False):
+class RejectStream(msgspec.Struct, frozen=True, gc=False):
     """Tells the sender that this epoch's stream is unreadable and it must start a new one."""
 
     epoch: int
 
 
-Chunk: TypeAlias = Unordered | Data | Ack | Announce | Hello | Refuse
+Chunk: TypeAlias = Unordered | Data | Ack | Announce | Hello | RejectStream
 
-_UNORDERED, _DATA, _ACK, _ANNOUNCE, _HELLO, _REFUSE = range(1, 7)
+_UNORDERED, _DATA, _ACK, _ANNOUNCE, _HELLO, _REJECT_STREAM = range(1, 7)
 
 _CHUNK = Struct(">BH")
 _DATA_HEAD = Struct(">IQ")
@@ -167,7 +167,7 @@ _ACK_HEAD = Struct(">IQB")
 _RANGE = Struct(">QI")
 _ANNOUNCE_HEAD = Struct(">IQ")
 _HELLO_HEAD = Struct(">QQBBB")
-_REFUSE_HEAD = Struct(">I")
+_REJECT_STREAM_HEAD = Struct(">I")
 _DATA_CHUNK = Struct(">BHIQ")
 
 CHUNK_BYTES = _CHUNK.size
@@ -199,14 +199,14 @@ def encode_announce(epoch: int, next_seq: int) -> bytes:
 
 
 def encode_hello(
-    challenge: int, echo: int, wants_answer: bool, speaks: tuple[int, int] = SPEAKS
+    challenge: int, echo: int, wants_reply: bool, speaks: tuple[int, int] = SPEAKS
 ) -> bytes:
-    content = _HELLO_HEAD.pack(challenge, echo, wants_answer, *speaks)
+    content = _HELLO_HEAD.pack(challenge, echo, wants_reply, *speaks)
     return _CHUNK.pack(_HELLO, len(content)) + content
 
 
-def encode_refuse(epoch: int) -> bytes:
-    return _CHUNK.pack(_REFUSE, _REFUSE_HEAD.size) + _REFUSE_HEAD.pack(epoch)
+def encode_reject_stream(epoch: int) -> bytes:
+    return _CHUNK.pack(_REJECT_STREAM, _REJECT_STREAM_HEAD.size) + _REJECT_STREAM_HEAD.pack(epoch)
 
 
 def padded(body: bytes, size: int) -> bytes:
@@ -280,14 +280,14 @@ def _parse_announce(body: bytes, start: int, stop: int) -> Announce:
 
 def _parse_hello(body: bytes, start: int, stop: int) -> Hello:
     _expect(stop - start == _HELLO_HEAD.size, "hello chunk")
-    challenge, echo, wants_answer, oldest, newest = _HELLO_HEAD.unpack_from(body, start)
-    _expect(challenge != 0 and wants_answer <= 1 and 0 < oldest <= newest, "hello chunk")
-    return Hello(challenge, echo, bool(wants_answer), (oldest, newest))
+    challenge, echo, wants_reply, oldest, newest = _HELLO_HEAD.unpack_from(body, start)
+    _expect(challenge != 0 and wants_reply <= 1 and 0 < oldest <= newest, "hello chunk")
+    return Hello(challenge, echo, bool(wants_reply), (oldest, newest))
 
 
-def _parse_refuse(body: bytes, start: int, stop: int) -> Refuse:
-    _expect(stop - start == _REFUSE_HEAD.size, "refuse chunk")
-    return Refuse(*_REFUSE_HEAD.unpack_from(body, start))
+def _parse_reject_stream(body: bytes, start: int, stop: int) -> RejectStream:
+    _expect(stop - start == _REJECT_STREAM_HEAD.size, "refuse chunk")
+    return RejectStream(*_REJECT_STREAM_HEAD.unpack_from(body, start))
 
 
 def _expect(condition: bool, what: str) -> None:
@@ -299,5 +299,5 @@ _PARSERS: dict[int, Callable[[bytes, int, int], Chunk]] = {
     _ACK: _parse_ack,
     _ANNOUNCE: _parse_announce,
     _HELLO: _parse_hello,
-    _REFUSE: _parse_refuse,
+    _REJECT_STREAM: _parse_reject_stream,
 }

@@ -82,8 +82,8 @@ class Handshake:
             if self.boot and boot in (0, self.boot)
             else self._next_challenge
         )
-        wants_answer = not boot or boot not in (self.boot, self._incompatible)
-        return encode_hello(challenge, echo, wants_answer, self._protocols)
+        wants_reply = not boot or boot not in (self.boot, self._incompatible)
+        return encode_hello(challenge, echo, wants_reply, self._protocols)
 
     def probe(self) -> bytes:
         """Return a Hello chunk that makes the verified process reply without changing its state."""

@@ -109,11 +109,11 @@ class ClusterSeal:
     def find_untrusted(self, fingerprint: bytes, sender: NodeId, sealed: bytes) -> Opener | None:
         if fingerprint != self._ticket_print:
             return None
-        starts = 1 + sealed[0] if sealed else 0
-        ticket = sealed[1:starts]
+        body_offset = 1 + sealed[0] if sealed else 0
+        ticket = sealed[1:body_offset]
         holder = self._holders.get(ticket) or self._read_ticket_untrusted(ticket)
         seal = holder.seal
-        return Opener(seal, seal, starts, holder.node_of(sender), holder.claims)
+        return Opener(seal, seal, body_offset, holder.node_of(sender), holder.claims)
 
     def _read_ticket_untrusted(self, ticket: bytes) -> Holder:
         nonce = ticket[:_NONCE_BYTES]

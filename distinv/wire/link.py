@@ -41,7 +41,7 @@ from distinv.wire.frame import (
     encode_ack,
     encode_announce,
     encode_data,
-    encode_refuse,
+    encode_reject_stream,
     room_after,
 )
 from distinv.wire.stream import StreamReader, StreamWriter
@@ -111,7 +111,7 @@ class LinkSender:
         """Queue a message, or return False if the queue is full."""
         self._base = 0
         self._in_flight: deque[_Segment] = deque()
-        self._flight_bytes = 0
+        self._in_flight_bytes = 0
         self._window_bytes = self._limits.link_window_bytes
         self._retransmits: dict[int, None] = {}
         """Segments to retransmit, in the order in which they were requested."""
@@ -170,7 +170,7 @@ class LinkSender:
         while (size := stream.waiting_bytes) and seq < end:
             if size > segment_bytes:
                 size = segment_bytes
-            if self._flight_bytes + size > self._window_bytes:
+            if self._in_flight_bytes + size > self._window_bytes:
                 break
             rest = room - DATA_BYTES
             if size > rest:
@@ -182,7 +182,7 @@ class LinkSender:
             chunks.append(encode_data(self.epoch, seq, payload))
             room -= DATA_BYTES + size
             flight.append(_Segment(payload, now))
-            self._flight_bytes += size
+            self._in_flight_bytes += size
             seq += 1
         if seq > first:
             self._probe_at = now + max(self._timing.link_nak_us, 2 * self._smoothed_us)
@@ -240,7 +240,7 @@ class LinkSender:
         retransmitted = False
         while self._base < next_seq:
             segment = self._in_flight.popleft()
-            self._flight_bytes -= len(segment.payload)
+            self._in_flight_bytes -= len(segment.payload)
             self._retransmits.pop(self._base, None)
             self._base += 1
             retransmitted |= segment.retransmitted
@@ -295,8 +295,8 @@ class LinkSender:
 
     def check(self) -> None:
         """Assert the invariants (used by tests)."""
-        assert self._flight_bytes == sum(len(segment.payload) for segment in self._in_flight)
-        assert self._flight_bytes <= self._limits.link_window_bytes
+        assert self._in_flight_bytes == sum(len(segment.payload) for segment in self._in_flight)
+        assert self._in_flight_bytes <= self._limits.link_window_bytes
         assert len(self._in_flight) <= self._limits.link_window_fragments
         assert all(self._base <= seq < self._next for seq in self._retransmits)
         assert bool(self._in_flight) == (self._timeout_at < NEVER), "data in flight needs a timeout"
@@ -312,7 +312,7 @@ class LinkReceiver:
         self._random = context.random
         self._stats = context.stats
         self._order = Reordering[bytes](0, len, self._limits.link_reorder_bytes)
-        self._unasked: deque[tuple[int, int]] = deque()
+        self._recent_gaps: deque[tuple[int, int]] = deque()
         """Recently detected gaps, as (segment, number of the datagram that revealed the gap)."""
         self._datagrams = 0
         self.ask_at = NEVER
@@ -351,7 +351,7 @@ class LinkReceiver:
             stream.feed(segment, bodies)
         if not order.gaps:
             self.ask_at = NEVER
-            self._unasked.clear()
+            self._recent_gaps.clear()
 
     def on_announce(self, announce: Announce, now: int) -> None:
         """Treat all announced segments that have not arrived as lost, since the sender is idle."""
@@ -364,7 +364,7 @@ class LinkReceiver:
     def _mark_missing(self, first: int, end: int, ask_at: int) -> None:
         """Record segments `first` .. `end - 1` as missing."""
         if first < end:
-            self._unasked.extend([(seq, self._datagrams) for seq in range(first, end)])
+            self._recent_gaps.extend([(seq, self._datagrams) for seq in range(first, end)])
             self.ask_at = min(self.ask_at, ask_at)
 
     def end_datagram(self, now: int) -> None:
@@ -373,8 +373,8 @@ class LinkReceiver:
         Call this only while there are gaps, that is, while `ask_at` is set.
         """
         self._datagrams += 1
-        while self._unasked and self._unasked[0][1] + 3 <= self._datagrams:
-            seq, _ = self._unasked.popleft()
+        while self._recent_gaps and self._recent_gaps[0][1] + 3 <= self._datagrams:
+            seq, _ = self._recent_gaps.popleft()
             gap = self._order.gaps.get(seq)
             if gap is not None and not gap.asked:
                 gap.ask_at = self.ask_at = now
@@ -384,13 +384,13 @@ class LinkReceiver:
     def take_ack(self, now: int) -> bytes:
         """Return an Ack chunk that lists the gaps due for retransmission.
 
-        If the stream is unreadable, return a `Refuse` chunk instead.
+        If the stream is unreadable, return a `RejectStream` chunk instead.
         """
         self.ack_at = NEVER
         self._unacknowledged_bytes = 0
         if self._stream.broken:
             self.ask_at = NEVER
-            return encode_refuse(self.epoch)
+            return encode_reject_stream(self.epoch)
         missing = self._due_gaps(now) if self.ask_at <= now else ()
         return encode_ack(self.epoch, self._order.next, missing)
 

@@ -14,7 +14,7 @@ from distinv.wire.frame import (
     Announce,
     Chunk,
     Data,
-    Refuse,
+    RejectStream,
     Unordered,
     packed,
     padded,
@@ -131,7 +131,7 @@ class Peer:
                 sender.on_ack(chunk, now)
             elif type(chunk) is Unordered:
                 bodies.append(chunk.body)
-            elif type(chunk) is Refuse:
+            elif type(chunk) is RejectStream:
                 rejected |= chunk.epoch == sender.epoch
         if data and receiver.ask_at < NEVER:
             receiver.end_datagram(now)

@@ -69,7 +69,7 @@ class Opener(NamedTuple):
     seal: Seal
     reply_seal: Seal
     """The seal to use for replies."""
-    starts: int
+    body_offset: int
     """Offset of the sealed body from the end of the header."""
     sender: NodeId
     """The id to attribute the datagram to."""

@@ -20,7 +20,7 @@ class Limit(NamedTuple):
     value: Number
 
 
-TOLD_SINCE = 2
+LIMITS_REPORTED_SINCE = 2
 """First protocol version in which servers report their limits.
 
 The limits of older servers are unknown.
@@ -29,7 +29,7 @@ _FIELDS = fields(SharedLimits)
 
 
 @cache
-def told(limits: SharedLimits) -> tuple[Limit, ...]:
+def encode_limits(limits: SharedLimits) -> tuple[Limit, ...]:
     """Return the limits that differ from the defaults; usually there are none."""
     values = [getattr(limits, field.name) for field in _FIELDS]
     return tuple(
@@ -46,7 +46,7 @@ def are_known(limits: Sequence[Limit]) -> bool:
     return all(limit.number < len(_FIELDS) for limit in limits)
 
 
-def agreed(limits: Limits, shared: Sequence[Limit]) -> Limits:
+def with_shared_limits(limits: Limits, shared: Sequence[Limit]) -> Limits:
     """Return `limits` with its shared limits replaced by `shared`, or the same object if equal."""
     values: dict[str, Any] = {field.name: field.default for field in _FIELDS}
     values |= {_FIELDS[number].name: value for number, value in shared}

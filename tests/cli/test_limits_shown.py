@@ -10,7 +10,7 @@ from distinv.client.status import cluster_status
 from distinv.config import Limits
 from distinv.entry import Ballot
 from distinv.wire.messages import ServerInfo, StatusReply
-from distinv.wire.shared_limits import told
+from distinv.wire.shared_limits import encode_limits
 
 INFOS = tuple([ServerInfo(node, f"s{node}", None, "follower", 9, True) for node in (1, 2, 3)])
 SAID = (
@@ -25,7 +25,7 @@ def reply(node: int, role: str, limits: Limits = Limits()) -> StatusReply:  # no
         INFOS,
         0,
         clock_us=1,
-        limits=told(limits),
+        limits=encode_limits(limits),
     )
 
 

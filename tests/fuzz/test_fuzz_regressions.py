@@ -36,7 +36,7 @@ from distinv.testing.fuzzing.inbox import Insider
 from distinv.testing.fuzzing.registry import TARGETS
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
-from distinv.wire.batch import Agreement, encode_batch
+from distinv.wire.batch import ClusterSettings, encode_batch
 from distinv.wire.codec import encode
 from distinv.wire.frame import encode_announce, encode_unordered
 from distinv.wire.messages import (
@@ -421,5 +421,5 @@ def test_fuzz_targets_do_not_report_correct_behavior_as_failure() -> None:
     """Covers a key box with an extra byte, and cluster settings with a later release's limit."""
     tickets = TARGETS["tickets"].make(0)
     assert tickets.feed(tickets._examples[-1] + b"\0") == "BadDatagram"
-    later = encode_batch([Agreement(2, (Limit(500, 1),))])
+    later = encode_batch([ClusterSettings(2, (Limit(500, 1),))])
     assert TARGETS["entries"].make(0).feed(later) == "taken"

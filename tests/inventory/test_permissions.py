@@ -19,7 +19,7 @@ from distinv.inventory.protocol.commands import (
     session_key,
 )
 from distinv.model import Line
-from distinv.wire.batch import Agreement, OpenCommand, Revocation, Revoked, SessionCommand
+from distinv.wire.batch import ClusterSettings, OpenCommand, Revocation, Revoked, SessionCommand
 
 
 def machine() -> StateMachine:
@@ -152,7 +152,7 @@ def test_reversing_a_rejected_command_passes_the_location_check() -> None:
 def test_revocation_closes_the_sessions_of_the_name() -> None:
     log = Log()
     till, other = log.open(1, "till-7"), log.open(2, "till-8")
-    log.append(Agreement(2))
+    log.append(ClusterSettings(2))
     revoke = Revocation("till-7", True, "boss")
     command = SessionCommand(till, 1, 1, calls.put_item("MUG").encode())
     results = log.append(revoke, command)
@@ -171,12 +171,12 @@ def test_revocation_closes_the_sessions_of_the_name() -> None:
 def test_revocation_survives_a_restart(tmp_path: Path) -> None:
     path = str(tmp_path / "store.sqlite3")
     log = Log(StateMachine(path))
-    log.append(Agreement(2), Revocation("till-7", True, "boss"))
+    log.append(ClusterSettings(2), Revocation("till-7", True, "boss"))
     digest = log.machine.state_digest()
     log.machine.close()
     with_it, without = StateMachine(path), Log()
     assert list(with_it.revoked) == ["till-7"]
     assert with_it.state_digest() == digest
-    without.append(Agreement(2), OpenCommand(1, "x"))
+    without.append(ClusterSettings(2), OpenCommand(1, "x"))
     assert digest != without.machine.state_digest()
     with_it.close()

@@ -28,8 +28,8 @@ from distinv.inventory.protocol.outcomes import (
     encode_within,
 )
 from distinv.inventory.protocol.rejections import Reason, message_of, reason_of
-from distinv.wire.batch import Agreement
-from distinv.wire.shared_limits import told
+from distinv.wire.batch import ClusterSettings
+from distinv.wire.shared_limits import encode_limits
 
 NEW_EMOJI = "\U0001fae8"
 """A Unicode 15 emoji, which `repr` escapes before Python 3.12 and prints as is since then."""
@@ -41,7 +41,7 @@ def play(character: str, protocol: int) -> tuple[Log, Sequence[bytes]]:
     """Apply the log of all rejections, and return it with the results of the rejected commands."""
     log, results = Log(limits=LIMITS), []
     if protocol > 1:
-        log.append(Agreement(protocol, told(LIMITS)))
+        log.append(ClusterSettings(protocol, encode_limits(LIMITS)))
     session = log.open()
     for number, (now_us, command) in enumerate(commands(character), 1):
         log.now_us = now_us
@@ -121,7 +121,7 @@ def test_rejection_stored_as_text_survives_the_protocol_upgrade() -> None:
     log = Log()
     session = log.open()
     first = log.send(session, 1, calls.ship({"A": 1}))
-    log.append(Agreement(2))
+    log.append(ClusterSettings(2))
     second = log.send(session, 2, calls.ship({"A": 1}))
     assert outcome(first) == log_result(log, session, 1)
     assert first.result == log.machine.result(session, 1)
@@ -142,14 +142,14 @@ def log_result(log: Log, session: int, number: int) -> object:
 def test_protocol_version_never_decreases() -> None:
     log = Log()
     assert log.machine.agreement.protocol == 1
-    log.append(Agreement(2), Agreement(1))
+    log.append(ClusterSettings(2), ClusterSettings(1))
     assert log.machine.agreement.protocol == 2
 
 
 def test_cluster_settings_from_a_later_release_stop_the_server() -> None:
     log = Log()
     with pytest.raises(UpgradeNeeded):
-        log.append(Agreement(99))
+        log.append(ClusterSettings(99))
 
 
 def test_protocol_version_is_persisted_and_sets_the_schema_version(tmp_path: Path) -> None:
@@ -159,17 +159,17 @@ def test_protocol_version_is_persisted_and_sets_the_schema_version(tmp_path: Pat
     log.set_voters()
     log.machine.flush()
     assert version_of(path) == TABLES_VERSION
-    log.append(Agreement(2))
+    log.append(ClusterSettings(2))
     log.machine.close()
     assert version_of(path) == 4
     reopened = StateMachine(str(path))
-    assert reopened.agreement == Agreement(2)
+    assert reopened.agreement == ClusterSettings(2)
     snapshot = reopened.snapshot_writer(tmp_path / "copy")()
     data = snapshot.read(0, snapshot.size_bytes)
-    assert StateMachine.from_snapshot(data, snapshot.head).agreement == Agreement(2)
+    assert StateMachine.from_snapshot(data, snapshot.head).agreement == ClusterSettings(2)
     snapshot.close()
     log.machine = reopened
-    log.append(Agreement(3))
+    log.append(ClusterSettings(3))
     reopened.close()
     assert version_of(path) == SCHEMA_VERSION
 

@@ -14,8 +14,8 @@ from distinv.config import Limits, SharedLimits
 from distinv.errors import ConfigError, TooManyKeys, UpgradeNeeded
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import Accepted, TextRejection
-from distinv.wire.batch import Agreement, SessionCommand
-from distinv.wire.shared_limits import Limit, told
+from distinv.wire.batch import ClusterSettings, SessionCommand
+from distinv.wire.shared_limits import Limit, encode_limits
 
 FEW = Limits(keys_max=1, session_window=2, sessions_max=2)
 MANY = Limits(levels_cached=7)
@@ -33,12 +33,12 @@ def code(log: Log, session: int, number: int) -> str:
 
 def test_differently_configured_servers_reach_the_same_state() -> None:
     log, other = Log(limits=MANY), StateMachine(limits=FEW)
-    log.append(Agreement(2))
+    log.append(ClusterSettings(2))
     session = log.open()
     assert [code(log, session, number) for number in (1, 2, 3)] == ["", "", ""]
-    log.append(Agreement(2, told(FEW)))
+    log.append(ClusterSettings(2, encode_limits(FEW)))
     assert code(log, session, 4) == "too_many_keys"
-    log.append(Agreement(2))
+    log.append(ClusterSettings(2))
     assert code(log, session, 5) == ""
     log.replay(other)
     assert other.state_digest() == log.machine.state_digest()
@@ -49,12 +49,14 @@ def test_differently_configured_servers_reach_the_same_state() -> None:
 
 def test_lower_limits_apply_from_their_log_position() -> None:
     log = Log()
-    log.append(Agreement(2))
+    log.append(ClusterSettings(2))
     sessions = [log.open(nonce) for nonce in range(1, 5)]
     for session in sessions:
         for number in (1, 2, 3, 4):
             log.send(session, number, keyed(f"{session} {number}"))
-    log.append(Agreement(2, told(FEW)), SessionCommand(sessions[3], 5, 1, keyed("one more")))
+    log.append(
+        ClusterSettings(2, encode_limits(FEW)), SessionCommand(sessions[3], 5, 1, keyed("one more"))
+    )
     machine = log.machine
     assert [machine.last_number(session) for session in sessions] == [None, None, 4, 5]
     assert [machine.result(sessions[2], number) is None for number in (1, 2, 3, 4)] == [
@@ -74,7 +76,7 @@ def test_local_limits_apply_without_cluster_settings() -> None:
 
 def test_limits_from_a_later_release_stop_the_server() -> None:
     with pytest.raises(UpgradeNeeded):
-        Log().append(Agreement(2, (Limit(99, 1),)))
+        Log().append(ClusterSettings(2, (Limit(99, 1),)))
 
 
 def test_standalone_store_uses_the_limits_it_is_opened_with(tmp_path: object) -> None:
@@ -112,5 +114,5 @@ def test_sessions_max_of_zero_still_allows_one_session() -> None:
     """Regression test from fuzzing: opening a session must not raise StopIteration."""
     log = Log()
     number = [field.name for field in fields(SharedLimits)].index("sessions_max")
-    log.append(Agreement(2, (Limit(number, 0),)))
+    log.append(ClusterSettings(2, (Limit(number, 0),)))
     assert code(log, log.open(), 1) == ""

@@ -12,7 +12,7 @@ from distinv.errors import InsufficientStock, InvalidQuantity, UnknownItem
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.history import Kind, decode_effects
 from distinv.model import Change, LowStock
-from distinv.wire.batch import Agreement
+from distinv.wire.batch import ClusterSettings
 
 SIGNALS = ("low_stock", "out_of_stock", "back_in_stock")
 
@@ -150,11 +150,11 @@ def test_all_items_made_low_by_closing_a_location_are_listed(agreed: str) -> Non
     log = Log()
     session = log.open()
     if agreed == "before":
-        log.append(Agreement(2))
+        log.append(ClusterSettings(2))
     crossed_by_a_location(log, session)
     if agreed == "after":
         assert low_stock(log.machine) == 1_000
-        log.append(Agreement(2))
+        log.append(ClusterSettings(2))
     assert low_stock(log.machine) == MANY
     signals = [
         row

@@ -17,7 +17,7 @@ from distinv.api.backend import backend_of
 from distinv.api.binding import run_now
 from distinv.api.stock_copy import StockCopy
 from distinv.inventory.protocol.outcomes import Accepted
-from distinv.wire.batch import Agreement
+from distinv.wire.batch import ClusterSettings
 
 Changes = list[calls.Call[Any]]
 
@@ -144,7 +144,7 @@ def test_other_item_changes_allow_reverse_and_apply_count(
 
 def test_unit_rules_start_with_protocol_3() -> None:
     log = Log()
-    log.append(Agreement(2))
+    log.append(ClusterSettings(2))
     session, numbers = log.open(), iter(range(1, 100))
 
     def accepted(*commands: calls.Call[Any]) -> bool:
@@ -167,7 +167,7 @@ def test_unit_rules_start_with_protocol_3() -> None:
         calls.record_count(1, {"FLOUR": 0}),
     )
     assert point() == 20
-    log.append(Agreement(3))
+    log.append(ClusterSettings(3))
     assert accepted(calls.apply_count(1), calls.put_item("FLOUR", scale=2))
     assert point() == 200
     assert not accepted(calls.reverse(7))

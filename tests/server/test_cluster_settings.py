@@ -21,8 +21,8 @@ from distinv.server.front import OlderClients
 from distinv.sharedlog.relay import Relay
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.batch import (
-    Agreement,
     CloseSession,
+    ClusterSettings,
     KeyDrop,
     LogCommand,
     OpenCommand,
@@ -34,7 +34,7 @@ from distinv.wire.messages import Answer, NotTaken, OpenSession, Reply
 
 OPEN = OpenCommand(5, "till")
 BALLOT = Ballot(1, 7)
-FIRST = Agreement(1)
+FIRST = ClusterSettings(1)
 
 
 @define
@@ -51,7 +51,7 @@ class Leader:
 
 @define
 class Machine:
-    agreement: Agreement = FIRST
+    agreement: ClusterSettings = FIRST
 
 
 def ordered(proposer: SettingsProposer, machine: Machine) -> list[LogCommand]:
@@ -63,20 +63,20 @@ def test_settings_are_proposed_once_per_leadership_until_applied() -> None:
     proposer = SettingsProposer(leader, Limits())  # type: ignore[arg-type]
     assert ordered(proposer, machine) == [OPEN], "one server does not support protocol 2"
     leader.cluster_protocol = 2
-    assert ordered(proposer, machine) == [Agreement(2), OPEN]
+    assert ordered(proposer, machine) == [ClusterSettings(2), OPEN]
     assert ordered(proposer, machine) == [OPEN], "the proposal is already in flight"
     leader.leader_ballot = Ballot(2, 7)
-    assert ordered(proposer, machine) == [Agreement(2), OPEN], (
+    assert ordered(proposer, machine) == [ClusterSettings(2), OPEN], (
         "the earlier proposal may have been lost"
     )
     assert proposer.settled_in == NO_BALLOT
-    leader.leader_ballot, machine.agreement = Ballot(3, 7), Agreement(2)
+    leader.leader_ballot, machine.agreement = Ballot(3, 7), ClusterSettings(2)
     assert ordered(proposer, machine) == [OPEN]
     assert proposer.settled_in == Ballot(3, 7)
 
 
 def test_settings_stay_open_while_a_newer_protocol_is_possible() -> None:
-    leader, machine = Leader(protocol=3, cluster_protocol=2), Machine(Agreement(2))
+    leader, machine = Leader(protocol=3, cluster_protocol=2), Machine(ClusterSettings(2))
     proposer = SettingsProposer(leader, Limits())  # type: ignore[arg-type]
     assert ordered(proposer, machine) == [OPEN]
     assert proposer.settled_in == NO_BALLOT, "a server may be upgraded in this leadership"
@@ -84,19 +84,19 @@ def test_settings_stay_open_while_a_newer_protocol_is_possible() -> None:
 
 def test_relay_appends_key_drop_only_after_settings_allow_it() -> None:
     relay = Mock(Relay, serving=True, cluster_protocol=3, protocol=3, leader_ballot=BALLOT)
-    proposer, machine = SettingsProposer(relay, Limits()), Mock(agreement=Agreement(2))
+    proposer, machine = SettingsProposer(relay, Limits()), Mock(agreement=ClusterSettings(2))
     drop = KeyDrop(b"gone")
     relay.may_change_agreement = False
     assert proposer.prepend_settings([drop, OPEN], machine) == [OPEN]
     relay.may_change_agreement = True
-    assert proposer.prepend_settings([drop, OPEN], machine) == [Agreement(3), drop, OPEN]
+    assert proposer.prepend_settings([drop, OPEN], machine) == [ClusterSettings(3), drop, OPEN]
 
 
 def test_leader_omits_key_drop_after_version_gate_closes() -> None:
     proposer = SettingsProposer(Leader(protocol=3), Limits())  # type: ignore[arg-type]
-    assert proposer.prepend_settings([KeyDrop(b"gone"), OPEN], Mock(agreement=Agreement(2))) == [
-        OPEN
-    ]
+    assert proposer.prepend_settings(
+        [KeyDrop(b"gone"), OPEN], Mock(agreement=ClusterSettings(2))
+    ) == [OPEN]
 
 
 def test_non_serving_leader_proposes_no_settings() -> None:
@@ -124,13 +124,13 @@ def test_settings_entry_precedes_first_command() -> None:
         server.engine.front.on_open(NodeId(99), OpenSession(nonce, "till", 1))
         server.wake()
         network.run(100_000)
-    assert batches(server) == [(Agreement(3), OPEN), (OpenCommand(6, "till"),)]
-    assert server.engine.machine.agreement == Agreement(3)
+    assert batches(server) == [(ClusterSettings(3), OPEN), (OpenCommand(6, "till"),)]
+    assert server.engine.machine.agreement == ClusterSettings(3)
 
 
 def test_failed_settings_append_sends_no_reply() -> None:
     server = start(new_network(), 1, log_of(9, 1, has_client_data=False))
-    server.engine.front.on_not_appended([Agreement(2), CloseSession(5)], "no_leader")
+    server.engine.front.on_not_appended([ClusterSettings(2), CloseSession(5)], "no_leader")
     assert server.engine.front.take_messages() == []
 
 
@@ -154,7 +154,7 @@ def refused(machine: StateMachine) -> tuple[bytes, str]:
         entry = make_entry(machine.position, Ballot(1, 1), 1, EntryKind.COMMANDS, payload)
         return machine.apply(entry)[-1].result
 
-    apply(Agreement(2), OPEN)
+    apply(ClusterSettings(2), OPEN)
     session = machine.session_of_nonce(5)
     assert session is not None
     result = apply(SessionCommand(session, 1, 1, calls.ship({"A": 1}).encode()))

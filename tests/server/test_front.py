@@ -17,8 +17,8 @@ from distinv.server.context import Situation
 from distinv.server.front import Front
 from distinv.server.permissions import Permissions
 from distinv.wire.batch import (
-    Agreement,
     CloseSession,
+    ClusterSettings,
     LogCommand,
     OpenCommand,
     SessionCommand,
@@ -61,7 +61,7 @@ class Ledger:
     position: Position = ORIGIN
     seq: int = 0
     dropped_keys: tuple[bytes, ...] = ()
-    agreement: Agreement = Factory(lambda: Agreement(1))
+    agreement: ClusterSettings = Factory(lambda: ClusterSettings(1))
     sessions: dict[int, Session] = Factory(dict)
 
     def has_lost(self, seq: int) -> bool:
@@ -253,7 +253,7 @@ def test_command_unsupported_by_one_server_is_rejected() -> None:
 
 def test_command_of_agreed_protocol_is_accepted_while_a_server_is_silent() -> None:
     harness = HandlerHarness()
-    harness.machine.agreement = Agreement(2)
+    harness.machine.agreement = ClusterSettings(2)
     harness.ask(1, body=b"new")
     assert harness.numbers() == [1]
 

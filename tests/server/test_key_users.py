@@ -15,12 +15,12 @@ OLD, NEW, SECOND = b"old!", b"new!", 1_000_000
 
 def test_offline_key_user_is_remembered() -> None:
     front: Any = SimpleNamespace(clients={}, holders={})
-    speakers: list[tuple[int, tuple[str, int] | None, bytes, int]] = []
-    endpoint: Any = SimpleNamespace(key_prints=(OLD, NEW), speakers=lambda: speakers)
+    connected_peers: list[tuple[int, tuple[str, int] | None, bytes, int]] = []
+    endpoint: Any = SimpleNamespace(key_prints=(OLD, NEW), connected_peers=lambda: connected_peers)
     users = KeyUsers(front, endpoint, {8: "n4"}.get)
 
     def hear(peer: int, name: str, host: str, key: bytes, now: int) -> None:
-        speakers[:] = [(peer, (host, 4000), key, now * SECOND)]
+        connected_peers[:] = [(peer, (host, 4000), key, now * SECOND)]
         front.clients = {} if peer == 8 else {peer: now * SECOND}
         front.holders = {peer: make_claims(name, "till")} if name else {}
         users.update(now * SECOND)
@@ -33,7 +33,7 @@ def test_offline_key_user_is_remembered() -> None:
     hear(6, "foreign", "10.0.0.6", b"else", 41)
     hear(8, "", "10.0.0.4", OLD, 50)
     hear(9, "", "10.0.0.4", OLD, 51)
-    speakers.clear()
+    connected_peers.clear()
     assert users.report(100 * SECOND, {"lost"}) == (
         KeyInUse(
             OLD,
@@ -53,8 +53,8 @@ def test_remembered_key_users_are_bounded(monkeypatch: Any) -> None:
     monkeypatch.setattr(key_users, "_NAMED_MAX", 2)
     clients = {peer: peer * SECOND for peer in range(1, 6)}
     front: Any = SimpleNamespace(clients=clients, holders={})
-    speakers = [(peer, (f"10.0.0.{peer}", 1), OLD, at) for peer, at in clients.items()]
-    endpoint: Any = SimpleNamespace(key_prints=(OLD,), speakers=lambda: speakers)
+    connected_peers = [(peer, (f"10.0.0.{peer}", 1), OLD, at) for peer, at in clients.items()]
+    endpoint: Any = SimpleNamespace(key_prints=(OLD,), connected_peers=lambda: connected_peers)
     users = KeyUsers(front, endpoint, lambda server: None)
     users.update(5 * SECOND)
     clients.clear()

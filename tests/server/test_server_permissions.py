@@ -26,7 +26,7 @@ from distinv.server.context import Situation
 from distinv.server.front import Front, OlderClients
 from distinv.server.permissions import SECOND_US, Permissions
 from distinv.wire.batch import (
-    Agreement,
+    ClusterSettings,
     LogCommand,
     OpenCommand,
     Revocation,
@@ -66,7 +66,7 @@ class LeaderHarness:
         self.front.situation = SERVING
         self.admin = AdminRequests(limits, permissions)
         self.last = ORIGIN
-        self.apply(Agreement(protocol), OpenCommand(1, "boss"))
+        self.apply(ClusterSettings(protocol), OpenCommand(1, "boss"))
         self.boss = self.machine.session_of_nonce(1)
         self.front.heard(BOSS, 0)
         self.connect(TILL, SELLER)

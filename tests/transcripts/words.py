@@ -17,7 +17,7 @@ from distinv.entry import (
 )
 from distinv.errors import BadDatagram
 from distinv.wire import messages as m
-from distinv.wire.batch import Agreement, CloseSession, OpenCommand, decode_batch
+from distinv.wire.batch import CloseSession, ClusterSettings, OpenCommand, decode_batch
 from distinv.wire.codec import decode_untrusted
 
 TILL = NodeId(900)
@@ -62,7 +62,7 @@ def entry(value: Entry, describe: Callable[[bytes], str]) -> str:
 def command(value: m.LogCommand, describe: Callable[[bytes], str]) -> str:
     if isinstance(value, OpenCommand):
         return f"open session of {value.name}"
-    if isinstance(value, Agreement):
+    if isinstance(value, ClusterSettings):
         return f"switch to protocol {value.protocol}"
     if isinstance(value, CloseSession):
         return "close session"

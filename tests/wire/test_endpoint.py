@@ -269,7 +269,7 @@ def test_both_sides_report_a_key_mismatch() -> None:
             "wrong_key",
             b.address,
             f"the peer has the key {theirs}, but this process has the key {mine}",
-            refused=True,
+            rejected=True,
         )
         in a.events
     )
@@ -286,7 +286,7 @@ def test_both_sides_report_a_key_mismatch() -> None:
             "wrong_key",
             a.address,
             f"the peer has the key {mine}, but this process has no key",
-            refused=True,
+            rejected=True,
         )
     ]
     assert not a.incoming + b.incoming + c.incoming
@@ -373,7 +373,7 @@ def test_warning_rate_limiter_is_bounded() -> None:
     for port in range(1, 100):
         a.on_datagram(b"dI\x09" + bytes(60), ("10.0.0.2", port))
     assert len(a.notices()) == 99
-    assert len(a.endpoint._noticed) == 5
+    assert len(a.endpoint._next_notice_at) == 5
 
 
 @pytest.mark.parametrize("seal", [PlainSeal(), KeySeal(bytes(32))], ids=["plain", "key"])

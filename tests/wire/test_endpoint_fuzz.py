@@ -20,7 +20,7 @@ from distinv.wire.frame import (
     encode_data,
     encode_header,
     encode_hello,
-    encode_refuse,
+    encode_reject_stream,
     encode_unordered,
 )
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
@@ -39,7 +39,7 @@ chunks = st.one_of(
     st.builds(encode_ack, u32, u64, st.lists(st.tuples(u64, u32), max_size=4)),
     st.builds(encode_announce, u32, u64),
     st.builds(encode_hello, st.integers(1, 9), u64, st.booleans()),
-    st.builds(encode_refuse, u32),
+    st.builds(encode_reject_stream, u32),
     st.binary(max_size=8),
 )
 

@@ -20,14 +20,14 @@ from distinv.wire.frame import (
     Data,
     Header,
     Hello,
-    Refuse,
+    RejectStream,
     Unordered,
     encode_ack,
     encode_announce,
     encode_data,
     encode_header,
     encode_hello,
-    encode_refuse,
+    encode_reject_stream,
     encode_unordered,
     parse_chunks_untrusted,
     parse_header_untrusted,
@@ -48,7 +48,7 @@ CHUNKS: dict[str, tuple[bytes, Chunk]] = {
     "hello": (encode_hello(U64, 0, True), Hello(U64, 0, True)),
     "hello, answer": (encode_hello(1, U64, False), Hello(1, U64, False)),
     "hello, later": (encode_hello(1, 1, True, (2, 255)), Hello(1, 1, True, (2, 255))),
-    "refuse": (encode_refuse(U32), Refuse(U32)),
+    "refuse": (encode_reject_stream(U32), RejectStream(U32)),
 }
 each_chunk = pytest.mark.parametrize("name", CHUNKS)
 

@@ -8,7 +8,7 @@ from sweeps import sweep
 
 from distinv.config import Timing
 from distinv.transport.api import Address
-from distinv.wire.endpoint import DuplicateHeard, Incoming, Notice, PeerSeen
+from distinv.wire.endpoint import DuplicateSeen, Incoming, Notice, PeerSeen
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
 
 SEALS: list[Seal] = [PlainSeal(), KeySeal(bytes(32))]
@@ -401,8 +401,8 @@ def test_duplicates_exchange_unordered_messages_without_a_link() -> None:
         a.send_to(duplicate, b"who are you?")
         duplicate.send_to(a, b"the same")
         network.run(SECOND)
-    assert a.events == [DuplicateHeard(duplicate.address, a.endpoint.seals[0])] * 2
-    assert duplicate.events == [DuplicateHeard(a.address, duplicate.endpoint.seals[0])] * 2
+    assert a.events == [DuplicateSeen(duplicate.address, a.endpoint.seals[0])] * 2
+    assert duplicate.events == [DuplicateSeen(a.address, duplicate.endpoint.seals[0])] * 2
     assert (
         a.incoming
         == [
@@ -439,7 +439,7 @@ def test_replay_of_own_previous_boot_creates_no_link() -> None:
     for source, _, data in recorded:
         if source == a.address:
             restarted.on_datagram(data, ("10.0.0.1", 77))
-    heard = DuplicateHeard(("10.0.0.1", 77), restarted.endpoint.seals[0])
+    heard = DuplicateSeen(("10.0.0.1", 77), restarted.endpoint.seals[0])
     assert all(event == heard for event in restarted.events)
     assert restarted.events
     assert {each.body for each in restarted.incoming} == {b"at once", b"beacon"}

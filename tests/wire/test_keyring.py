@@ -81,9 +81,11 @@ def test_tampered_ticket_is_rejected() -> None:
     sealed = seal.seal(7, 1, b"header", b"body")
     found = server.find_untrusted(credential.ticket_print, 5, sealed)  # type: ignore[arg-type]
     assert found is not None
-    ticket = sealed[: found.starts]
-    assert found.seal.open_untrusted(7, 1, b"header" + ticket, sealed[found.starts :]) == b"body"
-    for bit in range(8, 8 * found.starts):
+    ticket = sealed[: found.body_offset]
+    assert (
+        found.seal.open_untrusted(7, 1, b"header" + ticket, sealed[found.body_offset :]) == b"body"
+    )
+    for bit in range(8, 8 * found.body_offset):
         changed = bytearray(sealed)
         changed[bit // 8] ^= 1 << bit % 8
         with pytest.raises(BadDatagram):
@@ -201,7 +203,7 @@ def test_rolling_key_rotation_keeps_servers_connected() -> None:
             b.send(a, b"other")
             network.run(SECOND)
             assert (len(a.bodies), len(b.bodies)) == (count[0] + 1, count[1] + 1)
-        assert {key.hex() for _, _, key, _ in a.endpoint.speakers()} == {
+        assert {key.hex() for _, _, key, _ in a.endpoint.connected_peers()} == {
             KeySeal(keys[0]).key_print.hex()
         }
     assert a.resets() == b.resets() == []
@@ -218,7 +220,7 @@ def test_client_with_old_key_gets_replies_under_that_key() -> None:
         client.send(server, PAYLOAD)
     network.run(SECOND)
     assert server.bodies == [PAYLOAD] * 3
-    speakers = server.endpoint.speakers()
+    speakers = server.endpoint.connected_peers()
     for peer, _, _, _ in speakers:
         server.endpoint.send(peer, b"sold", network.now)
     server.turn()

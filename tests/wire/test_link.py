@@ -18,7 +18,7 @@ from distinv.wire.frame import (
     Announce,
     Chunk,
     Data,
-    Refuse,
+    RejectStream,
     parse_chunks_untrusted,
 )
 from distinv.wire.link import (
@@ -360,7 +360,7 @@ def test_filled_gaps_leave_no_state() -> None:
     for number in range(0, 1_000, 2):
         receiving.link.on_data(Data(1, number + 1, b"x"), 0, [])
         receiving.link.on_data(Data(1, number, b"x"), 0, [])
-    assert not receiving.link._unasked
+    assert not receiving.link._recent_gaps
 
 
 def test_announce_reveals_lost_tail_and_is_acked_immediately() -> None:
@@ -399,7 +399,7 @@ def test_reordering_buffer_is_bounded() -> None:
 def test_receiver_rejects_unreadable_stream() -> None:
     receiving = ReceiverHarness()
     receiving.link.on_data(Data(1, 0, b"\xff\xff\xff\xff"), 0, receiving.bodies)
-    assert parse_chunks_untrusted(receiving.link.take_ack(0)) == [Refuse(1)]
+    assert parse_chunks_untrusted(receiving.link.take_ack(0)) == [RejectStream(1)]
     receiving.take(1)
-    assert parse_chunks_untrusted(receiving.link.take_ack(0)) == [Refuse(1)]
+    assert parse_chunks_untrusted(receiving.link.take_ack(0)) == [RejectStream(1)]
     assert not receiving.bodies

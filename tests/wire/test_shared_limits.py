@@ -5,13 +5,16 @@ from __future__ import annotations
 from attrs import asdict, fields
 
 from distinv.config import Limits, SharedLimits
-from distinv.wire.shared_limits import Limit, differences, told
+from distinv.wire.shared_limits import Limit, differences, encode_limits
 
 
 def test_differing_limits_are_described_with_both_values() -> None:
-    assert told(Limits()) == ()
-    assert told(Limits(page_rows=5)) == (), "page_rows is not a shared limit"
-    ours, theirs = told(Limits(keys_max=5)), told(Limits(counts_max=7, keys_max=6))
+    assert encode_limits(Limits()) == ()
+    assert encode_limits(Limits(page_rows=5)) == (), "page_rows is not a shared limit"
+    ours, theirs = (
+        encode_limits(Limits(keys_max=5)),
+        encode_limits(Limits(counts_max=7, keys_max=6)),
+    )
     assert differences(ours, ours) == ""
     assert differences(ours, theirs) == (
         "keys_max is 5 here and 6 there, counts_max is 1000 here and 7 there"

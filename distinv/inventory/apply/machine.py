@@ -96,8 +96,8 @@ from distinv.inventory.state.tables import Tables
 from distinv.model import Digest
 from distinv.wire.batch import (
     UNIQUE_SESSIONS_SINCE,
-    Agreement,
     CloseSession,
+    ClusterSettings,
     KeyDrop,
     OpenCommand,
     Revocation,
@@ -108,7 +108,7 @@ from distinv.wire.batch import (
     unique_session_id,
 )
 from distinv.wire.frame import SPEAKS
-from distinv.wire.shared_limits import agreed, are_known, told
+from distinv.wire.shared_limits import are_known, encode_limits, with_shared_limits
 
 
 class Applied(NamedTuple):
@@ -185,13 +185,13 @@ class StateMachine:
     def _load(self) -> None:
         database = self._database
         state = read_state(database)
-        self.agreement = Agreement(state.protocol, state.limits)
+        self.agreement = ClusterSettings(state.protocol, state.limits)
         """The protocol version and shared limits that the log has set."""
         limits = self._configured
         if state.protocol > 1:
-            limits = agreed(limits, state.limits)
+            limits = with_shared_limits(limits, state.limits)
         self.limits = LIMITS if limits == LIMITS else limits
-        """The limits in force. Shared limits come from the log once it contains an `Agreement`.
+        """The limits in force. Shared limits come from the log once it contains an `ClusterSettings`.
 
         Default limits are the very `LIMITS` object used to validate incoming commands, so that a
         lookup in the decode cache does not have to compare sixty numbers.
@@ -310,7 +310,7 @@ class StateMachine:
         for stamp, command in enumerate(commands, session_id(entry.index, 0)):
             if isinstance(command, SessionCommand):
                 applied.append(self._apply_session_command(command, stamp, build_results))
-            elif isinstance(command, Agreement):
+            elif isinstance(command, ClusterSettings):
                 self._apply_settings(command, entry.index)
             elif isinstance(command, Revocation):
                 self._revoke(command)
@@ -329,7 +329,7 @@ class StateMachine:
         first = reservations.first() if reservations.deadlines else None
         return None if first is None else first.deadline_us
 
-    def _apply_settings(self, agreement: Agreement, index: int) -> None:
+    def _apply_settings(self, agreement: ClusterSettings, index: int) -> None:
         """Switch to a new protocol version and new limits. The version never decreases."""
         if agreement.protocol > SPEAKS[1] or not are_known(agreement.limits):
             raise _upgrade_needed(index)
@@ -337,7 +337,7 @@ class StateMachine:
             return
         earlier, self.agreement = self.agreement.protocol, agreement
         self._execution.protocol = agreement.protocol
-        if agreed(self.limits, agreement.limits) != self.limits:
+        if with_shared_limits(self.limits, agreement.limits) != self.limits:
             self._write()
             self._load()  # Rebuild every component with the new limits.
         if earlier < 2 <= agreement.protocol:
@@ -392,10 +392,14 @@ class StateMachine:
 
     def skip_numbers(self, now_us: int) -> None:
         """Skip all seqs and ids that the backup's cluster may have issued up to `now_us`."""
-        limits = self.agreement.limits if self.agreement.protocol > 1 else told(self.limits)
+        limits = (
+            self.agreement.limits if self.agreement.protocol > 1 else encode_limits(self.limits)
+        )
         with self._guard():
             self._changed = True
-            self._apply_settings(Agreement(numbering.SKIPS_SINCE, limits), self.position.index)
+            self._apply_settings(
+                ClusterSettings(numbering.SKIPS_SINCE, limits), self.position.index
+            )
             last_ids = self._tables.reservations.rows.last, self._tables.counts.last
             self._use_skips(numbering.with_skip(self.skips, self.seq, *last_ids, now_us))
 

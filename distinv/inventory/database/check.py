@@ -32,7 +32,7 @@ from distinv.inventory.state.reading import item_row
 from distinv.inventory.state.session_rows import SessionRows
 from distinv.inventory.state.tables import decode_attributes
 from distinv.model import MAIN
-from distinv.wire.shared_limits import agreed
+from distinv.wire.shared_limits import with_shared_limits
 
 Key = tuple[str, str]
 
@@ -58,7 +58,7 @@ def untrusted_problems(
 ) -> Iterator[str]:
     """Like `problems`, but for an untrusted store that may contain arbitrary data."""
     if state.protocol > 1:
-        limits = agreed(limits, state.limits)
+        limits = with_shared_limits(limits, state.limits)
     for found in (copy_problems(database, state), _stock_problems(database, state, limits)):
         try:
             yield from found

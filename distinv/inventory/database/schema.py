@@ -32,7 +32,7 @@ SCHEMA_VERSION = 5
 - 5: Same tables, written under protocol 3.
 """
 TABLES_VERSION = 3
-"""Schema version until the first `Agreement` is applied, so earlier releases can open the store."""
+"""Schema version until the first `ClusterSettings` is applied, so earlier releases can open the store."""
 SCHEMA_OF_PROTOCOL = {1: TABLES_VERSION, 2: 4, 3: SCHEMA_VERSION}
 """Schema version for each protocol, so that releases without that protocol reject the file."""
 OLDEST_READ = 1
@@ -113,7 +113,7 @@ class StoreState(msgspec.Struct, frozen=True, array_like=True):
     keys_recorded_from: int = 0
     """First seq from which ledger rows record the idempotency key of their command."""
     protocol: int = 1
-    """Protocol version of the last `batch.Agreement`, which also sets `limits`."""
+    """Protocol version of the last `batch.ClusterSettings`, which also sets `limits`."""
     limits: tuple[Limit, ...] = ()
     keys_forgotten_to: int | None = None
     """Seq up to which idempotency keys may have expired, or None in older files."""

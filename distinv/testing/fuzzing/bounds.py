@@ -20,17 +20,17 @@ def endpoint_sizes(endpoint: Endpoint) -> dict[str, int]:
     kept = urgent = unasked = 0
     for peer in endpoint._peers.values():
         urgent = max(urgent, len(peer.urgent))
-        kept += peer._sender._flight_bytes + peer._sender._stream.waiting_bytes
+        kept += peer._sender._in_flight_bytes + peer._sender._stream.waiting_bytes
         if peer._receiver is not None:
             kept += peer._receiver._order.early_bytes + len(peer._receiver._stream._partial)
-            unasked = max(unasked, len(peer._receiver._unasked))
+            unasked = max(unasked, len(peer._receiver._recent_gaps))
     return {
         "peers": len(endpoint._peers),
         "timers": len(endpoint._timers),
         "touched": len(endpoint._touched),
-        "noticed": len(endpoint._noticed),
-        "strays": len(endpoint._strays),
-        "answers": len(endpoint._answers),
+        "noticed": len(endpoint._next_notice_at),
+        "strays": len(endpoint._by_address),
+        "answers": len(endpoint._cleartext_replies),
         "urgent": urgent,
         "unasked": unasked,
         "link bytes": kept,

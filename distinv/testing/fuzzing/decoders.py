@@ -41,13 +41,13 @@ from distinv.wire.frame import (
     Announce,
     Data,
     Hello,
-    Refuse,
+    RejectStream,
     Unordered,
     encode_ack,
     encode_announce,
     encode_data,
     encode_hello,
-    encode_refuse,
+    encode_reject_stream,
     encode_unordered,
     parse_chunks_untrusted,
     parse_header_untrusted,
@@ -79,10 +79,8 @@ _ENCODERS: dict[type, Callable[[Any], bytes]] = {
     Data: lambda chunk: encode_data(chunk.epoch, chunk.seq, chunk.payload),
     Ack: lambda chunk: encode_ack(chunk.epoch, chunk.next_seq, chunk.missing),
     Announce: lambda chunk: encode_announce(chunk.epoch, chunk.next_seq),
-    Hello: lambda chunk: encode_hello(
-        chunk.challenge, chunk.echo, chunk.wants_answer, chunk.speaks
-    ),
-    Refuse: lambda chunk: encode_refuse(chunk.epoch),
+    Hello: lambda chunk: encode_hello(chunk.challenge, chunk.echo, chunk.wants_reply, chunk.speaks),
+    RejectStream: lambda chunk: encode_reject_stream(chunk.epoch),
 }
 
 
@@ -138,7 +136,9 @@ def _make_tickets(seed: int) -> Fuzz:
                     assert found is None or found.claims in claims
         found = ring.seals[0].find_untrusted(prints[0], NodeId(5), data)
         assert found is not None
-        found.seal.open_untrusted(7, 1, b"head" + data[: found.starts], data[found.starts :])
+        found.seal.open_untrusted(
+            7, 1, b"head" + data[: found.body_offset], data[found.body_offset :]
+        )
 
     return Decoding(seed, examples, take, BadDatagram, packed=False)
 

@@ -507,7 +507,7 @@ class Holder(Insider):
 
 INBOX = (
     "wire.endpoint.Endpoint.receive_untrusted",
-    "wire.endpoint.Endpoint._refuse_version_untrusted",
+    "wire.endpoint.Endpoint._reject_version_untrusted",
 )
 TARGETS = (
     Target(

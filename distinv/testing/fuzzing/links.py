@@ -23,7 +23,7 @@ from distinv.wire.frame import (
     encode_data,
     encode_header,
     encode_hello,
-    encode_refuse,
+    encode_reject_stream,
     encode_unordered,
 )
 from distinv.wire.seal import KeySeal, PlainSeal, Seal
@@ -150,7 +150,7 @@ class Links(Fuzz):
                 1 + self._small(1 << 63), self._small(1 << 64), self._random.random() < 0.5
             )
         if choice == 6:
-            return encode_refuse(peer._sender.epoch if peer is not None else epoch)
+            return encode_reject_stream(peer._sender.epoch if peer is not None else epoch)
         return encode_unordered(self._random.randbytes(self._mutator.below(30)))
 
     # --- feeding inputs -----------------------------------------------------------------------
@@ -243,7 +243,7 @@ TARGETS = (
         "datagrams and chunks from a malicious peer to an endpoint",
         (
             "wire.endpoint.Endpoint.receive_untrusted",
-            "wire.endpoint.Endpoint._refuse_version_untrusted",
+            "wire.endpoint.Endpoint._reject_version_untrusted",
             "wire.endpoint.Endpoint._take_wrong_key_untrusted",
         ),
         Links,

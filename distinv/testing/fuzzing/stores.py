@@ -27,8 +27,8 @@ from distinv.testing.fuzzing.fixtures import tight
 from distinv.testing.fuzzing.target import Decoding, Target
 from distinv.testing.virtual_network import EPOCH_US
 from distinv.wire.batch import (
-    Agreement,
     CloseSession,
+    ClusterSettings,
     LogCommand,
     OpenCommand,
     SessionCommand,
@@ -163,7 +163,7 @@ def _is_batch_of_later_release(data: bytes) -> bool:
         return True
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return False
-    agreements = [each for each in batch if isinstance(each, Agreement)]
+    agreements = [each for each in batch if isinstance(each, ClusterSettings)]
     if any(each.protocol > SPEAKS[1] or not are_known(each.limits) for each in agreements):
         return True
     commands = [each.command for each in batch if isinstance(each, SessionCommand)]
@@ -178,7 +178,7 @@ def _batches(seed: int) -> list[bytes]:
         session = random.choice((1 << 12, 2 << 12, 3 << 12))
         commands.append(SessionCommand(session, number, 1, random.choice(bodies)))
         commands.append(CloseSession(session))
-    commands += [Agreement(1), Agreement(2)]
+    commands += [ClusterSettings(1), ClusterSettings(2)]
     random.shuffle(commands)
     return [encode_batch(commands[at : at + 4]) for at in range(0, len(commands), 2)]
 

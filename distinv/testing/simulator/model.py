@@ -18,8 +18,8 @@ from distinv.inventory.state.numbering import SKIPS_SINCE, Skip
 from distinv.testing.reference.model import Operation, ReferenceModel, Result
 from distinv.testing.reference.operations import LevelKey
 from distinv.wire.batch import (
-    Agreement,
     CloseSession,
+    ClusterSettings,
     OpenCommand,
     Revocation,
     SessionCommand,
@@ -91,7 +91,7 @@ class LogModel(ReferenceModel):
                 self._numbered(command)
             elif isinstance(command, CloseSession) and command.session in self.sessions:
                 self._close(self.sessions[command.session])
-            elif isinstance(command, Agreement):
+            elif isinstance(command, ClusterSettings):
                 self.state.protocol = max(self.state.protocol, command.protocol)
             elif isinstance(command, Revocation):
                 self._revoked.append(command.name)

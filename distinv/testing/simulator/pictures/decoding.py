@@ -55,7 +55,7 @@ class Decoder:
         for key in self._keys if seal is None else ():
             opener = key.find_untrusted(header.fingerprint, header.sender, data[HEADER_BYTES:])
             if opener is not None:
-                seal, starts = opener.seal, HEADER_BYTES + opener.starts
+                seal, starts = opener.seal, HEADER_BYTES + opener.body_offset
                 self._seals[seal.fingerprint] = seal
         assert seal is not None, "the datagram is encrypted with an unknown key"
         body = seal.open_untrusted(header.sender_boot, header.counter, data[:starts], data[starts:])
