@@ -24,5 +24,5 @@ Hash: TypeAlias = Annotated[bytes, Meta(min_length=HASH_BYTES, max_length=HASH_B
 Numbers: TypeAlias = Annotated[tuple[Number, ...], Meta(max_length=ITEMS_MAX)]
 Host: TypeAlias = Annotated[str, Meta(min_length=1, max_length=255)]
 Port: TypeAlias = Annotated[int, Meta(ge=1, le=65_535)]
-Place: TypeAlias = tuple[Host, Port]
+AddressField: TypeAlias = tuple[Host, Port]
 """A network address: a range-checked `distinv.transport.api.Address`."""

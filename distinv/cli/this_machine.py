@@ -9,7 +9,7 @@ from ipaddress import IPv4Address
 from pathlib import Path
 
 from distinv.cli.diagnosis import Finding, bad, by_the_way
-from distinv.discovery.reach import trouble_of
+from distinv.discovery.reach import reachability_problem
 from distinv.transport.api import Address
 from distinv.transport.resolve import NameNotFound, resolve
 
@@ -22,11 +22,11 @@ def look_around(port: int, *, here_only: bool) -> list[Finding]:
 
     `port`: the one that servers take. `here_only`: other machines are not searched.
     """
-    no_address = "" if here_only else trouble_of("0.0.0.0")
+    no_address = "" if here_only else reachability_problem("0.0.0.0")
     found = [bad(no_address)] if no_address else []
     for host, at in _bound_sockets():
         address = IPv4Address(host)
-        if int(address) and not address.is_multicast and trouble_of(host):
+        if int(address) and not address.is_multicast and reachability_problem(host):
             finding = bad if at == port else by_the_way
             found.append(
                 finding(

@@ -25,7 +25,7 @@ NO_IPV4 = (
 )
 
 
-def trouble_of(host: str) -> str:
+def reachability_problem(host: str) -> str:
     """Explain why a socket bound to the IP address `host` cannot reach other machines.
 
     Return an empty string if it can.
@@ -69,7 +69,7 @@ class ReachabilityCheck:
         self._repeat_at = 0.0
 
     def poll(self) -> None:
-        problem = "" if self._silent else trouble_of(self._host)
+        problem = "" if self._silent else reachability_problem(self._host)
         now = anyio.current_time()
         if problem and (problem != self._reported or now >= self._repeat_at):
             LOGGER.warning("%s%s", self._label, problem)

@@ -38,7 +38,7 @@ from distinv.storage.api import StorageContext
 from distinv.storage.files import Files
 from distinv.storage.index import JournalState
 from distinv.storage.journal import journal_storage
-from distinv.storage.lock import LOCK_FILE, locked, looked_at
+from distinv.storage.lock import LOCK_FILE, locked, locked_for_reading
 from distinv.storage.scan import scan
 from distinv.storage.segments import segment_numbers, segment_path
 
@@ -173,7 +173,7 @@ def inspect(data_dir: Path) -> Rescued:
         if _stage(data_dir) is _Stage.EXCHANGING:
             return summarize(_folder(data_dir) / _WHOLE / STORE_FILE)
         seen = summarize(store_in(data_dir))
-        with looked_at(data_dir):
+        with locked_for_reading(data_dir):
             log = _log_of(data_dir)
             if log.node is None and seen.position.index:
                 raise StorageError(

@@ -11,7 +11,7 @@ from zlib import crc32
 
 import msgspec
 
-from distinv._util.field_types import Hash, Number, Place, Text
+from distinv._util.field_types import AddressField, Hash, Number, Text
 from distinv.entry import (
     NO_BALLOT,
     ORIGIN,
@@ -63,7 +63,7 @@ class Sender(msgspec.Struct, frozen=True, array_like=True):
     boot: Number
     """Random number that identifies one run of the server process."""
     name: Text
-    addresses: Annotated[tuple[Place, ...], msgspec.Meta(max_length=ADDRESSES_MAX)]
+    addresses: Annotated[tuple[AddressField, ...], msgspec.Meta(max_length=ADDRESSES_MAX)]
     oldest_protocol: Number
     newest_protocol: Number
     limits: tuple[Limit, ...]

@@ -170,7 +170,7 @@ class JournalState:
     node: int | None = None
     cluster_name: str | None = None
     birth: BirthRecord = NO_BOOTSTRAP
-    places: Locations = field(factory=Locations)
+    locations: Locations = field(factory=Locations)
     """Locations of the entries, starting with entry `origin.index + 1`."""
     starts: list[tuple[int, int]] = field(factory=list)
     """Segments that the journal could start with, as ascending (segment, preceding index) pairs.
@@ -233,9 +233,9 @@ class JournalState:
         """Apply a record from a durable write. `end` is the end of the log after the record."""
         self.last = end
         if isinstance(record, EntryRecord):
-            self.places.add(segment, file_offset, size)
+            self.locations.add(segment, file_offset, size)
         elif isinstance(record, TruncateRecord):
-            self.places.cut(record.index - self.origin.index)
+            self.locations.cut(record.index - self.origin.index)
             self._forget_starts()
         elif isinstance(record, PromiseRecord):
             self.promised = record.ballot
@@ -250,9 +250,9 @@ class JournalState:
         self.base = record
         forgotten = record.position.index - self.origin.index
         if self.last == record.position:
-            self.places = Locations()
+            self.locations = Locations()
         elif forgotten > 0:
-            self.places.drop(forgotten)
+            self.locations.drop(forgotten)
         if forgotten >= 0:
             self.origin = record.position
         self._forget_starts()

@@ -137,7 +137,7 @@ class Journal:
                 self.files,
                 self.directory,
                 state.origin.index + 1,
-                state.places.copy(),
+                state.locations.copy(),
                 self.segment_bytes,
             ),
             birth=state.birth,
@@ -184,7 +184,7 @@ class Journal:
         with self._mutex:
             self._check_usable()
             before = self._check_there(first, last)
-            locations = self._state.places
+            locations = self._state.locations
             stop = locations.within(first - before - 1, last - before, max_bytes)
             locations = locations.part(first - before - 1, stop)
         try:

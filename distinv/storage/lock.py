@@ -64,7 +64,7 @@ def locked(directory: Path) -> Iterator[None]:
 
 
 @contextmanager
-def looked_at(directory: Path) -> Iterator[None]:
+def locked_for_reading(directory: Path) -> Iterator[None]:
     """Hold a shared lock for reading. Writes nothing, so it works on a read-only disk."""
     require_posix()
     try:

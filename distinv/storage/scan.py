@@ -260,7 +260,7 @@ class _Scanner:
                 raise DamagedError(sector, "a record's head does not match the current promise")
 
     def position_at(self, index: int) -> Position:
-        locations = self.found.state.places
+        locations = self.found.state.locations
         at = index - self.found.state.origin.index - 1
         part = locations.part(at, at + 1)
         return read_entries(self.files, self.directory, index, part)[0].position

@@ -38,7 +38,7 @@ async def resolve(host: str, port: int) -> tuple[Address, ...]:
     if is_ip_address(host):
         return ((host, port),)
     try:
-        found = await _ask(host)
+        found = await _lookup(host)
     except OSError as error:
         raise NameNotFound(
             f"cannot find an IPv4 address of {host!r}: check the name, or use an IP address"
@@ -80,7 +80,7 @@ async def resolve_all(
     return results
 
 
-async def _ask(name: str) -> list[str]:
+async def _lookup(name: str) -> list[str]:
     """Return the IPv4 addresses of a host name. Raises OSError.
 
     The lookup runs in a daemon thread, so it delays neither cancellation nor program exit. It can

@@ -17,9 +17,9 @@ from distinv._util.field_types import (
     HASH_BYTES,
     ITEMS_MAX,
     NUMBER_MAX,
+    AddressField,
     Number,
     Numbers,
-    Place,
     Text,
 )
 from distinv.entry import Ballot, Entry, Position, SnapshotHead, VoterSet
@@ -52,7 +52,7 @@ class Beacon(_Message, frozen=True, tag=2):
     server_name: Text
     leader: Number
     """Id of the sender's leader, or 0 if it has none."""
-    leader_address: Place | None
+    leader_address: AddressField | None
     ballot: Ballot
     log_index: Number
     expect: Number
@@ -446,7 +446,7 @@ class NotTaken(_Message, frozen=True, tag=54):
     """
     detail: Text
     leader: Number
-    leader_address: Place | None
+    leader_address: AddressField | None
 
 
 class Query(_Message, frozen=True, tag=55):
@@ -470,7 +470,7 @@ class QueryFailed(_Message, frozen=True, tag=57):
     reason: Text
     detail: Text
     leader: Number
-    leader_address: Place | None
+    leader_address: AddressField | None
 
 
 class HistoryQuery(_Message, frozen=True, tag=72):
@@ -497,7 +497,7 @@ class HistoryAnswer(_Message, frozen=True, tag=73):
 class ServerInfo(msgspec.Struct, frozen=True, array_like=True):
     node: Number
     name: Text
-    address: Place | None
+    address: AddressField | None
     role: Text
     """One of leader, follower, learner, unreachable."""
     index: Number
@@ -532,7 +532,7 @@ class Pong(_Message, frozen=True, tag=60):
 
     number: Number
     leader: Number
-    leader_address: Place | None
+    leader_address: AddressField | None
     no_quorum_us: Number = 0
     """As in `Beacon`."""
 

@@ -61,7 +61,7 @@ async def test_a_name_without_an_address_is_named_once(monkeypatch: pytest.Monke
     async def unknown(name: str) -> list[str]:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
-    monkeypatch.setattr("distinv.transport.resolve._ask", unknown)
+    monkeypatch.setattr("distinv.transport.resolve._lookup", unknown)
     servers = (("127.0.0.1", 4747), ("s3", 4747), ("s3", 4748))
     (finding,) = await names_not_found(servers)
     assert "no IPv4 address of 's3'" in finding.text

@@ -11,7 +11,7 @@ import pytest
 from distinv.config import Network
 from distinv.discovery import reach
 from distinv.discovery.api import DiscoveryContext
-from distinv.discovery.reach import ReachabilityCheck, trouble_of
+from distinv.discovery.reach import ReachabilityCheck, reachability_problem
 
 LOOPBACK = IPv4Interface("127.0.0.1/8")
 LAN = IPv4Interface("10.9.9.77/24")
@@ -34,21 +34,22 @@ def context(host: str, *, loopback_only: bool = False, server: bool = True) -> D
 
 
 def test_machine_without_ipv4_address_is_reported(interfaces: list[IPv4Interface]) -> None:
-    assert "no IPv4 address other than loopback, and distinv does not use IPv6" in trouble_of(
-        "0.0.0.0"
+    assert (
+        "no IPv4 address other than loopback, and distinv does not use IPv6"
+        in reachability_problem("0.0.0.0")
     )
     interfaces.append(LAN)
-    assert trouble_of("0.0.0.0") == ""
+    assert reachability_problem("0.0.0.0") == ""
     interfaces.clear()
-    assert trouble_of("0.0.0.0") == "", "an empty list means unknown, not offline"
+    assert reachability_problem("0.0.0.0") == "", "an empty list means unknown, not offline"
 
 
 def test_lost_address_warning_lists_current_addresses(interfaces: list[IPv4Interface]) -> None:
-    assert trouble_of("127.0.0.1") == ""
-    assert f"lost the address {GONE}" in trouble_of(GONE)
-    assert "(the machine now has only loopback)" in trouble_of(GONE)
+    assert reachability_problem("127.0.0.1") == ""
+    assert f"lost the address {GONE}" in reachability_problem(GONE)
+    assert "(the machine now has only loopback)" in reachability_problem(GONE)
     interfaces.append(LAN)
-    assert "(the machine now has 10.9.9.77)" in trouble_of(GONE)
+    assert "(the machine now has 10.9.9.77)" in reachability_problem(GONE)
 
 
 @pytest.mark.anyio

@@ -31,7 +31,7 @@ def names(monkeypatch: pytest.MonkeyPatch) -> DnsRecords:
             raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
         return records[name]
 
-    monkeypatch.setattr("distinv.transport.resolve._ask", ask)
+    monkeypatch.setattr("distinv.transport.resolve._lookup", ask)
     monkeypatch.setattr("distinv.discovery.static._TIMEOUT_S", 0.5)
     monkeypatch.setattr("distinv.discovery.static._MIN_LOOKUP_INTERVAL_S", -1.0)
     return records

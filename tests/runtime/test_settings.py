@@ -77,7 +77,7 @@ async def test_unresolvable_peer_name_does_not_prevent_startup(
     async def unknown(name: str) -> list[str]:
         raise socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
-    monkeypatch.setattr("distinv.transport.resolve._ask", unknown)
+    monkeypatch.setattr("distinv.transport.resolve._lookup", unknown)
     servers = (("127.0.0.1", 4747), ("s2", 4747))
     binding = await choose_binding(
         Network(), bind=None, has_key=False, insecure=False, servers=servers

@@ -89,7 +89,7 @@ def test_compaction_bounds_disk_and_memory_use(tmp_path: Path) -> None:
         storage.commit(records)
         wait_for_removals(storage)
         assert len(segment_names(tmp_path)) <= 12
-        assert len(storage._state.places) <= 12
+        assert len(storage._state.locations) <= 12
         assert len(storage._state.starts) <= 12
     storage.close()
     assert list(read_back(tmp_path)[0].entries) == entries[390:]

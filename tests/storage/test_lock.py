@@ -12,7 +12,7 @@ import pytest
 
 from distinv.api.store import InventoryStore
 from distinv.errors import StorageError
-from distinv.storage.lock import lock_directory, looked_at
+from distinv.storage.lock import lock_directory, locked_for_reading
 
 
 def lock_directory_and_close(directory: Path) -> None:
@@ -39,9 +39,12 @@ def test_missing_lock_support_is_not_reported_as_in_use(
 
 
 def test_shared_lock_fails_while_a_server_holds_the_directory(tmp_path: Path) -> None:
-    with looked_at(tmp_path):
+    with locked_for_reading(tmp_path):
         pass
     held = lock_directory(tmp_path)
-    with pytest.raises(StorageError, match=rf"in use .*pid {os.getpid()}"), looked_at(tmp_path):
+    with (
+        pytest.raises(StorageError, match=rf"in use .*pid {os.getpid()}"),
+        locked_for_reading(tmp_path),
+    ):
         pass
     os.close(held)

@@ -180,7 +180,7 @@ class Journals(Fuzz):
             return "StorageError"
         state = found.state
         assert state.is_anchored
-        assert 0 <= len(state.places) == state.last.index - state.origin.index <= _COMMITS
+        assert 0 <= len(state.locations) == state.last.index - state.origin.index <= _COMMITS
         return "torn" if found.torn is not None else "taken"
 
     def check(self) -> None:
