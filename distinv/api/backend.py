@@ -113,7 +113,7 @@ class Backend(ABC):
 
     async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
         """Open an export, read the inventory into it, and write the file."""
-        from distinv.files.exchange import read_into  # `files` is loaded on first use.
+        from distinv.files.import_export import read_into  # `files` is loaded on first use.
 
         with closing(open_export()) as export:
             last = await read_into(export, self)

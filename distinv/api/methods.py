@@ -236,9 +236,9 @@ class AsyncInventory(AsyncCommands, AsyncQueries):
             InvalidRequest: The file cannot be read, or its columns cannot be identified.
             PermissionDenied: The credential does not permit this kind of import.
         """
-        from distinv.files import exchange, table  # `files` is loaded on first use.
+        from distinv.files import import_export, table  # `files` is loaded on first use.
 
-        return await exchange.import_file(
+        return await import_export.import_file(
             self._backend,
             path,
             kind=kind,

@@ -260,7 +260,7 @@ class PartitionedBackend(Backend):
         return AsyncStream(watch.more)
 
     async def export(self, open_export: Callable[[], ConsistentExport]) -> ExportReport:
-        from distinv.files.exchange import read_into  # `files` is loaded on first use.
+        from distinv.files.import_export import read_into  # `files` is loaded on first use.
 
         with closing(open_export()) as export:
             await self._check_all()

@@ -91,7 +91,7 @@ async def _begin(log: SharedLog, header: records.Header, snapshot: Snapshot) -> 
     """Upload the snapshot and the header. Return False if another process created the log first."""
     upload = snapshots.Upload(log, snapshot.head, snapshot.read, VALUE_BYTES_MAX)
     while not upload.is_complete:
-        await upload.put_piece()
+        await upload.put_chunk()
     if not await upload.publish():
         raise LogUnavailable("the log service lost a chunk of the snapshot; try again")
     if not await log.last_index():

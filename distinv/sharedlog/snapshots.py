@@ -45,7 +45,7 @@ class Upload:
     def is_complete(self) -> bool:
         return self._offset >= self.head.size_bytes
 
-    async def put_piece(self) -> None:
+    async def put_chunk(self) -> None:
         """Write the next chunk, or reduce the chunk size if the service rejects it as too large."""
         name, data = chunk_name(self.head, self._offset), self._read(self._offset, self._size)
         try:

@@ -198,7 +198,7 @@ class LogWorker:
             with closing(await self._host.copy_store()) as snapshot:
                 upload = snapshots.Upload(self._log, snapshot.head, snapshot.read, size)
                 while not upload.is_complete:
-                    await self._retry(upload.put_piece)
+                    await self._retry(upload.put_chunk)
                     await self._host.sleep(self._timing.snapshot_pace_us)
         except StorageError as problem:
             return events.SnapshotSaved(None, str(problem))
