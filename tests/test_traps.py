@@ -101,8 +101,8 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "runtime/test_opening.py::test_corrupt_journal_entry_prevents_startup",
     ),
     "a data directory is copied, and two processes have one id": (
-        "server/test_roll_call.py::test_running_server_prevents_its_copy_from_starting",
-        "server/test_roll_call.py::test_running_duplicates_are_detected_when_partition_heals",
+        "server/test_identity_check.py::test_running_server_prevents_its_copy_from_starting",
+        "server/test_identity_check.py::test_running_duplicates_are_detected_when_partition_heals",
         "server/test_duplicate_identity.py::test_duplicates_never_both_keep_running",
         "runtime/test_copied_directory.py::test_copy_of_a_running_server_does_not_start",
         "plant twin-believed-alone",
@@ -114,11 +114,11 @@ TRAPS: dict[str, tuple[str, ...]] = {
     ),
     "answers remembered on the leader only, at receipt, outside snapshots, or expired by a local "
     "clock": (
-        "server/test_front.py::test_any_server_replies_to_an_applied_command",
+        "server/test_client_handler.py::test_any_server_replies_to_an_applied_command",
         "inventory/test_session_commands.py::"
         "test_duplicate_command_only_returns_the_recorded_result",
         "inventory/test_session_commands.py::test_sessions_expire_on_entries_without_commands",
-        "server/test_front.py::test_only_the_log_declares_a_session_expired",
+        "server/test_client_handler.py::test_only_the_log_declares_a_session_expired",
         "plant expired-by-own-clock",
         "plant retry-applied-twice",
         "retry-across-leaders.txt",
@@ -128,8 +128,8 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "retry-across-leaders.txt",
     ),
     "a command that was passed on is called refused, and takes effect later": (
-        "server/test_front.py::test_new_leader_does_not_reject_an_attempt_it_forwarded",
-        "server/test_front.py::test_follower_relays_the_leaders_rejection",
+        "server/test_client_handler.py::test_new_leader_does_not_reject_an_attempt_it_forwarded",
+        "server/test_client_handler.py::test_follower_relays_the_leaders_rejection",
         "plant passed-on-and-denied",
     ),
     'the retry limit hits and the caller is told "failed"': (
@@ -180,7 +180,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
         "core/test_gate.py::test_follower_stops_at_an_entry_of_a_newer_release",
         "inventory/test_session_commands.py::"
         "test_committed_command_from_a_later_release_stops_the_server",
-        "server/test_front.py::test_command_unsupported_by_one_server_is_rejected",
+        "server/test_client_handler.py::test_command_unsupported_by_one_server_is_rejected",
     ),
     "fresh servers outvote an old one and roll its data back": (
         "core/test_birth.py::test_new_servers_do_not_bootstrap_beside_a_leaderless_cluster",
@@ -205,7 +205,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
     "clients glued to a server that has no quorum": (
         "client/test_client_leader.py::test_leaderless_server_is_left_before_silence_timeout",
         "client/test_client_leader.py::test_leader_without_quorum_raises_no_quorum",
-        "server/test_front.py::test_read_without_quorum_fails_with_no_quorum",
+        "server/test_client_handler.py::test_read_without_quorum_fails_with_no_quorum",
     ),
     "forged or replayed datagrams": (
         "wire/test_seal.py::test_seal_detects_any_flipped_bit",

@@ -262,10 +262,10 @@ class Cluster:
         driver, leaving = self._require_driver(), self._engine.leaving
         driver.leave()
         with anyio.move_on_after(timeout):
-            while not (leaving.done or leaving.refusal or driver.ended.is_set()):
+            while not (leaving.done or leaving.rejection or driver.ended.is_set()):
                 await anyio.sleep(self._config.timing.heartbeat_us / SECOND)
-        if leaving.refusal:
-            raise InvalidRequest(f"{leaving.refusal}.")
+        if leaving.rejection:
+            raise InvalidRequest(f"{leaving.rejection}.")
         if not leaving.done:
             self._raise_leave_error()
         await driver.ended.wait()

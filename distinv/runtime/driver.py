@@ -343,7 +343,7 @@ class Driver:
             await self._run_blocking(lambda: snapshots.look(head))
         except StorageError as error:
             snapshots.discard()
-            backoff_s = engine.refused_snapshot(monotonic_us()) // SECOND
+            backoff_s = engine.snapshot_rejected(monotonic_us()) // SECOND
             self._audience.say(
                 f"cannot use the received snapshot: {error} Retrying in {backoff_s} s",
                 "warning",
@@ -434,8 +434,8 @@ class Driver:
         ended = defers or not applier.waiting or engine.has_output
         if ended:
             self._answer_and_write(now)
-        if engine.neighbours.duplicates.displaced is not None:
-            raise engine.neighbours.duplicates.displaced
+        if engine.peers.duplicates.displaced is not None:
+            raise engine.peers.duplicates.displaced
         if applier.waiting and not defers:
             until = now + self._timing.tick_us
             while applier.waiting and now < until:

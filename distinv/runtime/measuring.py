@@ -50,7 +50,7 @@ class Measurements:
         return TimedStorage(storage, self._clock_us, self._events.append)
 
     def attach(self, engine: Engine) -> None:
-        engine.front.on_answered = partial(self._on_answered, engine)
+        engine.client_handler.on_answered = partial(self._on_answered, engine)
 
     def take(self, engine: Engine) -> list[object]:
         """Return the events since the last call."""
@@ -96,7 +96,9 @@ def disk_space(path: str) -> DiskSpace | None:
 def counters_of(engine: Engine) -> dict[str, int]:
     endpoint = engine.endpoint
     dropped = {f"dropped: {reason}": count for reason, count in endpoint.dropped.items()}
-    not_taken = {f"not taken: {reason}": count for reason, count in engine.front.not_taken.items()}
+    not_taken = {
+        f"not taken: {reason}": count for reason, count in engine.client_handler.not_taken.items()
+    }
     return asdict(endpoint.stats) | dropped | not_taken
 
 
@@ -112,7 +114,7 @@ def tick_of(engine: Engine, inbox: int, counters: dict[str, int]) -> Tick:
         progress=_progress_of(engine),
         lag=commit - node.applied,
         servers=servers,
-        clients=len(engine.front.clients),
+        clients=len(engine.client_handler.clients),
         queues=engine.queues() | {"datagrams": inbox},
         counters=counters,
         log=node.log_status(),

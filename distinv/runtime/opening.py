@@ -29,7 +29,7 @@ from distinv.runtime.roll_call import run_identity_check
 from distinv.server.cluster_keys import make_endpoint
 from distinv.server.dissolving import ResetReason
 from distinv.server.engine import Engine
-from distinv.server.roll_call import RollCall
+from distinv.server.identity_check import IdentityCheck
 from distinv.sharedlog.api import SharedLog
 from distinv.sharedlog.backend import shared_log_backend
 from distinv.sharedlog.relay import LogSettings
@@ -208,10 +208,10 @@ def _make_identity_check(
     boot: int,
     transport: Transport,
     discovery: Discovery,
-) -> RollCall:
+) -> IdentityCheck:
     """Create the identity check for an id found on disk, which may have been copied."""
     temporary_id, temporary_boot = random_id(), random_id()
-    return RollCall(
+    return IdentityCheck(
         node=node,
         boot=boot,
         make_endpoint=lambda: _make_endpoint(
@@ -221,7 +221,7 @@ def _make_identity_check(
         timing=plan.config.timing,
         limits=plan.config.limits,
         random=plan.random,
-        tell=plan.audience.say,
+        log=plan.audience.say,
         now=monotonic_us(),
     )
 
@@ -263,7 +263,7 @@ def _make_engine(
         random=plan.random,
         now=monotonic_us(),
         make_snapshot=resources.snapshots.maker,
-        pieces=resources.snapshots,
+        snapshot_sink=resources.snapshots,
         remembered=resources.remembered,
         joins=joins,
         group=_group_of(plan, transport),

@@ -15,11 +15,13 @@ import anyio
 from distinv._util.clock import monotonic_us
 from distinv.config import SECOND
 from distinv.discovery.api import Discovery
-from distinv.server.roll_call import RollCall
+from distinv.server.identity_check import IdentityCheck
 from distinv.transport.api import Datagram, Transport
 
 
-async def run_identity_check(check: RollCall, transport: Transport, discovery: Discovery) -> None:
+async def run_identity_check(
+    check: IdentityCheck, transport: Transport, discovery: Discovery
+) -> None:
     """Run the identity check. Raises IdentityInUse if this server must not start."""
     runner = _CheckRunner(check, transport, discovery)
     async with anyio.create_task_group() as group:
@@ -27,12 +29,12 @@ async def run_identity_check(check: RollCall, transport: Transport, discovery: D
         group.start_soon(runner.read_discovery)
         await runner.call()
         group.cancel_scope.cancel()
-    if check.refusal is not None:
-        raise check.refusal
+    if check.conflict is not None:
+        raise check.conflict
 
 
 class _CheckRunner:
-    def __init__(self, check: RollCall, transport: Transport, discovery: Discovery) -> None:
+    def __init__(self, check: IdentityCheck, transport: Transport, discovery: Discovery) -> None:
         self._check = check
         self._transport = transport
         self._discovery = discovery

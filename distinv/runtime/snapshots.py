@@ -30,7 +30,7 @@ from distinv.inventory.database.snapshot import (
 )
 from distinv.inventory.state.ledger_table import read_last_record
 from distinv.server.engine import Engine
-from distinv.server.snapshot_fetch import Pieces
+from distinv.server.snapshot_fetch import SnapshotSink
 from distinv.sharedlog.events import SnapshotDiffers
 from distinv.storage.failures import disk_failure
 
@@ -43,7 +43,7 @@ _MADE = re.compile(r"snapshot-\d+\.sqlite3(\.part)?(-\w+)?")
 _head_decoder = msgspec.msgpack.Decoder(SnapshotHead)
 
 
-class Snapshots(Pieces, Protocol):
+class Snapshots(SnapshotSink, Protocol):
     """Creates outgoing snapshots, and turns received chunks into a store."""
 
     def maker(self, machine: StateMachine) -> Callable[[], Snapshot]: ...

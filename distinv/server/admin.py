@@ -13,7 +13,7 @@ from distinv.config import Limits
 from distinv.core import events
 from distinv.credentials import SEEN, encode_claims, encode_revoked
 from distinv.entry import NodeId
-from distinv.server.context import Situation
+from distinv.server.context import LeadershipView
 from distinv.server.permissions import Permissions
 from distinv.wire.batch import KEY_DROPS_SINCE, KeyDrop, Revocation
 from distinv.wire.messages import AdminRequest, Answer, Message, QueryFailed
@@ -53,7 +53,7 @@ class AdminRequests:
         out, self.outbox = self.outbox, []
         return out
 
-    def denies(self, client: NodeId, request: AdminRequest, situation: Situation) -> bool:
+    def denies(self, client: NodeId, request: AdminRequest, view: LeadershipView) -> bool:
         """Reject the request if the client's credential forbids it, and return True if so."""
         claims = self._permissions.holders.get(client)
         if claims is None:
@@ -62,30 +62,30 @@ class AdminRequests:
         if not denied and request.what not in _UNRESTRICTED_REQUESTS and not claims.may("operate"):
             denied = claims.lacks("operate")
         if denied:
-            self._deny(client, request, denied, situation, "permission_denied")
+            self._deny(client, request, denied, view, "permission_denied")
         return bool(denied)
 
     def on_request(
-        self, client: NodeId, request: AdminRequest, situation: Situation, term: int | None = None
+        self, client: NodeId, request: AdminRequest, view: LeadershipView, term: int | None = None
     ) -> events.VoteChange | events.TransferLeadership | Revocation | KeyDrop | None:
         """Handle a request, and return the resulting core event or log command, if any.
 
         `term` is the current term of a shared log. A revocation ends that term even if it changes
         nothing, so that no earlier request can take effect later through another server.
         """
-        if self.denies(client, request, situation):
+        if self.denies(client, request, view):
             return None
         if request.what == "whoami":
             claims = self._permissions.holders.get(client)
             known = b"" if claims is None else encode_claims(claims)
             self.outbox.append((client, Answer(request.number, known)))
             return None
-        if not situation.serving:
-            reason = "no_leader" if situation.leader is None else "not_leader"
-            self._deny(client, request, reason, situation)
+        if not view.serving:
+            reason = "no_leader" if view.leader is None else "not_leader"
+            self._deny(client, request, reason, view)
             return None
         if len(self._waiting) + len(self.pending_revocations) >= self._limit:
-            self._deny(client, request, "overloaded", situation)
+            self._deny(client, request, "overloaded", view)
             return None
         if request.what == "revoked":
             names = self._permissions.machine.revoked.items()
@@ -93,9 +93,9 @@ class AdminRequests:
             self.outbox.append((client, Answer(request.number, found)))
             return None
         if request.what in ("revoke", "allow"):
-            return self._on_revocation(client, request, situation, term)
+            return self._on_revocation(client, request, view, term)
         if request.what == "drop_key":
-            return self._on_key_drop(client, request, situation)
+            return self._on_key_drop(client, request, view)
         server = NodeId(request.server)
         request_id = self._next_request_id
         event: events.VoteChange | events.TransferLeadership
@@ -110,14 +110,14 @@ class AdminRequests:
                 confirmed=request.confirmed,
             )
         else:
-            self._deny(client, request, f"unknown admin request {request.what[:20]!r}", situation)
+            self._deny(client, request, f"unknown admin request {request.what[:20]!r}", view)
             return None
         self._waiting[request_id] = (client, request)
         self._next_request_id += 1
         return event
 
     def _on_key_drop(
-        self, client: NodeId, request: AdminRequest, situation: Situation
+        self, client: NodeId, request: AdminRequest, view: LeadershipView
     ) -> KeyDrop | None:
         """Handle a request to drop a cluster key.
 
@@ -128,45 +128,43 @@ class AdminRequests:
             fingerprint = bytes.fromhex(request.name)
         if client in self._permissions.holders:
             denied = "dropping a key requires the cluster key"
-            self._deny(client, request, denied, situation, "permission_denied")
+            self._deny(client, request, denied, view, "permission_denied")
         elif fingerprint in machine.dropped_keys:
             self.outbox.append((client, Answer(request.number, b"")))
         elif len(fingerprint) != FINGERPRINT_BYTES or self._key_print() in (b"", fingerprint):
-            self._deny(
-                client, request, "invalid key, or the server still encrypts with it", situation
-            )
-        elif max(situation.protocol, machine.agreement.protocol) < KEY_DROPS_SINCE:
-            rejection = situation.explain_protocol("dropping a key", KEY_DROPS_SINCE)
-            self._deny(client, request, rejection or "not_yet", situation)
+            self._deny(client, request, "invalid key, or the server still encrypts with it", view)
+        elif max(view.protocol, machine.agreement.protocol) < KEY_DROPS_SINCE:
+            rejection = view.explain_protocol("dropping a key", KEY_DROPS_SINCE)
+            self._deny(client, request, rejection or "not_yet", view)
         else:
-            self._deny(client, request, "not_yet", situation)
+            self._deny(client, request, "not_yet", view)
             return KeyDrop(fingerprint)
         return None
 
     # --- revocations --------------------------------------------------------------------------
 
     def _on_revocation(
-        self, client: NodeId, request: AdminRequest, situation: Situation, term: int | None
+        self, client: NodeId, request: AdminRequest, view: LeadershipView, term: int | None
     ) -> Revocation | None:
         permissions, revoke = self._permissions, request.what == "revoke"
         revoked = permissions.machine.revoked
         # A server that is down cannot report its protocol, but the log may show that all servers
         # already support it.
-        protocol = max(situation.protocol, permissions.machine.agreement.protocol)
+        protocol = max(view.protocol, permissions.machine.agreement.protocol)
         rejection = ""
         if not request.name:
             rejection = "the name of the credential is required"
         elif len(request.name) > self._name_chars:
             rejection = f"the name exceeds {self._name_chars} characters"
         elif protocol < REVOCATIONS_SINCE:
-            rejection = situation.explain_protocol(request.what, REVOCATIONS_SINCE) or "not_yet"
+            rejection = view.explain_protocol(request.what, REVOCATIONS_SINCE) or "not_yet"
         elif revoke and len(revoked) >= self._revoked_max and request.name not in revoked:
             rejection = (
                 f"{len(revoked)} names are already revoked, which is the limit; change the "
                 "cluster key to invalidate all credentials, then allow the old names again"
             )
         if rejection:
-            self._deny(client, request, rejection, situation)
+            self._deny(client, request, rejection, view)
             return None
         connected = request.name in [each.name for each in permissions.holders.values()]
         known = connected or permissions.machine.has_session_of(request.name)
@@ -176,7 +174,7 @@ class AdminRequests:
         ]
         if in_flight and request.what not in in_flight:
             # The opposite request is still pending.
-            self._deny(client, request, "not_yet", situation)
+            self._deny(client, request, "not_yet", view)
             return None
         if term is None and not in_flight and (request.name in revoked) is revoke:
             self.outbox.append((client, Answer(request.number, seen)))
@@ -205,30 +203,30 @@ class AdminRequests:
                 self.pending_revocations.append((client, request, seen))
 
     def on_not_appended(
-        self, names: Container[str], situation: Situation, reason: str = "no_leader"
+        self, names: Container[str], view: LeadershipView, reason: str = "no_leader"
     ) -> None:
         """Tell clients to retry, because the revocations of `names` were not appended."""
         waiting, self.pending_revocations = self.pending_revocations, []
         for client, request, seen in waiting:
             if request.name in names:
                 self._permissions.revoking.pop(request.name, None)
-                self._deny(client, request, reason, situation)
+                self._deny(client, request, reason, view)
             else:
                 self.pending_revocations.append((client, request, seen))
 
-    def on_leadership(self, situation: Situation) -> None:
+    def on_leadership(self, view: LeadershipView) -> None:
         """Tell waiting clients to retry with the new leader, which knows the final log."""
         self.on_not_appended(
-            [request.name for _, request, _ in self.pending_revocations], situation, "not_yet"
+            [request.name for _, request, _ in self.pending_revocations], view, "not_yet"
         )
 
-    def ask_again(self, client: NodeId, request: AdminRequest, situation: Situation) -> None:
+    def request_retry(self, client: NodeId, request: AdminRequest, view: LeadershipView) -> None:
         """Tell the client to retry, without ruling out that the request has taken effect."""
-        self._deny(client, request, "not_yet", situation)
+        self._deny(client, request, "not_yet", view)
 
     # --- replies ------------------------------------------------------------------------------
 
-    def on_answered(self, answered: events.RequestAnswered, situation: Situation) -> None:
+    def on_answered(self, answered: events.RequestAnswered, view: LeadershipView) -> None:
         found = self._waiting.pop(answered.ticket, None)
         if found is None:
             return
@@ -236,14 +234,14 @@ class AdminRequests:
         if answered.done:
             self.outbox.append((client, Answer(request.number, b"")))
         else:
-            self._deny(client, request, answered.detail, situation)
+            self._deny(client, request, answered.detail, view)
 
     def _deny(
         self,
         client: NodeId,
         request: AdminRequest,
         detail: str,
-        situation: Situation,
+        view: LeadershipView,
         reason: str = "invalid_request",
     ) -> None:
         if detail == UNKNOWN:
@@ -253,5 +251,5 @@ class AdminRequests:
             )
         elif detail in RETRY_REASONS:
             reason = detail
-        leader, address = situation.leader or 0, situation.leader_address
+        leader, address = view.leader or 0, view.leader_address
         self.outbox.append((client, QueryFailed(request.number, reason, detail, leader, address)))

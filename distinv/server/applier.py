@@ -17,9 +17,9 @@ from __future__ import annotations
 from distinv.core import events
 from distinv.core.follower import Follower
 from distinv.entry import SnapshotHead
+from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
 from distinv.server.control import Control
-from distinv.server.front import Front
 from distinv.server.machine import Machine
 from distinv.server.maintenance import Maintenance
 from distinv.server.watchers import Watchers
@@ -30,14 +30,14 @@ class Applier:
     def __init__(
         self,
         context: Context,
-        front: Front,
+        client_handler: ClientHandler,
         control: Control,
         maintenance: Maintenance,
         watchers: Watchers,
         machine: Machine,
     ) -> None:
         self._context = context
-        self._front = front
+        self._client_handler = client_handler
         self._control = control
         self._maintenance = maintenance
         self._watchers = watchers
@@ -57,29 +57,38 @@ class Applier:
 
     def defers(self, now: int) -> bool:
         """Return whether the driver should leave committed entries unapplied in this turn."""
-        node, front = self._context.node, self._front
+        node, client_handler = self._context.node, self._client_handler
         return (
             self.has_readers_until <= now < self.defer_until
             and type(node.role) is Follower
             and node.leader is not None
-            and not (front.pending or front.reads.linearizable or front.reads.behind)
+            and not (
+                client_handler.pending
+                or client_handler.reads.linearizable
+                or client_handler.reads.behind
+            )
             and not (self._watchers.waiting or self._control.commits.waiting)
             and self.commit - self.machine.position.index < self._context.limits.store_flush_entries
         )
 
     def apply_next(self, now: int) -> None:
         """Apply one entry. The driver calls this within its time budget."""
-        context, machine, front, control = self._context, self.machine, self._front, self._control
+        context, machine, client_handler, control = (
+            self._context,
+            self.machine,
+            self._client_handler,
+            self._control,
+        )
         index = machine.position.index + 1
         entry = context.node.log.body(index)
         if entry is None:
             entry = context.read_log(index, index, 1)[0]
-        pending = front.pending > 0
+        pending = client_handler.pending > 0
         applied = machine.apply(entry, build_results=pending)
         if machine.dropped_keys is not control.keys.dropped:
             control.keys.enforce(machine.dropped_keys)
-        if pending or front.in_log:
-            front.on_applied(applied)
+        if pending or client_handler.in_log:
+            client_handler.on_applied(applied)
         if control.admin.pending_revocations:
             control.admin.on_applied()
         self.waiting = index < self.commit
@@ -91,8 +100,8 @@ class Applier:
             control.commits.on_applied()
         if machine.checkpoint_due:
             self._maintenance.has_work = True
-        if front.reads.linearizable or front.reads.behind:
-            front.reads.serve()
+        if client_handler.reads.linearizable or client_handler.reads.behind:
+            client_handler.reads.serve()
 
     def on_installed(self, machine: Machine, head: SnapshotHead, now: int) -> None:
         """Switch to `machine`, which was opened on a received snapshot."""
@@ -102,7 +111,7 @@ class Applier:
             head.position, head.time_us, head.voters_index, head.voters_ballot, head.voters
         )
         self._context.step(events.Installed(base, machine.has_client_data), now)
-        self._front.on_installed(machine)
+        self._client_handler.on_installed(machine)
         self._watchers.on_applied()
         self._maintenance.has_work = True
         self._maintenance.fetch.installed()

@@ -9,10 +9,10 @@ from attrs import frozen
 from distinv.core.node import Node
 from distinv.core.sequencer import Sequencer, Startup
 from distinv.election.api import ElectionContext, ElectionFactory
+from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Settings, plugin_random
 from distinv.server.control import Control
-from distinv.server.front import Front
-from distinv.server.neighbours import Neighbours
+from distinv.server.peers import Peers
 
 
 @frozen
@@ -23,9 +23,9 @@ class Backend:
     """
 
     make_node: Callable[[Startup], Sequencer]
-    front: type[Front] = Front
+    client_handler: type[ClientHandler] = ClientHandler
     control: type[Control] = Control
-    neighbours: type[Neighbours] = Neighbours
+    peers: type[Peers] = Peers
 
 
 def consensus_backend(settings: Settings, election: ElectionFactory, joins: int) -> Backend:

@@ -15,7 +15,7 @@ from distinv.credentials import Claims
 from distinv.entry import NodeId
 from distinv.errors import InvalidRequest, lost_seq
 from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.context import Situation
+from distinv.server.context import LeadershipView
 from distinv.server.machine import Machine
 from distinv.server.permissions import Permissions
 from distinv.wire.messages import (
@@ -47,14 +47,14 @@ class ClientReads:
         limits: Limits,
         jobs: BackgroundJobs,
         permissions: Permissions,
-        situation: Callable[[], Situation],
+        view: Callable[[], LeadershipView],
         send: Callable[[NodeId, Message], None],
     ) -> None:
         self._machine = machine
         self._limits = limits
         self._jobs = jobs
         self._permissions = permissions
-        self._situation = situation
+        self._view = view
         self._send = send
         self._next_request_id = 1
         self.linearizable: dict[int, _Read] = {}
@@ -171,12 +171,10 @@ class ClientReads:
     def _fail(self, client: NodeId, query: Query, reason: str) -> None:
         if client == _NO_CLIENT:
             return
-        situation = self._situation()
-        if reason == "no_leader" and situation.leader is None and not situation.quorum:
+        view = self._view()
+        if reason == "no_leader" and view.leader is None and not view.quorum:
             reason = "no_quorum"
-        message = QueryFailed(
-            query.number, reason, "", situation.leader or 0, situation.leader_address
-        )
+        message = QueryFailed(query.number, reason, "", view.leader or 0, view.leader_address)
         self._send(client, message)
 
     def _fail_lost(self, client: NodeId, query: Query) -> None:

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from distinv.core import events
 from distinv.entry import NodeId
+from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
-from distinv.server.front import Front
 from distinv.wire.messages import Answer, NoopRequest, QueryFailed
 
 NOOP_REQUESTS_SINCE = 3
@@ -18,9 +18,9 @@ NOOP_REQUESTS_SINCE = 3
 
 
 class CommitChecks:
-    def __init__(self, context: Context, front: Front) -> None:
+    def __init__(self, context: Context, client_handler: ClientHandler) -> None:
         self._context = context
-        self._front = front
+        self._client_handler = client_handler
         self.waiting: dict[tuple[NodeId, int], None] = {}
         """Pending checks as (client, request number). The next applied entry completes them."""
         self.stalled_us = 0
@@ -35,7 +35,7 @@ class CommitChecks:
         """Start a check for a client. The barrier keeps a lagging server from counting old
         entries.
         """
-        self._front.reads.after_barrier(client, number, lambda: self._wait(client, number))
+        self._client_handler.reads.after_barrier(client, number, lambda: self._wait(client, number))
 
     def _wait(self, client: NodeId, number: int) -> None:
         context = self._context
@@ -46,10 +46,12 @@ class CommitChecks:
             return
         reason = "no_leader" if context.node.leader is None else "invalid_request"
         detail = "The leader's version does not support commit checks. Upgrade the leader."
-        self._front.outbox.append((client, QueryFailed(number, reason, detail, 0, None)))
+        self._client_handler.outbox.append((client, QueryFailed(number, reason, detail, 0, None)))
 
     def on_applied(self) -> None:
-        self._front.outbox += [(client, Answer(number, b"")) for client, number in self.waiting]
+        self._client_handler.outbox += [
+            (client, Answer(number, b"")) for client, number in self.waiting
+        ]
         self.waiting.clear()
 
     def monitor(self, now: int) -> None:

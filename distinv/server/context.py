@@ -54,7 +54,7 @@ class Context:
     step: Callable[[events.Event, int], None]
     """`step(event, now)` passes an event to the node and executes the resulting effects."""
     update_leadership_view: Callable[[], None]
-    """Callback that refreshes `Front.situation`."""
+    """Callback that refreshes `ClientHandler.view`."""
     read_log: Callable[[int, int, int], list[Entry]]
     """`read_log(first, last, bytes_max)` reads entries from storage."""
     lines: list[events.Tell]
@@ -68,7 +68,7 @@ class Context:
         self.lines.append(events.Tell(level, text))
 
 
-class Situation(msgspec.Struct, frozen=True):
+class LeadershipView(msgspec.Struct, frozen=True):
     """The client handler's view of the current leadership."""
 
     serving: bool

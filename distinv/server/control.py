@@ -6,12 +6,12 @@ import msgspec
 
 from distinv.entry import NodeId
 from distinv.server.admin import AdminRequests
+from distinv.server.announcer import Announcer
+from distinv.server.client_handler import ClientHandler
 from distinv.server.cluster_keys import ClusterKeys
 from distinv.server.commit_checks import CommitChecks
 from distinv.server.context import Context
-from distinv.server.front import Front
 from distinv.server.machine import StoreDigest
-from distinv.server.presence import Presence
 from distinv.wire.batch import KeyDrop, Revocation
 from distinv.wire.keyring import Keyring
 from distinv.wire.messages import (
@@ -34,27 +34,33 @@ _NOT_CURRENT = "the server has not read the whole log yet; retry when it has cau
 
 class Control:
     def __init__(
-        self, context: Context, front: Front, presence: Presence, keyring: Keyring | None
+        self,
+        context: Context,
+        client_handler: ClientHandler,
+        announcer: Announcer,
+        keyring: Keyring | None,
     ) -> None:
         self._node = context.node
         self._step = context.step
         self._send = context.send
-        self._front = front
-        self._permissions = front.permissions
-        self._presence = presence
+        self._client_handler = client_handler
+        self._permissions = client_handler.permissions
+        self._announcer = announcer
         self._update_leadership_view = context.update_leadership_view
         self.admin = AdminRequests(
-            context.limits, front.permissions, lambda: b"".join(context.endpoint.key_prints[:1])
+            context.limits,
+            client_handler.permissions,
+            lambda: b"".join(context.endpoint.key_prints[:1]),
         )
-        self.keys = ClusterKeys(context, keyring, lambda: presence.announce_by(0))
-        self.keys.enforce(front.permissions.machine.dropped_keys)
-        self.commits = CommitChecks(context, front)
+        self.keys = ClusterKeys(context, keyring, lambda: announcer.announce_by(0))
+        self.keys.enforce(client_handler.permissions.machine.dropped_keys)
+        self.commits = CommitChecks(context, client_handler)
         self.disk: DiskSpace | None = None
         """Kept up to date by the driver."""
 
     def status(self, number: int, digest: StoreDigest | None) -> StatusReply:
         machine = self._permissions.machine  # A snapshot may have replaced the original machine.
-        status = self._presence.status(machine, number, digest)
+        status = self._announcer.status(machine, number, digest)
         return msgspec.structs.replace(status, disk=self.disk)
 
     def on_message(
@@ -86,12 +92,12 @@ class Control:
         elif node.leader is None:
             self._send(client, keys.on_request(message, _NOT_CURRENT), now)
         else:
-            self._front.reads.after_barrier(None, message.number, decide)
+            self._client_handler.reads.after_barrier(None, message.number, decide)
 
     def _on_admin_request(self, client: NodeId, message: AdminRequest, now: int) -> None:
         if message.what == "check":
             self._update_leadership_view()
-            if not self.admin.denies(client, message, self._front.situation):
+            if not self.admin.denies(client, message, self._client_handler.view):
                 self.commits.on_request(client, message.number)
         elif message.what == "whoami":
             self._decide_admin_request(client, message, now)
@@ -106,20 +112,20 @@ class Control:
         self, client: NodeId, message: AdminRequest, now: int, term: int | None = None
     ) -> None:
         self._update_leadership_view()
-        request = self.admin.on_request(client, message, self._front.situation, term)
+        request = self.admin.on_request(client, message, self._client_handler.view, term)
         if isinstance(request, Revocation | KeyDrop):
-            self._front.submitted.append(request)
+            self._client_handler.submitted.append(request)
         elif request is not None:
             self._step(request, now)
 
     def _on_ping(self, client: NodeId, message: Ping, now: int) -> None:
         self._update_leadership_view()
-        situation = self._front.situation
+        view = self._client_handler.view
         pong = Pong(
             message.number,
-            situation.leader or 0,
-            situation.leader_address,
-            self._presence.server_list.leaderless.lasts_us(now),
+            view.leader or 0,
+            view.leader_address,
+            self._announcer.server_list.leaderless.lasts_us(now),
         )
         self._send(client, pong, now)
 
@@ -143,5 +149,5 @@ class Control:
 
         wanted = message.digest and may_read()
         # The digest is also omitted if too many requests are already waiting for it.
-        if not wanted or not self._front.jobs.request(_DIGEST, answer):
+        if not wanted or not self._client_handler.jobs.request(_DIGEST, answer):
             answer(None, now)

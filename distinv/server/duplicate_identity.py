@@ -2,7 +2,7 @@
 
 Two such processes cast two votes for one voter, and the copy votes with an old log, so acknowledged
 commands could be lost. A server that finds an id on disk therefore checks for a duplicate before it
-participates (`roll_call.py`). It keeps listening afterwards, in case the duplicate was
+participates (`identity_check.py`). It keeps listening afterwards, in case the duplicate was
 unreachable during that check.
 
 A `Claim` carries a random nonce and `Claimed` echoes it, which a live process can do but a replayed

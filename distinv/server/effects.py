@@ -10,15 +10,15 @@ from attrs import define, field
 from distinv.core import events
 from distinv.entry import ClusterId, NodeId
 from distinv.server.admin import AdminRequests
-from distinv.server.agreement import SettingsProposer
+from distinv.server.announcer import Announcer
 from distinv.server.applier import Applier
+from distinv.server.client_handler import ClientHandler
+from distinv.server.cluster_settings import SettingsProposer
 from distinv.server.context import Context
-from distinv.server.front import Front
 from distinv.server.leaving import LEAVE_REQUEST_ID as LEAVING
 from distinv.server.leaving import Leaving
 from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import Multicaster
-from distinv.server.presence import Presence
 from distinv.transport.api import Address
 from distinv.wire.batch import Revocation
 from distinv.wire.codec import encode
@@ -28,9 +28,9 @@ from distinv.wire.messages import Append, PullReply
 @define(eq=False)
 class Effects:
     context: Context
-    front: Front
+    client_handler: ClientHandler
     admin: AdminRequests
-    presence: Presence
+    announcer: Announcer
     multicaster: Multicaster
     maintenance: Maintenance
     proposer: SettingsProposer
@@ -41,7 +41,7 @@ class Effects:
 
     def handlers(self) -> dict[type, Callable[[Any, int], None]]:
         """Return the handler for each effect type except `Write`, which `end_turn` handles."""
-        context, reads = self.context, self.front.reads
+        context, reads = self.context, self.client_handler.reads
         return {
             events.Send: lambda effect, now: context.send(effect.to, effect.message, now),
             events.MulticastMessage: self._multicast,
@@ -55,7 +55,7 @@ class Effects:
             events.RequestAnswered: self._request_answered,
             events.Probe: self._probe,
             events.LeaderChanged: self._leader_changed,
-            events.MembersChanged: lambda effect, now: self.presence.server_list.changed(),
+            events.MembersChanged: lambda effect, now: self.announcer.server_list.changed(),
             events.Born: self._born,
             events.Tell: lambda effect, now: context.lines.append(effect),
             **dict.fromkeys(events.LogRequest.__subclasses__(), self._log_request),
@@ -91,24 +91,24 @@ class Effects:
 
     def _read_failed(self, effect: events.ReadFailed, now: int) -> None:
         self.context.update_leadership_view()
-        self.front.reads.on_failed(effect.tickets, effect.reason)
+        self.client_handler.reads.on_failed(effect.tickets, effect.reason)
 
     def _not_appended(self, effect: events.NotAppended, now: int) -> None:
         self.context.update_leadership_view()
-        self.front.on_not_appended(effect.commands, effect.reason)
+        self.client_handler.on_not_appended(effect.commands, effect.reason)
         if names := [each.name for each in effect.commands if isinstance(each, Revocation)]:
-            self.admin.on_not_appended(names, self.front.situation)
+            self.admin.on_not_appended(names, self.client_handler.view)
 
     def _drop_submissions(self, effect: events.DropSubmissions, now: int) -> None:
         self.context.update_leadership_view()
-        self.front.on_not_appended(self.front.take_submissions(), "no_leader")
+        self.client_handler.on_not_appended(self.client_handler.take_submissions(), "no_leader")
         self.proposer.forget()
 
     def _request_answered(self, effect: events.RequestAnswered, now: int) -> None:
         self.context.update_leadership_view()
         if effect.ticket == LEAVING and not effect.done:
-            self.leaving.on_refused(effect.detail, effect.detail)
-        self.admin.on_answered(effect, self.front.situation)
+            self.leaving.on_rejected(effect.detail, effect.detail)
+        self.admin.on_answered(effect, self.client_handler.view)
 
     def _probe(self, effect: events.Probe, now: int) -> None:
         if (address := self.context.endpoint.address_of(effect.peer)) is not None:
@@ -116,16 +116,16 @@ class Effects:
 
     def _leader_changed(self, effect: events.LeaderChanged, now: int) -> None:
         self.context.update_leadership_view()
-        self.front.on_leadership(effect.serving)
-        self.admin.on_leadership(self.front.situation)
-        server_list = self.presence.server_list
+        self.client_handler.on_leadership(effect.serving)
+        self.admin.on_leadership(self.client_handler.view)
+        server_list = self.announcer.server_list
         server_list.leaderless.on_leader(effect.leader, serving=effect.serving, now=now)
         server_list.changed()
-        self.presence.announce_by(now + self.context.timing.link_ack_us)
+        self.announcer.announce_by(now + self.context.timing.link_ack_us)
 
     def _born(self, effect: events.Born, now: int) -> None:
         self.context.endpoint.cluster_id = ClusterId(effect.cluster_id)
-        self.presence.announce_by(now)
+        self.announcer.announce_by(now)
 
     def _log_request(self, effect: events.LogRequest, now: int) -> None:
         self.log_requests.append(effect)

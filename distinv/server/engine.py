@@ -28,21 +28,21 @@ from distinv.election.api import ElectionFactory
 from distinv.entry import ClusterId, Entry, NodeId, SnapshotHead
 from distinv.errors import BadDatagram
 from distinv.multicast.api import MulticastContext, MulticastFactory
-from distinv.server.agreement import SettingsProposer
 from distinv.server.applier import Applier
 from distinv.server.backend import Backend, consensus_backend
 from distinv.server.background_jobs import BackgroundJob, BackgroundJobs
-from distinv.server.context import Context, Settings, Situation, plugin_random
+from distinv.server.client_handler import CheckCommand, OlderClients
+from distinv.server.cluster_settings import SettingsProposer
+from distinv.server.context import Context, LeadershipView, Settings, plugin_random
 from distinv.server.dissolving import Dissolved, Outdated, ResetReason
 from distinv.server.effects import Effects
-from distinv.server.front import CheckCommand, OlderClients
 from distinv.server.leaving import Leaving
 from distinv.server.machine import Machine, StoreDigest
 from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import WRAPPING_BYTES, Multicaster
 from distinv.server.permissions import Permissions
 from distinv.server.router import ROUTES, WITH_CREDENTIAL, Router
-from distinv.server.snapshot_fetch import Pieces
+from distinv.server.snapshot_fetch import SnapshotSink
 from distinv.server.snapshot_sender import SnapshotSource
 from distinv.server.ticks import Ticks
 from distinv.server.watchers import Watchers
@@ -84,7 +84,7 @@ class Engine:
         random: Random,
         now: int,
         make_snapshot: Callable[[Any], Callable[[], SnapshotSource]],
-        pieces: Pieces,
+        snapshot_sink: SnapshotSink,
         remembered: Sequence[Dissolved] = (),
         joins: int = 0,
         group: Address | None = None,
@@ -110,7 +110,7 @@ class Engine:
         self.installing_snapshot = False
         """Whether the driver is installing a snapshot, during which no background job may start."""
         self._view_is_current = False
-        """Whether `front.situation` is current (the node has had no event since it was set)."""
+        """Whether `client_handler.view` is current (the node has had no event since it was set)."""
         self._had_effects = False
         """Whether the node has produced effects since the last turn ended."""
         self._lines: list[events.Tell] = []
@@ -162,24 +162,28 @@ class Engine:
 
         self._jobs = BackgroundJobs(limits.pending_reads)
         permissions = Permissions(machine, lambda: node.time_us, endpoint.protocol_of)
-        self.front = front = backend.front(machine, check_command, limits, self._jobs, permissions)
+        self.client_handler = client_handler = backend.client_handler(
+            machine, check_command, limits, self._jobs, permissions
+        )
         self._older_clients = OlderClients(endpoint.protocol_of)
         self._watchers = watchers = Watchers(timing, limits)
-        self._maintenance = Maintenance(context, lambda: make_snapshot(self.machine), pieces)
+        self._maintenance = Maintenance(context, lambda: make_snapshot(self.machine), snapshot_sink)
         self._proposer = SettingsProposer(node, limits)
         self._ticks = Ticks(node, timing)
         self.leaving = Leaving(node, timing)
-        self.neighbours = backend.neighbours(context, front, targets, remembered, now)
-        self._presence = self.neighbours.presence
-        self.control = control = backend.control(context, front, self._presence, keyring)
+        self.peers = backend.peers(context, client_handler, targets, remembered, now)
+        self._announcer = self.peers.announcer
+        self.control = control = backend.control(context, client_handler, self._announcer, keyring)
         self._admin = control.admin
 
-        self.applier = Applier(context, front, control, self._maintenance, watchers, machine)
+        self.applier = Applier(
+            context, client_handler, control, self._maintenance, watchers, machine
+        )
         self._router = Router(
             context,
-            front,
+            client_handler,
             control,
-            self.neighbours,
+            self.peers,
             self.multicaster,
             self._maintenance,
             watchers,
@@ -188,9 +192,9 @@ class Engine:
         )
         self._effects = Effects(
             context,
-            front,
+            client_handler,
             self._admin,
-            self._presence,
+            self._announcer,
             self.multicaster,
             self._maintenance,
             self._proposer,
@@ -265,7 +269,7 @@ class Engine:
 
     def deadline(self) -> int:
         """Return the time at which `on_deadline` is next due. There is always a deadline."""
-        first = self._presence.announce_at
+        first = self._announcer.announce_at
         if (due := self.node.deadline()) is not None and due < first:
             first = due
         if (due := self.endpoint.deadline()) is not None and due < first:
@@ -303,7 +307,7 @@ class Engine:
             self.endpoint.on_deadline(now)
             self._router.process_link_events(now)
         self.multicaster.on_deadline(now)
-        self._presence.on_deadline(now)
+        self._announcer.on_deadline(now)
         self._maintenance.on_deadline(now)
         tick = self._ticks.on_deadline(self.machine.due_us, now)
         if tick is not None:
@@ -311,7 +315,7 @@ class Engine:
         watchers = self._watchers.take(self.machine, now)
         if watchers and not self.node.stalled:
             # A stalled server cannot see new changes. Without a reply, watchers try another server.
-            self.front.reads.answer_watchers(watchers)
+            self.client_handler.reads.answer_watchers(watchers)
         request = self.leaving.on_deadline(now)
         if isinstance(request, events.VoteChange):
             self._step(request, now)
@@ -320,15 +324,15 @@ class Engine:
 
     def end_turn(self, now: int) -> Turn:
         """Batch the submitted commands, and return the turn's write, datagrams and other output."""
-        front, endpoint, send = self.front, self.endpoint, self._context.send
-        if front.submitted or front.wants_settings:
-            needed = front.wants_settings
-            commands = front.take_submissions()
+        client_handler, endpoint, send = self.client_handler, self.endpoint, self._context.send
+        if client_handler.submitted or client_handler.wants_settings:
+            needed = client_handler.wants_settings
+            commands = client_handler.take_submissions()
             if self._proposer.settled_in != self.node.leader_ballot:
                 commands = self._proposer.prepend_settings(commands, self.machine, needed=needed)
             self._step(events.Submit(commands), now)
-        if front.reads.unsubmitted:
-            for ticket in front.reads.take_request_ids():
+        if client_handler.reads.unsubmitted:
+            for ticket in client_handler.reads.take_request_ids():
                 self._step(events.Read(ticket), now)
         write = None
         self._view_is_current = False
@@ -338,10 +342,10 @@ class Engine:
                 write = effect
             else:
                 self._handlers[type(effect)](effect, now)
-        if self._presence.server_list.is_changed:
-            self._presence.server_list.push(now)
-        if front.outbox:
-            for client, message in self._presence.histories.marked(front.take_messages()):
+        if self._announcer.server_list.is_changed:
+            self._announcer.server_list.push(now)
+        if client_handler.outbox:
+            for client, message in self._announcer.histories.marked(client_handler.take_messages()):
                 send(client, self._older_clients.convert(client, message, self.machine), now)
         if self._admin.outbox:
             for client, message in self._admin.take_messages():
@@ -367,11 +371,15 @@ class Engine:
     @property
     def has_output(self) -> bool:
         """Whether `end_turn` has anything to send or write apart from link maintenance."""
-        front, role = self.front, self.node.role
+        client_handler, role = self.client_handler, self.node.role
         return (
             self._had_effects
             or bool(self.node.durability.records)
-            or bool(front.submitted or front.outbox or front.reads.unsubmitted)
+            or bool(
+                client_handler.submitted
+                or client_handler.outbox
+                or client_handler.reads.unsubmitted
+            )
             or (isinstance(role, Leader) and role.queued)
             or self._maintenance.has_work
             or bool(self._admin.outbox)
@@ -399,7 +407,7 @@ class Engine:
         """Report that the received snapshot was discarded because it arrived too late."""
         self._maintenance.fetch.stop()
 
-    def refused_snapshot(self, now: int) -> int:
+    def snapshot_rejected(self, now: int) -> int:
         """Report that the received snapshot is invalid. Return the delay before the next
         request.
         """
@@ -431,14 +439,14 @@ class Engine:
         node = self.node
         if node.outdated:
             return Outdated(self.self_id, self.cluster_id)
-        if node.log.dissolved is None and self.neighbours.dissolving.reported is None:
+        if node.log.dissolved is None and self.peers.dissolving.reported is None:
             return None
-        return self.neighbours.dissolving.verdict(self.machine, now)
+        return self.peers.dissolving.verdict(self.machine, now)
 
     @property
     def remembered(self) -> tuple[Dissolved, ...]:
         """The dissolved clusters that this server notifies stragglers about, oldest first."""
-        return self.neighbours.dissolving.remembered
+        return self.peers.dissolving.remembered
 
     def status(self, number: int = 0, digest: StoreDigest | None = None) -> messages.StatusReply:
         """Return the status shown by `distinv status`. With a digest, report that digest's seq."""
@@ -446,13 +454,13 @@ class Engine:
 
     def servers(self) -> tuple[messages.ServerInfo, ...]:
         """Return all known servers of the cluster, including this server."""
-        return self._presence.server_list.servers()
+        return self._announcer.server_list.servers()
 
     def queues(self) -> dict[str, int]:
         """Return the length of each queue, by name."""
         return {
-            "commands": self.front.pending,
-            "reads": self.front.reads.waiting,
+            "commands": self.client_handler.pending,
+            "reads": self.client_handler.reads.waiting,
             "watchers": len(self._watchers.waiting),
             "unsynced_entries": max(
                 0, self.node.log.last_index - self.node.durability.durable_index
@@ -463,7 +471,7 @@ class Engine:
     # --- callbacks for the components ---------------------------------------------------------
 
     def _update_leadership_view(self) -> None:
-        """Refresh `front.situation` if it is stale, so once for all requests in a datagram."""
+        """Refresh `client_handler.view` if it is stale, so once for all requests in a datagram."""
         if self._view_is_current:
             return
         self._view_is_current = True
@@ -474,7 +482,7 @@ class Engine:
             address = self.endpoint.address_of(leader)
         protocol = node.cluster_protocol
         settled = max(protocol, self.machine.agreement.protocol) >= node.protocol
-        self.front.situation = Situation(
+        self.client_handler.view = LeadershipView(
             node.serving,
             getattr(node.role, "handing_over", False),
             leader is not None or node.hears_quorum(),

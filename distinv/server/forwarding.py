@@ -31,7 +31,7 @@ from distinv.wire.messages import (
     SessionOpened,
 )
 
-Passed: TypeAlias = OpenSession | Request | EndSession
+Forwardable: TypeAlias = OpenSession | Request | EndSession
 Answer: TypeAlias = SessionOpened | Reply | NotTaken | SessionEnded
 
 Key: TypeAlias = tuple[int, int]
@@ -57,7 +57,7 @@ class Forwarder:
         self._bytes = 0
         self.waiting: dict[Key, _Forwarded] = {}
 
-    def pass_on(self, client: NodeId, message: Passed) -> Passed | None:
+    def pass_on(self, client: NodeId, message: Forwardable) -> Forwardable | None:
         """Return the message to send to the leader, or None if too much is in flight."""
         key, copy, size = _identify(message)
         self._drop(key)
@@ -114,7 +114,7 @@ class Forwarder:
 _ANSWERED = ("opened", "closed", "result", "expired")
 
 
-def _identify(message: Passed) -> tuple[Key, int, int]:
+def _identify(message: Forwardable) -> tuple[Key, int, int]:
     match message:
         case Request():
             return (message.session, message.number), message.copy, len(message.command)

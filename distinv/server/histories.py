@@ -15,8 +15,8 @@ from msgspec.structs import replace
 
 from distinv._util.throttle import Throttle
 from distinv.entry import NodeId
+from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
-from distinv.server.front import Front
 from distinv.server.machine import Machine
 from distinv.wire.batch import opened_at
 from distinv.wire.endpoint import Incoming
@@ -42,11 +42,11 @@ class _Fork(NamedTuple):
 
 
 class Histories:
-    def __init__(self, context: Context, front: Front) -> None:
+    def __init__(self, context: Context, client_handler: ClientHandler) -> None:
         self._node = context.node
         self._send = context.send
         self._log = context.log
-        self._front = front
+        self._client_handler = client_handler
         self._cluster_name = context.settings.cluster_name
         self._max_forks = context.limits.servers_max
         self._silence_us = 3 * context.timing.beacon_us
@@ -57,7 +57,7 @@ class Histories:
 
     @property
     def _machine(self) -> Machine:
-        return self._front.permissions.machine  # A snapshot may replace the machine.
+        return self._client_handler.permissions.machine  # A snapshot may replace the machine.
 
     def mark(self) -> bytes:
         """Return the encoded mark of everything applied so far, or b"" before the first entry."""
@@ -114,7 +114,7 @@ class Histories:
         """
         held = holds()
         if held is None:
-            self._front.reads.after_barrier(client, 0, lambda: callback(bool(holds())))
+            self._client_handler.reads.after_barrier(client, 0, lambda: callback(bool(holds())))
         else:
             callback(held)
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 
 from distinv.entry import NodeId
-from distinv.server.front import Front
+from distinv.server.client_handler import ClientHandler
 from distinv.wire.endpoint import Endpoint
 from distinv.wire.messages import KeyInUse, KeyUser
 
@@ -20,10 +20,13 @@ class KeyUsers:
     """The users of each key. Offline users are remembered for as long as this server runs."""
 
     def __init__(
-        self, front: Front, endpoint: Endpoint, server_name: Callable[[NodeId], str | None]
+        self,
+        client_handler: ClientHandler,
+        endpoint: Endpoint,
+        server_name: Callable[[NodeId], str | None],
     ) -> None:
         """`server_name` returns the name of a known peer server, or None."""
-        self._front = front
+        self._client_handler = client_handler
         self._endpoint = endpoint
         self._server_name = server_name
         self._seen: dict[tuple[str, str, int, bytes], int] = {}
@@ -31,19 +34,19 @@ class KeyUsers:
 
     def update(self, now: int) -> None:
         """Record the current key users. Call this more often than idle peers expire."""
-        front, keys, seen = self._front, self._endpoint.key_prints, self._seen
+        client_handler, keys, seen = self._client_handler, self._endpoint.key_prints, self._seen
         if not keys:
             return
         for peer, address, key, seen_at in self._endpoint.connected_peers():
             user: tuple[str, str, int] | None = None
             # A credential holder keeps its identity when its address changes.
-            if peer in front.holders:
-                user = front.holders[peer].name, "", 0
+            if peer in client_handler.holders:
+                user = client_handler.holders[peer].name, "", 0
             elif (name := self._server_name(peer)) is not None:
                 # A server that forwards commands also appears as a client, so check for servers
                 # first.
                 user = name, "", peer
-            elif peer in front.clients:
+            elif peer in client_handler.clients:
                 user = "", "" if address is None else address[0], 0
             if user is not None and key in keys:
                 seen[*user, key] = max(seen_at, seen.pop((*user, key), 0))

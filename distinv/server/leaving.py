@@ -34,11 +34,11 @@ class Leaving:
         """
         self.done = False
         """Whether this server has left the cluster and may stop."""
-        self.refusal = ""
+        self.rejection = ""
         """The leader's reason for rejecting the request."""
 
     def begin(self, now: int) -> None:
-        self.refusal = ""
+        self.rejection = ""
         if self._node.birth is not None:
             self.done = True  # There is no cluster to leave.
         else:
@@ -66,7 +66,7 @@ class Leaving:
         if source == self._node.leader:
             self.next_check_at, self.done = None, True
 
-    def on_refused(self, reason: str, detail: str) -> None:
+    def on_rejected(self, reason: str, detail: str) -> None:
         """Handle a rejection. Unless it is temporary, the server stays in the cluster."""
         if self.next_check_at is None:
             return
@@ -75,4 +75,4 @@ class Leaving:
             # Retry at the next check, because leadership may change again within `order_us`.
             self._asked_leader = None
         else:
-            self.next_check_at, self.refusal = None, detail
+            self.next_check_at, self.rejection = None, detail

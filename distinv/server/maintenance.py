@@ -9,7 +9,7 @@ from distinv.entry import NodeId, Position
 from distinv.server.background_jobs import BackgroundJob
 from distinv.server.context import Context
 from distinv.server.machine import Machine
-from distinv.server.snapshot_fetch import Pieces, SnapshotFetch
+from distinv.server.snapshot_fetch import SnapshotFetch, SnapshotSink
 from distinv.server.snapshot_sender import SnapshotSender, SnapshotSource
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
@@ -21,7 +21,7 @@ class Maintenance:
         self,
         context: Context,
         make_copy: Callable[[], Callable[[], SnapshotSource]],
-        pieces: Pieces,
+        snapshot_sink: SnapshotSink,
     ) -> None:
         """`make_copy` is called on the loop and returns a function that copies the store in a
         thread.
@@ -33,7 +33,7 @@ class Maintenance:
         self._step = context.step
         self._send = context.send
         self.sender = SnapshotSender(make_copy, timing, limits)
-        self.fetch = SnapshotFetch(pieces, timing, limits)
+        self.fetch = SnapshotFetch(snapshot_sink, timing, limits)
         self.next_check_at = context.node.now + timing.compact_us
         """Time of the next check for whether the log can be compacted."""
         self.has_work = True

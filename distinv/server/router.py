@@ -13,13 +13,13 @@ from msgspec.structs import replace
 from distinv.core import events
 from distinv.entry import NodeId
 from distinv.server.applier import Applier
+from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
 from distinv.server.control import CONTROL_MESSAGES, Control
-from distinv.server.front import Front
 from distinv.server.leaving import Leaving
 from distinv.server.maintenance import Maintenance
 from distinv.server.multicaster import Multicaster
-from distinv.server.neighbours import PEER_MESSAGES, Neighbours
+from distinv.server.peers import PEER_MESSAGES, Peers
 from distinv.server.watchers import Watchers
 from distinv.wire import messages
 from distinv.wire.endpoint import Incoming, LinkReset
@@ -30,9 +30,9 @@ class Router:
     """The message handlers, which the engine looks up in `ROUTES`."""
 
     context: Context
-    front: Front
+    client_handler: ClientHandler
     control: Control
-    neighbours: Neighbours
+    peers: Peers
     multicaster: Multicaster
     maintenance: Maintenance
     watchers: Watchers
@@ -44,10 +44,10 @@ class Router:
     def on_client_message(self, incoming: Incoming, message: Any, now: int) -> None:
         if not incoming.fresh:
             return
-        client, front, kind = incoming.peer, self.front, type(message)
+        client, client_handler, kind = incoming.peer, self.client_handler, type(message)
         self.context.endpoint.mark_client(client)
-        if front.heard(client, now, incoming.claims):
-            self.neighbours.presence.server_list.welcome(client)
+        if client_handler.record_activity(client, now, incoming.claims):
+            self.peers.announcer.server_list.welcome(client)
         if kind is messages.Query:
             self._on_query(client, message, now)
             return
@@ -58,17 +58,20 @@ class Router:
         if kind is messages.Request:
             if message.pass_on and incoming.seal:
                 message = replace(message, key=incoming.seal.key_print)
-            front.on_request(client, message, now)
+            client_handler.on_request(client, message, now)
         elif kind is messages.OpenSession:
-            front.on_open(client, message)
+            client_handler.on_open(client, message)
         elif kind is messages.EndSession:
-            front.on_end(client, message)
+            client_handler.on_end(client, message)
         else:
-            self.neighbours.presence.histories.on_query(client, message, now)
+            self.peers.announcer.histories.on_query(client, message, now)
 
     def _on_query(self, client: NodeId, query: messages.Query, now: int) -> None:
         self.applier.has_readers_until = now + self.context.timing.client_read_us
-        reads, claims = self.front.reads, self.front.permissions.holders.get(client)
+        reads, claims = (
+            self.client_handler.reads,
+            self.client_handler.permissions.holders.get(client),
+        )
         if claims is not None and reads.denies_query(client, query):
             return
         if not (query.patience_us and self.watchers.add(client, query, now, claims)):
@@ -83,7 +86,7 @@ class Router:
 
     def on_core_message(self, incoming: Incoming, message: Any, now: int) -> None:
         """Pass a message to the node. Most messages between servers take this route."""
-        if not incoming.fresh or incoming.peer in self.neighbours.other_limits.servers:
+        if not incoming.fresh or incoming.peer in self.peers.other_limits.servers:
             return
         if self.context.node.birth is None or self._participates(incoming, type(message)):
             self.context.step(events.Received(incoming.peer, message), now)
@@ -96,14 +99,14 @@ class Router:
             self.control.commits.leader_last_index = message.last_index
 
     def on_multicast(self, incoming: Incoming, message: messages.MulticastBody, now: int) -> None:
-        excluded = incoming.peer in self.neighbours.other_limits.servers
+        excluded = incoming.peer in self.peers.other_limits.servers
         if incoming.known and not excluded and self._participates(incoming, type(message)):
             self.multicaster.receive(incoming, message.body, now)
 
     def on_server_message(self, incoming: Incoming, message: Any, now: int) -> None:
         """Pass another server's message to a component other than the node."""
         peer = incoming.peer
-        if not incoming.fresh or peer in self.neighbours.other_limits.servers:
+        if not incoming.fresh or peer in self.peers.other_limits.servers:
             return
         match message:
             case messages.SnapshotPull():
@@ -111,12 +114,12 @@ class Router:
             case messages.SnapshotPart():
                 self.maintenance.on_part(peer, message, now)
             case messages.Servers():
-                self.neighbours.presence.server_list.on_servers(peer, message)
+                self.peers.announcer.server_list.on_servers(peer, message)
             case messages.NotTaken():
                 self.context.update_leadership_view()
-                self.front.on_refused(peer, message)
+                self.client_handler.on_rejected(peer, message)
             case messages.QueryFailed():
-                self.leaving.on_refused(message.reason, message.detail)
+                self.leaving.on_rejected(message.reason, message.detail)
             case messages.NoopRequest():
                 self.context.step(events.AppendNoop(), now)
             case messages.Dismissed(stop=True):
@@ -125,7 +128,7 @@ class Router:
                 self.on_core_message(incoming, message, now)
 
     def on_peer_message(self, incoming: Incoming, message: Any, now: int) -> None:
-        self.neighbours.on_message(incoming, message, now)
+        self.peers.on_message(incoming, message, now)
 
     def _participates(self, incoming: Incoming, kind: type) -> bool:
         """Return whether to process a message, given this server's bootstrap state.
@@ -146,7 +149,7 @@ class Router:
                 self._on_link_lost(event.peer, now)
                 self.multicaster.on_peer_lost(event.peer, now)
             else:
-                self.neighbours.on_event(event, now)
+                self.peers.on_event(event, now)
 
     def reset_links(self, now: int) -> None:
         """Drop all messages in flight to and from other servers, so that both sides notice."""
@@ -160,7 +163,7 @@ class Router:
 
     def _on_link_lost(self, peer: NodeId, now: int) -> None:
         self.context.step(events.LinkLost(peer), now)
-        self.neighbours.presence.server_list.on_link_lost(peer)
+        self.peers.announcer.server_list.on_link_lost(peer)
 
 
 _FROM_CLIENTS = (

@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from distinv.core.events import ServerState
 from distinv.core.leader import Leader
 from distinv.entry import NodeId
+from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
-from distinv.server.front import Front
 from distinv.wire.codec import encode
 from distinv.wire.messages import Beacon, ServerInfo, Servers
 
@@ -34,11 +34,11 @@ class _BeaconInfo:
 class ServerList:
     """Maintains one engine's server list. It only reads the engine's components."""
 
-    def __init__(self, context: Context, front: Front, now: int) -> None:
+    def __init__(self, context: Context, client_handler: ClientHandler, now: int) -> None:
         self.leaderless = LeaderlessTimer(context.node.self_id, now)
         self._node = context.node
         self._endpoint = context.endpoint
-        self._front = front
+        self._client_handler = client_handler
         self._settings = context.settings
         self._timing = context.timing
         self._limits = context.limits
@@ -92,7 +92,7 @@ class ServerList:
         return len(self._beacons)
 
     @property
-    def told(self) -> int:
+    def leader_list_size(self) -> int:
         """The size of the leader's list plus the number of peers that were sent our list."""
         return (len(self._leader_list.servers) if self._leader_list is not None else 0) + len(
             self._sent_to_peers
@@ -142,8 +142,8 @@ class ServerList:
             self._sent_to_clients
         ):
             self._sent_to_clients = servers
-            newcomers = [*self._front.clients]
-        self._front.push(servers, newcomers)
+            newcomers = [*self._client_handler.clients]
+        self._client_handler.push(servers, newcomers)
         if isinstance(role, Leader):
             self._send_to_peers(role.peers, replace(servers, leader=node.self_id), now)
         else:

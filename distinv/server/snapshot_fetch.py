@@ -13,7 +13,7 @@ from distinv.entry import NodeId, SnapshotHead
 from distinv.wire.messages import SnapshotPart, SnapshotPull
 
 
-class Pieces(Protocol):
+class SnapshotSink(Protocol):
     """Storage for the chunks of a snapshot until it is complete."""
 
     def resume(self) -> tuple[SnapshotHead, int] | None:
@@ -32,8 +32,8 @@ class Pieces(Protocol):
 class SnapshotFetch:
     """Fetches one snapshot at a time, from one server at a time."""
 
-    def __init__(self, pieces: Pieces, timing: Timing, limits: Limits) -> None:
-        self._sink = pieces
+    def __init__(self, snapshot_sink: SnapshotSink, timing: Timing, limits: Limits) -> None:
+        self._sink = snapshot_sink
         self._timing = timing
         self._limits = limits
         self.source: NodeId | None = None

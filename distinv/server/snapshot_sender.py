@@ -84,7 +84,7 @@ class SnapshotSender:
         return True
 
     @property
-    def takers(self) -> int:
+    def receivers(self) -> int:
         """The number of recently served receivers."""
         return len(self._served_at)
 

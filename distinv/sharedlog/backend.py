@@ -15,10 +15,10 @@ from distinv.entry import NodeId
 from distinv.errors import InvalidRequest
 from distinv.server.backend import Backend
 from distinv.server.background_jobs import BackgroundJobs
+from distinv.server.client_handler import CheckCommand, Checked, ClientHandler
 from distinv.server.control import Control
-from distinv.server.front import CheckCommand, Checked, Front
 from distinv.server.machine import Machine
-from distinv.server.neighbours import Neighbours
+from distinv.server.peers import Peers
 from distinv.server.permissions import Permissions
 from distinv.sharedlog.records import COMMAND_BYTES_MAX
 from distinv.sharedlog.relay import LogSettings, Relay
@@ -30,7 +30,7 @@ def shared_log_backend(settings: LogSettings) -> Backend:
     return Backend(partial(Relay, settings), _RelayFront, _RelayControl, _RelayNeighbours)
 
 
-class _RelayFront(Front):
+class _RelayFront(ClientHandler):
     def __init__(
         self,
         machine: Machine,
@@ -43,8 +43,8 @@ class _RelayFront(Front):
         self._denied: dict[NodeId, tuple[int, int]] = {}
         """Each client's most recently denied command, recorded once a read barrier has passed."""
 
-    def forget_silent(self, before: int) -> None:
-        super().forget_silent(before)
+    def drop_idle_clients(self, before: int) -> None:
+        super().drop_idle_clients(before)
         self._denied = {peer: key for peer, key in self._denied.items() if peer in self._clients}
 
     def _may_be_opened_later(self, session: int) -> bool:
@@ -55,7 +55,7 @@ class _RelayFront(Front):
         if claims.locations and self._denied.get(client) != key:
             # The command may refer to a reservation that another server has just created.
             self.reads.after_barrier(client, 0, lambda: self._denied.update({client: key}))
-            self._not_taken(client, key, message.copy, "overloaded")
+            self._reject(client, key, message.copy, "overloaded")
         else:
             super()._deny(client, message, claims, reason)
 
@@ -81,18 +81,18 @@ class _RelayControl(Control):
 
         def decide() -> None:
             if relay.term != term:  # The client may have moved to another server.
-                self.admin.ask_again(client, message, self._front.situation)
-            elif client == relay.self_id or client in self._front.clients:
+                self.admin.request_retry(client, message, self._client_handler.view)
+            elif client == relay.self_id or client in self._client_handler.clients:
                 # The rights of a disconnected client are no longer known.
                 self._decide_admin_request(client, message, relay.now, term)
 
-        self._front.reads.after_barrier(client, message.number, decide)
+        self._client_handler.reads.after_barrier(client, message.number, decide)
 
 
-class _RelayNeighbours(Neighbours):
+class _RelayNeighbours(Peers):
     def _beacon_mark(self) -> bytes:
         """Return a mark that other relays compare with their history to detect a copied log."""
-        return self.presence.histories.mark()
+        return self.announcer.histories.mark()
 
     def _on_peer_beacon(self, incoming: Incoming, message: Beacon, now: int) -> None:
         """Ignore beacons, because the log itself lists the servers and holds the shared limits."""

@@ -15,7 +15,7 @@ from distinv.core.events import LogEvent, LogRequest
 from distinv.core.sequencer import Sequencer
 from distinv.entry import SnapshotHead
 from distinv.errors import LogUnavailable, StorageError
-from distinv.server.snapshot_fetch import Pieces
+from distinv.server.snapshot_fetch import SnapshotSink
 from distinv.server.snapshot_sender import SnapshotSource
 from distinv.sharedlog import events, records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogRecord, SharedLog, ValueTooLarge
@@ -67,7 +67,9 @@ async def read_range(log: SharedLog, first: int, last: int) -> Sequence[LogRecor
 
 
 class LogWorker:
-    def __init__(self, log: SharedLog, relay: Sequencer, pieces: Pieces, host: WorkerHost) -> None:
+    def __init__(
+        self, log: SharedLog, relay: Sequencer, pieces: SnapshotSink, host: WorkerHost
+    ) -> None:
         assert isinstance(relay, Relay), "the engine was created without `shared_log_backend`"
         self._log = log
         self._relay = relay

@@ -103,7 +103,7 @@ class Server(Host):
             targets=lambda: [BROADCAST],
             now=network.now,
             make_snapshot=self.snapshots.maker,
-            pieces=self.snapshots,
+            snapshot_sink=self.snapshots,
             **defaults | options,
         )
         network.hosts[self.address] = self
@@ -208,7 +208,7 @@ class Server(Host):
             snapshots.look(head)
         except StorageError:
             snapshots.discard()
-            engine.refused_snapshot(self.network.now)
+            engine.snapshot_rejected(self.network.now)
         else:
             replace_store(engine, snapshots, head, self.network.now)
 

@@ -27,7 +27,7 @@ def leave(cluster: CoreCluster, id: int, after_ms: int = 0) -> None:
         for leader, ticket in waits_for:
             answer = leader.responses.get(ticket)
             if answer is not None and not answer.done:
-                leaving.on_refused(answer.detail, answer.detail)
+                leaving.on_rejected(answer.detail, answer.detail)
         waits_for[:] = [each for each in waits_for if each[1] not in each[0].responses]
         if leaving.on_deadline(cluster.now) is not None and server.alive:
             leader, ticket = cluster[server.node.leader], cluster.now * 10 + id

@@ -68,7 +68,7 @@ class Scenario:
         self.victim, self.net = self.insider.victim, self.insider.net
         self.stranger, self.voter = self.insider._stranger, self.insider._voter
         self.engine, self.node = self.victim.engine, self.victim.engine.node
-        self.front: Any = self.engine.front
+        self.client_handler: Any = self.engine.client_handler
 
     def send(self, *messages: Any, voter: bool = False, boot: int | None = None) -> None:
         """Deliver these messages to the victim in one datagram."""
@@ -156,9 +156,9 @@ def test_requests_for_unknown_session_do_not_leak() -> None:
     scenario.send(Request(999_999, 10**12, 1, 1, b""))
     for number in range(1, 1_000):
         scenario.send(Request(999_999, number, 1, 1, b""))
-    assert scenario.front.pending <= 2
+    assert scenario.client_handler.pending <= 2
     scenario.turn(1_000_000)
-    assert (len(scenario.front._waiting), len(scenario.front.in_log)) == (0, 0)
+    assert (len(scenario.client_handler._waiting), len(scenario.client_handler.in_log)) == (0, 0)
 
 
 def test_applied_requests_are_no_longer_tracked_as_in_flight() -> None:
@@ -170,7 +170,7 @@ def test_applied_requests_are_no_longer_tracked_as_in_flight() -> None:
             scenario.turn()
     scenario.turn(1_000_000)
     assert scenario.insider.works()
-    assert not scenario.front.in_log
+    assert not scenario.client_handler.in_log
 
 
 def test_end_session_requests_count_toward_pending_limit() -> None:
@@ -178,10 +178,10 @@ def test_end_session_requests_count_toward_pending_limit() -> None:
     for session in range(2_000):
         scenario.send(EndSession(10**6 + session), EndSession(10**6 + session))
     limit = scenario.net.config.limits.pending_commands
-    assert scenario.front.pending <= limit
-    assert len(scenario.front.submitted) <= limit
+    assert scenario.client_handler.pending <= limit
+    assert len(scenario.client_handler.submitted) <= limit
     scenario.turn(1_000_000)
-    assert not scenario.front._closing
+    assert not scenario.client_handler._closing
 
 
 def test_malformed_messages_do_not_flood_the_log_file() -> None:
@@ -228,11 +228,11 @@ def test_reads_with_unreachable_min_seq_expire_with_their_client() -> None:
     scenario = Scenario(LEADER)
     for number in range(1_000):
         scenario.send(Query(number, False, 2**62, b"x"))
-    assert len(scenario.front.reads.behind) == scenario.net.config.limits.pending_reads
-    refused = [type(message).__name__ for _, message in scenario.front.outbox]
-    assert refused.count("QueryFailed") == 1_000 - len(scenario.front.reads.behind)
+    assert len(scenario.client_handler.reads.behind) == scenario.net.config.limits.pending_reads
+    refused = [type(message).__name__ for _, message in scenario.client_handler.outbox]
+    assert refused.count("QueryFailed") == 1_000 - len(scenario.client_handler.reads.behind)
     scenario.turn(60_000_000)
-    assert not scenario.front.reads.behind
+    assert not scenario.client_handler.reads.behind
 
 
 def test_many_snapshot_pulls_in_one_datagram_get_one_chunk() -> None:

@@ -10,7 +10,7 @@ from distinv.api.backend import backend_of
 from distinv.api.calls import Call
 from distinv.credentials.key_file import key_print
 from distinv.errors import InvalidRequest
-from distinv.server.front import Front
+from distinv.server.client_handler import ClientHandler
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.testing.cluster import PATIENCE_S, CutNetwork
 from distinv.transport.api import Address
@@ -74,14 +74,14 @@ async def test_cut_off_client_writes_through_followers() -> None:
 async def test_leader_learns_the_key_of_a_forwarded_command(monkeypatch) -> None:
     """The leader needs it to deny a dropped key that the follower still accepts."""
     network, key, seen = Firewall(), new_key(), []
-    on_request = Front.on_request
+    on_request = ClientHandler.on_request
 
-    def spy(front, client, message, now):
-        if front.situation.serving:
+    def spy(client_handler, client, message, now):
+        if client_handler.view.serving:
             seen.append(message.key.hex())
-        on_request(front, client, message, now)
+        on_request(client_handler, client, message, now)
 
-    monkeypatch.setattr(Front, "on_request", spy)
+    monkeypatch.setattr(ClientHandler, "on_request", spy)
     async with MemoryCluster(network=network, key=key) as cluster, cluster.client() as inventory:
         network.servers = {server.address for server in cluster.servers}
         network.closed = (await cluster.leader()).address

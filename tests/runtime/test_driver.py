@@ -75,7 +75,7 @@ class StubEngine:
         self.machine = StubMachine()
         self.applier = self
         self.leaving = SimpleNamespace(done=False)
-        self.neighbours = SimpleNamespace(duplicates=SimpleNamespace(displaced=None))
+        self.peers = SimpleNamespace(duplicates=SimpleNamespace(displaced=None))
         self.notes: list[Any] = []
         self.gone: Dissolved | None = None
         self.due = monotonic_us() + FAR_US

@@ -11,17 +11,17 @@ from distinv.config import Limits
 from distinv.core import events
 from distinv.entry import NodeId
 from distinv.server.admin import AdminRequests
-from distinv.server.context import Situation
+from distinv.server.context import LeadershipView
 from distinv.server.permissions import Permissions
 from distinv.wire.messages import AdminRequest, Answer, QueryFailed
 
 ANNE, BERT = NodeId(1), NodeId(2)
 """Client ids."""
 SERVER = NodeId(30)
-LEADS = Situation(True, False, True, SERVER, None)
+LEADS = LeadershipView(True, False, True, SERVER, None)
 ADDRESS = ("10.0.0.4", 4747)
-FOLLOWS = Situation(False, False, True, NodeId(31), ADDRESS)
-ALONE = Situation(False, False, True, None, None)
+FOLLOWS = LeadershipView(False, False, True, NodeId(31), ADDRESS)
+ALONE = LeadershipView(False, False, True, None, None)
 
 
 @pytest.fixture
@@ -63,7 +63,7 @@ def test_transfer_without_target_lets_core_choose(admin: AdminRequests) -> None:
     ],
 )
 def test_non_leader_redirects_admin_request(
-    admin: AdminRequests, situation: Situation, failed: QueryFailed
+    admin: AdminRequests, situation: LeadershipView, failed: QueryFailed
 ) -> None:
     assert admin.on_request(ANNE, AdminRequest(7, "promote", SERVER), situation) is None
     assert admin.take_messages() == [(ANNE, failed)]

@@ -16,8 +16,8 @@ from distinv.entry import NO_BALLOT, Ballot, EntryKind, NodeId, make_entry
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.outcomes import CodedRejection, TextRejection
 from distinv.inventory.protocol.queries import decode_query_result
-from distinv.server.agreement import SettingsProposer
-from distinv.server.front import OlderClients
+from distinv.server.client_handler import OlderClients
+from distinv.server.cluster_settings import SettingsProposer
 from distinv.sharedlog.relay import Relay
 from distinv.testing.virtual_hosts import Server
 from distinv.wire.batch import (
@@ -121,7 +121,7 @@ def test_settings_entry_precedes_first_command() -> None:
     network.run(1_000_000)
     assert batches(server) == [], "a cluster without commands must have no settings entry"
     for nonce in (5, 6):
-        server.engine.front.on_open(NodeId(99), OpenSession(nonce, "till", 1))
+        server.engine.client_handler.on_open(NodeId(99), OpenSession(nonce, "till", 1))
         server.wake()
         network.run(100_000)
     assert batches(server) == [(ClusterSettings(3), OPEN), (OpenCommand(6, "till"),)]
@@ -130,8 +130,8 @@ def test_settings_entry_precedes_first_command() -> None:
 
 def test_failed_settings_append_sends_no_reply() -> None:
     server = start(new_network(), 1, log_of(9, 1, has_client_data=False))
-    server.engine.front.on_not_appended([ClusterSettings(2), CloseSession(5)], "no_leader")
-    assert server.engine.front.take_messages() == []
+    server.engine.client_handler.on_not_appended([ClusterSettings(2), CloseSession(5)], "no_leader")
+    assert server.engine.client_handler.take_messages() == []
 
 
 # --- older clients ------------------------------------------------------------------------------

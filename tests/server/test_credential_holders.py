@@ -84,7 +84,7 @@ def test_revoked_watcher_is_denied_after_its_client_is_forgotten() -> None:
     server, sent = asked_by_the_till(
         Query(1, False, 0, query_builders.history((0, 0), 9).encode(), 9)
     )
-    server.engine.front.forget_silent(30_000)
+    server.engine.client_handler.drop_idle_clients(30_000)
     server.engine.machine.revoked["till-7"] = Revoked(1, "")
     server.wake(30_000)
     server.network.run(10_000)

@@ -78,7 +78,7 @@ def test_status_of_deferring_follower_shows_its_lag(cluster: VirtualCluster) -> 
 def test_read_waits_for_lagging_store(cluster: VirtualCluster) -> None:
     follower, seen = lagging_follower(cluster), []
     with frozen_store(follower):
-        follower.engine.front.reads.after_barrier(
+        follower.engine.client_handler.reads.after_barrier(
             None, 0, lambda: seen.append(follower.machine.seq)
         )
         follower.wake()
@@ -116,7 +116,7 @@ def test_follower_does_not_defer_while_serving_a_client(cluster: VirtualCluster)
     home, other = followers(cluster)
     cluster.partition([cluster.till], [cluster.leader, other])
     call = cluster.till.submit(calls.ship({"mug": 1}))
-    cluster.until(lambda: home.engine.front.pending > 0)
+    cluster.until(lambda: home.engine.client_handler.pending > 0)
     assert not would_defer(cluster, home)
     cluster.ends(call)
     assert would_defer(cluster, home)
@@ -128,7 +128,7 @@ def test_follower_does_not_defer_while_serving_a_client(cluster: VirtualCluster)
 
 def test_follower_does_not_defer_while_a_barrier_waits(cluster: VirtualCluster) -> None:
     follower, passed = followers(cluster)[0], []
-    follower.engine.front.reads.after_barrier(None, 0, lambda: passed.append(True))
+    follower.engine.client_handler.reads.after_barrier(None, 0, lambda: passed.append(True))
     follower.wake()
     assert not would_defer(cluster, follower)
     cluster.until(lambda: passed)

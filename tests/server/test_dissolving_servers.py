@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from test_front import HandlerHarness
+from test_client_handler import HandlerHarness
 from virtual_cluster import log_of, new_network, start
 
 from distinv.entry import NO_BALLOT, NodeId
 from distinv.inventory.apply.machine import StateMachine
-from distinv.server.context import Situation
+from distinv.server.context import LeadershipView
 from distinv.server.dissolving import Dissolved
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import VirtualNetwork
@@ -241,7 +241,7 @@ def test_number_of_tracked_clusters_is_bounded(network: VirtualNetwork) -> None:
         other = Outsider(cluster_id)
         other.say(server, other.beacon())
         network.run(10_000)
-    assert len(server.engine.neighbours.dissolving._others) == bound
+    assert len(server.engine.peers.dissolving._others) == bound
     await_probe(server, Outsider(77))
 
 
@@ -271,7 +271,7 @@ def test_dissolving_cluster_announces_no_leader(network: VirtualNetwork) -> None
 
 def test_dissolving_cluster_explains_rejection_to_client() -> None:
     harness = HandlerHarness()
-    harness.front.situation = Situation(True, False, True, NodeId(1), None, True)
+    harness.client_handler.view = LeadershipView(True, False, True, NodeId(1), None, True)
     harness.ask(1)
     (answer,) = harness.replies()
     assert isinstance(answer, NotTaken)

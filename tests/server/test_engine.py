@@ -201,4 +201,4 @@ def test_delayed_multicast_is_delivered_from_original_sender(released_by: str) -
         say(NodeId(3), b"now")
     assert server.node.leader == PEER
     assert server.node.leader_ballot == two
-    assert not server.front.clients
+    assert not server.client_handler.clients

@@ -8,7 +8,7 @@ from attrs import evolve
 from distinv.config import Limits
 from distinv.entry import NodeId
 from distinv.inventory.apply.machine import Applied
-from distinv.server.forwarding import Answer, Forwarder, Passed
+from distinv.server.forwarding import Answer, Forwardable, Forwarder
 from distinv.wire.messages import (
     EndSession,
     NotTaken,
@@ -45,7 +45,7 @@ def request(number: int, copy: int = 1, command: bytes = b"ship") -> Request:
     ],
 )
 def test_forwarded_command_gets_exactly_one_reply(
-    asked: Passed, applied: Applied, answer: Answer
+    asked: Forwardable, applied: Applied, answer: Answer
 ) -> None:
     forwarder = Forwarder(Limits())
     passed = forwarder.pass_on(TILL, asked)

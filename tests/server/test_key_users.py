@@ -14,15 +14,15 @@ OLD, NEW, SECOND = b"old!", b"new!", 1_000_000
 
 
 def test_offline_key_user_is_remembered() -> None:
-    front: Any = SimpleNamespace(clients={}, holders={})
+    client_handler: Any = SimpleNamespace(clients={}, holders={})
     connected_peers: list[tuple[int, tuple[str, int] | None, bytes, int]] = []
     endpoint: Any = SimpleNamespace(key_prints=(OLD, NEW), connected_peers=lambda: connected_peers)
-    users = KeyUsers(front, endpoint, {8: "n4"}.get)
+    users = KeyUsers(client_handler, endpoint, {8: "n4"}.get)
 
     def hear(peer: int, name: str, host: str, key: bytes, now: int) -> None:
         connected_peers[:] = [(peer, (host, 4000), key, now * SECOND)]
-        front.clients = {} if peer == 8 else {peer: now * SECOND}
-        front.holders = {peer: make_claims(name, "till")} if name else {}
+        client_handler.clients = {} if peer == 8 else {peer: now * SECOND}
+        client_handler.holders = {peer: make_claims(name, "till")} if name else {}
         users.update(now * SECOND)
 
     hear(1, "till-1", "10.0.0.1", OLD, 10)
@@ -52,10 +52,10 @@ def test_remembered_key_users_are_bounded(monkeypatch: Any) -> None:
     monkeypatch.setattr(key_users, "_REMEMBERED_MAX", 3)
     monkeypatch.setattr(key_users, "_NAMED_MAX", 2)
     clients = {peer: peer * SECOND for peer in range(1, 6)}
-    front: Any = SimpleNamespace(clients=clients, holders={})
+    client_handler: Any = SimpleNamespace(clients=clients, holders={})
     connected_peers = [(peer, (f"10.0.0.{peer}", 1), OLD, at) for peer, at in clients.items()]
     endpoint: Any = SimpleNamespace(key_prints=(OLD,), connected_peers=lambda: connected_peers)
-    users = KeyUsers(front, endpoint, lambda server: None)
+    users = KeyUsers(client_handler, endpoint, lambda server: None)
     users.update(5 * SECOND)
     clients.clear()
     (key,) = users.report(5 * SECOND, ())

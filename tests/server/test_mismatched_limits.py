@@ -107,6 +107,6 @@ def test_limits_of_older_servers_are_not_compared(network: VirtualNetwork) -> No
     servers = [configured(server, **OTHER) for server in cluster(network)]
     for earlier in servers[1:]:
         earlier.engine.endpoint.speaks = (1, 1)
-        earlier.engine._presence._limits = ()
+        earlier.engine._announcer._limits = ()
     assert network.run(10_000_000, lambda: leaders(network) and all(map(follows, servers)))
     assert not servers[0].logged("its limits differ")

@@ -91,7 +91,7 @@ def test_new_operation_waits_for_a_voter_that_is_still_starting() -> None:
     cluster = VirtualCluster(3, late=1)
     leader = cluster.settle()
     call = cluster.till.submit(calls.put_item("mug"))
-    cluster.until(lambda: leader.engine.front.not_taken)
+    cluster.until(lambda: leader.engine.client_handler.not_taken)
     cluster.servers[2].start()
     assert cluster.ends(call).error is None
 
@@ -186,13 +186,13 @@ def test_new_operation_never_precedes_the_settings_entry(monkeypatch: pytest.Mon
     restart(cluster, old)
     cluster.run(1_000 * MS)
     engine = cluster.leader.engine
-    on_request = engine.front.on_request
+    on_request = engine.client_handler.on_request
 
     def then_a_learner_joins(*arguments: Any) -> None:
         on_request(*arguments)
         engine._step(events.Received(NodeId(99), Join("s9")), cluster.now)
 
-    monkeypatch.setattr(engine.front, "on_request", then_a_learner_joins)
+    monkeypatch.setattr(engine.client_handler, "on_request", then_a_learner_joins)
     assert isinstance(new_operation(cluster), VersionMismatch)
     assert agreed(cluster) == NEWEST - 1
 

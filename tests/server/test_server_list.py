@@ -102,7 +102,7 @@ def test_server_list_is_accepted_only_from_the_leader() -> None:
     leader = cluster.settle()
     cluster.run(1_000_000)
     one, other = (each for each in cluster.servers if not each.serves)
-    server_list = one.engine._presence.server_list
+    server_list = one.engine._announcer.server_list
     before = shown(one)
     lied = status(other)
     infos = lied.servers[:1]

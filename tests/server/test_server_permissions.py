@@ -22,8 +22,8 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.server.admin import AdminRequests
 from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.context import Situation
-from distinv.server.front import Front, OlderClients
+from distinv.server.client_handler import ClientHandler, OlderClients
+from distinv.server.context import LeadershipView
 from distinv.server.permissions import SECOND_US, Permissions
 from distinv.wire.batch import (
     ClusterSettings,
@@ -48,7 +48,7 @@ from distinv.wire.messages import (
 
 BOSS, TILL, THIEF, FOLLOWER = (NodeId(number) for number in (1, 7, 8, 30))
 SELLER = make_claims("till-7", "sell")
-SERVING = Situation(True, False, True, NodeId(1), None, protocol=2)
+SERVING = LeadershipView(True, False, True, NodeId(1), None, protocol=2)
 SHIP = calls.ship({"MUG": 1}).encode()
 RECEIVE = calls.receive({"MUG": 1}).encode()
 
@@ -62,35 +62,37 @@ class LeaderHarness:
         self.machine = StateMachine(":memory:")
         permissions = Permissions(self.machine, lambda: self.time_us)
         jobs = BackgroundJobs(9)
-        self.front = Front(self.machine, decode_command_untrusted, limits, jobs, permissions)
-        self.front.situation = SERVING
+        self.client_handler = ClientHandler(
+            self.machine, decode_command_untrusted, limits, jobs, permissions
+        )
+        self.client_handler.view = SERVING
         self.admin = AdminRequests(limits, permissions)
         self.last = ORIGIN
         self.apply(ClusterSettings(protocol), OpenCommand(1, "boss"))
         self.boss = self.machine.session_of_nonce(1)
-        self.front.heard(BOSS, 0)
+        self.client_handler.record_activity(BOSS, 0)
         self.connect(TILL, SELLER)
 
     def connect(self, client: NodeId, claims: Claims) -> None:
-        self.front.heard(client, 0, claims)
+        self.client_handler.record_activity(client, 0, claims)
 
     def apply(self, *commands: LogCommand) -> None:
         entry = make_entry(
             self.last, Ballot(1, BOSS), self.time_us, EntryKind.COMMANDS, encode_batch([*commands])
         )
         self.last = entry.position
-        self.front.on_applied(self.machine.apply(entry))
+        self.client_handler.on_applied(self.machine.apply(entry))
         self.admin.on_applied()
 
     def pass_through(self) -> list[LogCommand]:
         """Apply the submitted commands as if they had been committed, and return them."""
-        commands = self.front.take_submissions()
+        commands = self.client_handler.take_submissions()
         if commands:
             self.apply(*commands)
         return commands
 
     def open(self, client: NodeId, nonce: int, name: str = "whoever") -> int:
-        self.front.on_open(client, OpenSession(nonce, name, 1))
+        self.client_handler.on_open(client, OpenSession(nonce, name, 1))
         self.pass_through()
         (opened,) = self.replies()
         assert isinstance(opened, SessionOpened)
@@ -98,9 +100,9 @@ class LeaderHarness:
 
     def ask(self, client: NodeId, session: int, number: int, command: bytes, **more: Any) -> Any:
         """Send a request. Return the reply or, if there is none, the submitted commands."""
-        self.front.on_request(client, Request(session, number, 1, 1, command, **more))
+        self.client_handler.on_request(client, Request(session, number, 1, 1, command, **more))
         said = self.replies()
-        return said[0] if said else self.front.take_submissions()
+        return said[0] if said else self.client_handler.take_submissions()
 
     def admin_request(self, client: NodeId, what: str, name: str = "") -> Any:
         event = self.admin.on_request(client, AdminRequest(5, what, 0, name=name), SERVING)
@@ -108,7 +110,7 @@ class LeaderHarness:
         return answers[0] if answers else event
 
     def replies(self) -> list[Any]:
-        return [message for _, message in self.front.take_messages()]
+        return [message for _, message in self.client_handler.take_messages()]
 
 
 def test_session_takes_the_credentials_name() -> None:
@@ -137,13 +139,13 @@ def test_only_the_owner_can_use_a_session() -> None:
         denied = shop.ask(TILL, shop.boss, number, command)
         assert isinstance(denied, NotTaken)
         assert denied.detail == f"session {shop.boss} does not belong to till-7"
-    shop.front.on_end(TILL, EndSession(shop.boss))
-    assert shop.front.take_submissions() == []
+    shop.client_handler.on_end(TILL, EndSession(shop.boss))
+    assert shop.client_handler.take_submissions() == []
     (denied,) = shop.replies()
     assert (denied.session, denied.number, denied.reason) == (shop.boss, 0, "permission_denied")
     own = shop.open(TILL, 2)
-    shop.front.on_end(TILL, EndSession(own))
-    assert len(shop.front.take_submissions()) == 1
+    shop.client_handler.on_end(TILL, EndSession(own))
+    assert len(shop.client_handler.take_submissions()) == 1
 
 
 def test_request_in_a_not_yet_applied_session_must_be_retried() -> None:
@@ -155,7 +157,7 @@ def test_request_in_a_not_yet_applied_session_must_be_retried() -> None:
 
 def test_follower_forwards_the_clients_claims() -> None:
     shop = LeaderHarness()
-    shop.front.on_open(FOLLOWER, OpenSession(2, "boss", 1, claims=encode_claims(SELLER)))
+    shop.client_handler.on_open(FOLLOWER, OpenSession(2, "boss", 1, claims=encode_claims(SELLER)))
     shop.pass_through()
     (opened,) = shop.replies()
     assert shop.machine.session_name(opened.session) == "till-7"
@@ -166,14 +168,16 @@ def test_follower_forwards_the_clients_claims() -> None:
     assert isinstance(shop.ask(TILL, opened.session, 2, RECEIVE, claims=boss), NotTaken), (
         "a credential holder cannot forward claims"
     )
-    shop.front.situation = Situation(False, False, True, BOSS, None)
-    shop.front.on_request(TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True, claims=boss))
-    ((leader, passed),) = shop.front.take_messages()
+    shop.client_handler.view = LeadershipView(False, False, True, BOSS, None)
+    shop.client_handler.on_request(
+        TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True, claims=boss)
+    )
+    ((leader, passed),) = shop.client_handler.take_messages()
     assert leader == BOSS
     assert isinstance(passed, Request)
     assert decode_claims(passed.claims) == SELLER
-    shop.front.permissions._protocol_of = lambda leader: 1
-    shop.front.on_request(TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True))
+    shop.client_handler.permissions._protocol_of = lambda leader: 1
+    shop.client_handler.on_request(TILL, Request(opened.session, 2, 1, 1, SHIP, pass_on=True))
     (refused,) = shop.replies()
     assert refused.reason == "not_leader", "an older leader does not check claims"
 
@@ -181,13 +185,13 @@ def test_follower_forwards_the_clients_claims() -> None:
 def test_queries_require_the_read_right() -> None:
     shop = LeaderHarness()
     question = Query(1, True, 0, query_builders.get_item("MUG").encode())
-    assert shop.front.reads.denies_query(TILL, question)
+    assert shop.client_handler.reads.denies_query(TILL, question)
     (denied,) = shop.replies()
     assert isinstance(denied, QueryFailed)
     assert denied.reason == "permission_denied"
-    assert not shop.front.reads.denies_query(BOSS, question)
+    assert not shop.client_handler.reads.denies_query(BOSS, question)
     shop.connect(THIEF, make_claims("reader", "read"))
-    assert not shop.front.reads.denies_query(THIEF, question)
+    assert not shop.client_handler.reads.denies_query(THIEF, question)
 
 
 def test_credential_expires_by_log_time() -> None:
@@ -216,9 +220,9 @@ def test_no_command_of_a_revoked_name_follows_its_revocation() -> None:
     for _ in range(2):
         denied = shop.ask(TILL, session, 2, SHIP)
         assert denied.detail.startswith("till-7 was revoked")
-        shop.front.on_open(TILL, OpenSession(3, "till-7", 1))
+        shop.client_handler.on_open(TILL, OpenSession(3, "till-7", 1))
         assert shop.replies()[0].reason == "permission_denied"
-        assert shop.front.reads.denies_query(
+        assert shop.client_handler.reads.denies_query(
             TILL, Query(1, True, 0, query_builders.resolve("x").encode())
         )
         assert shop.replies()[0].reason == "permission_denied"
@@ -271,7 +275,7 @@ def test_waiting_watcher_is_denied_after_revocation() -> None:
     shop.connect(THIEF, make_claims("reader", "read"))
     shop.apply(shop.admin_request(BOSS, "revoke", "reader"))
     query = Query(1, False, 0, query_builders.history((0, 0), 9).encode(), 9)
-    shop.front.reads.answer_watchers([(THIEF, query, shop.front.holders[THIEF])])
+    shop.client_handler.reads.answer_watchers([(THIEF, query, shop.client_handler.holders[THIEF])])
     (denied,) = shop.replies()
     assert denied.reason == "permission_denied"
 
@@ -315,7 +319,7 @@ def test_invalid_revocation_is_rejected(name: str, words: str) -> None:
 def test_revocation_works_while_a_server_is_down() -> None:
     """That server's protocol is unknown, but the log shows that all servers support revocations."""
     shop, order = LeaderHarness(), AdminRequest(5, "revoke", 0, name="till-7")
-    alone = Situation(True, False, True, BOSS, None, protocol=1)
+    alone = LeadershipView(True, False, True, BOSS, None, protocol=1)
     assert shop.admin.on_request(BOSS, order, alone) == Revocation("till-7", True, "")
     earlier = LeaderHarness(protocol=1)
     assert earlier.admin.on_request(BOSS, order, alone) is None
@@ -343,8 +347,8 @@ def ask_ahead(shop: LeaderHarness, *, linearizable: bool) -> None:
     """Send a query from `THIEF` that cannot be answered yet."""
     question = query_builders.get_item("MUG").encode()
     query = Query(1, linearizable, 0 if linearizable else shop.machine.seq + 1, question)
-    assert not shop.front.reads.denies_query(THIEF, query)
-    shop.front.reads.on_query(THIEF, query)
+    assert not shop.client_handler.reads.denies_query(THIEF, query)
+    shop.client_handler.reads.on_query(THIEF, query)
     assert shop.replies() == []
 
 
@@ -354,7 +358,9 @@ def test_read_permission_is_rechecked_when_answered(linearizable: bool) -> None:
     shop.connect(THIEF, make_claims("reader", "read"))
     ask_ahead(shop, linearizable=linearizable)
     shop.apply(Revocation("reader", True, ""), SessionCommand(shop.boss, 1, 1, SHIP))
-    shop.front.reads.on_ready(shop.front.reads.take_request_ids(), shop.machine.position.index)
+    shop.client_handler.reads.on_ready(
+        shop.client_handler.reads.take_request_ids(), shop.machine.position.index
+    )
     assert [message.reason for message in shop.replies()] == ["permission_denied"]
 
 
@@ -362,18 +368,20 @@ def test_expired_credential_is_rechecked_after_client_is_forgotten() -> None:
     shop = LeaderHarness()
     shop.connect(THIEF, Claims("reader", 1, expires_s=100))
     ask_ahead(shop, linearizable=True)
-    shop.front.forget_silent(1)
+    shop.client_handler.drop_idle_clients(1)
     shop.time_us = 10_000 * SECOND_US
-    shop.front.reads.on_ready(shop.front.reads.take_request_ids(), shop.machine.position.index)
+    shop.client_handler.reads.on_ready(
+        shop.client_handler.reads.take_request_ids(), shop.machine.position.index
+    )
     assert [message.reason for message in shop.replies()] == ["permission_denied"]
 
 
 def test_other_client_cannot_close_a_session_being_opened() -> None:
     shop = LeaderHarness()
     shop.connect(THIEF, make_claims("reader", "read"))
-    shop.front.on_open(BOSS, OpenSession(77, "boss", 1))
-    shop.front.on_end(THIEF, EndSession((shop.last.index + 1) << 12))
-    shop.apply(*shop.front.take_submissions())
+    shop.client_handler.on_open(BOSS, OpenSession(77, "boss", 1))
+    shop.client_handler.on_end(THIEF, EndSession((shop.last.index + 1) << 12))
+    shop.apply(*shop.client_handler.take_submissions())
     assert shop.machine.session_of_nonce(77) is not None
 
 
@@ -381,10 +389,10 @@ def test_follower_leaves_revocation_check_to_the_leader() -> None:
     """The name has been allowed again, but this follower has not applied that yet."""
     shop = LeaderHarness()
     shop.apply(Revocation("till-7", True, ""))
-    shop.front.situation = Situation(False, False, True, BOSS, None)
-    shop.front.on_request(TILL, Request(99 << 12, 1, 1, 1, SHIP))
-    shop.front.on_request(TILL, Request(99 << 12, 2, 1, 1, b""))
-    shop.front.on_open(TILL, OpenSession(9, "", 1))
+    shop.client_handler.view = LeadershipView(False, False, True, BOSS, None)
+    shop.client_handler.on_request(TILL, Request(99 << 12, 1, 1, 1, SHIP))
+    shop.client_handler.on_request(TILL, Request(99 << 12, 2, 1, 1, b""))
+    shop.client_handler.on_open(TILL, OpenSession(9, "", 1))
     assert {message.reason for message in shop.replies()} == {"not_leader"}
 
 
@@ -404,7 +412,7 @@ def test_overlong_name_cannot_be_revoked() -> None:
 def test_client_cannot_obtain_replies_of_a_future_session() -> None:
     """The next session id is easy to guess, and a lagging follower does not know its owner."""
     shop = LeaderHarness()
-    shop.front.situation = Situation(False, False, True, FOLLOWER, None)
+    shop.client_handler.view = LeadershipView(False, False, True, FOLLOWER, None)
     ahead = (shop.last.index + 1) << 12
     asked = shop.ask(TILL, ahead, 1, SHIP, pass_on=True)
     assert asked.reason == "not_leader"
@@ -415,7 +423,7 @@ def test_client_cannot_obtain_replies_of_a_future_session() -> None:
 
 def test_revoke_is_retried_while_a_server_is_about_to_state_its_protocol() -> None:
     shop = LeaderHarness(protocol=1)
-    waiting = Situation(True, False, True, BOSS, None, holdouts=(Holdout("s3", 0, True),))
+    waiting = LeadershipView(True, False, True, BOSS, None, holdouts=(Holdout("s3", 0, True),))
     assert shop.admin.on_request(BOSS, AdminRequest(5, "revoke", 0, name="till-7"), waiting) is None
     ((_, failed),) = shop.admin.take_messages()
     assert isinstance(failed, QueryFailed)

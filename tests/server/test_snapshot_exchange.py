@@ -120,9 +120,9 @@ def test_concurrent_snapshot_receivers_are_bounded(sender: SenderHarness) -> Non
         receiver for receiver in strangers if sender.pull(LATER, receiver=receiver) is not None
     ]
     assert given == strangers[:2]
-    assert sender.sender.takers == 2
+    assert sender.sender.receivers == 2
     assert sender.pull(LATER + TIMING.snapshot_pace_us, receiver=CARL) is not None
-    assert sender.sender.takers == 1
+    assert sender.sender.receivers == 1
 
 
 def test_concurrent_requests_create_one_snapshot() -> None:

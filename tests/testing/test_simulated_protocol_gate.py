@@ -5,8 +5,8 @@ from attrs import evolve
 
 from distinv.core.protocols import Protocols
 from distinv.inventory.protocol import commands
-from distinv.server.context import Situation
-from distinv.server.front import Front
+from distinv.server.client_handler import ClientHandler
+from distinv.server.context import LeadershipView
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.simulation import Outcome, Simulation, simulate
 
@@ -39,21 +39,23 @@ def test_version_mismatch_for_a_future_protocol_passes(monkeypatch: pytest.Monke
 def test_version_mismatch_for_an_enabled_protocol_fails(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Simulation, "_acquainted", lambda _: None)
 
-    def acceptable(front, client, message, claims):
-        if not message.command or front._check_command(message.command).protocol == 1:
+    def acceptable(client_handler, client, message, claims):
+        if not message.command or client_handler._check_command(message.command).protocol == 1:
             return True
         key = message.session, message.number
-        front._not_taken(client, key, message.copy, "version_mismatch", "s1 does not answer")
+        client_handler._reject(client, key, message.copy, "version_mismatch", "s1 does not answer")
         return False
 
-    monkeypatch.setattr(Front, "_acceptable", acceptable)
+    monkeypatch.setattr(ClientHandler, "_acceptable", acceptable)
     assert "but the cluster had agreed on protocol 3" in first_failure()
 
 
 def test_version_mismatch_for_an_applied_command_fails(monkeypatch: pytest.MonkeyPatch) -> None:
-    acceptable = Front._acceptable
+    acceptable = ClientHandler._acceptable
     monkeypatch.setitem(commands.OPERATION_SINCE, commands.Ship, 99)
-    monkeypatch.setattr(Front, "_acceptable", lambda *arguments: acceptable(*arguments) or True)
+    monkeypatch.setattr(
+        ClientHandler, "_acceptable", lambda *arguments: acceptable(*arguments) or True
+    )
     assert "was reported as failed, but took effect" in first_failure()
 
 
@@ -61,7 +63,7 @@ def test_version_mismatch_that_wrongly_blames_an_old_server_fails(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Protocols, "note", lambda *_: None)
-    monkeypatch.setattr(Situation, "explain_protocol", lambda *_: "upgrade them all first")
+    monkeypatch.setattr(LeadershipView, "explain_protocol", lambda *_: "upgrade them all first")
     assert "but no server is too old: upgrade them all first" in first_failure()
 
 
@@ -69,5 +71,5 @@ def test_version_mismatch_fails_once_all_servers_know_each_other(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(Protocols, "note", lambda *_: None)
-    monkeypatch.setattr(Situation, "explain_protocol", lambda *_: "server s1 does not answer")
+    monkeypatch.setattr(LeadershipView, "explain_protocol", lambda *_: "server s1 does not answer")
     assert "but every server had heard from all the others" in first_failure()

@@ -56,30 +56,30 @@ def endpoint_bounds(limits: Limits) -> dict[str, int]:
 
 def engine_sizes(engine: Engine) -> dict[str, int]:
     """Return the table sizes of a server. Call this between turns."""
-    node, front = engine.consensus, engine.front
+    node, client_handler = engine.consensus, engine.client_handler
     sizes = {
-        "clients": len(front._clients),
-        "waiting": len(front._waiting),
-        "opening": len(front._opening),
-        "closing": len(front._closing),
-        "in log": len(front.in_log),
-        "reads": len(front.reads.linearizable),
-        "behind": len(front.reads.behind),
+        "clients": len(client_handler._clients),
+        "waiting": len(client_handler._waiting),
+        "opening": len(client_handler._opening),
+        "closing": len(client_handler._closing),
+        "in log": len(client_handler.in_log),
+        "reads": len(client_handler.reads.linearizable),
+        "behind": len(client_handler.reads.behind),
         "watchers": len(engine._watchers.waiting),
         "jobs": engine._jobs._count,
-        "seen servers": engine._presence.remembered[0],
-        "told servers": engine._presence.server_list.told,
-        "alarmed": engine._presence.remembered[1],
-        "duplicates asked": engine.neighbours.duplicates.remembered[0],
-        "duplicates placed": engine.neighbours.duplicates.remembered[1],
+        "seen servers": engine._announcer.remembered[0],
+        "told servers": engine._announcer.server_list.leader_list_size,
+        "alarmed": engine._announcer.remembered[1],
+        "duplicates asked": engine.peers.duplicates.remembered[0],
+        "duplicates placed": engine.peers.duplicates.remembered[1],
         "last heard": len(node.voters_heard),
         "clocks": len(node.clocks._offsets),
         "voter sets": len(node.log.voter_indexes),
         "held": len(node.durability._held),
         "sessions": engine.machine.session_count,
         "admin requests": len(engine._admin._waiting),
-        "takers": engine._maintenance.sender.takers,
-        "other clusters": len(engine.neighbours.dissolving._others),
+        "takers": engine._maintenance.sender.receivers,
+        "other clusters": len(engine.peers.dissolving._others),
     }
     if node.birth is not None:
         sizes["blanks"] = len(node.birth._blanks)

@@ -137,7 +137,7 @@ class ServerFuzz(Fuzz):
     def check(self) -> None:
         engine = self.victim.engine
         engine.endpoint.check()
-        engine.front.forget_silent(0)
+        engine.client_handler.drop_idle_clients(0)
         bounds.check(self.sizes(), bounds.engine_bounds(self.net.config.limits))
 
     def sizes(self) -> dict[str, int]:
@@ -338,7 +338,7 @@ class Insider(ServerFuzz):
         ]
         sessions = [each.id for each in list(machine._sessions._sessions.values())[-4:]] or [1]
         lasts = [machine.last_number(session) or 0 for session in sessions]
-        mark = engine.neighbours.presence.histories.mark()
+        mark = engine.peers.announcer.histories.mark()
         pool.named = {
             "cluster_name": ["shop"],
             "cluster_id": [engine.cluster_id],

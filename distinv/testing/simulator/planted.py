@@ -25,10 +25,10 @@ from distinv.core.quorum import Membership
 from distinv.core.sessions import Admission, SessionTable
 from distinv.entry import NO_BALLOT, Entry, NodeId
 from distinv.inventory.apply.machine import StateMachine
+from distinv.server.client_handler import ClientHandler
 from distinv.server.duplicate_identity import DuplicateIdentity
 from distinv.server.engine import Engine
-from distinv.server.forwarding import Passed
-from distinv.server.front import Front
+from distinv.server.forwarding import Forwardable
 from distinv.sharedlog import records, relay
 from distinv.storage.api import Recovered
 from distinv.storage.memory import MemoryStorage
@@ -199,13 +199,13 @@ def expired_by_own_clock() -> AbstractContextManager[None]:
 
 def forwarded_but_rejected() -> AbstractContextManager[None]:
     """A follower forwards a command to the leader, but reports it as not appended."""
-    original = Front._passes_on
+    original = ClientHandler._try_forward
 
-    def passes_on(front: Front, client: NodeId, message: Passed) -> bool:
-        original(front, client, message)
+    def passes_on(client_handler: ClientHandler, client: NodeId, message: Forwardable) -> bool:
+        original(client_handler, client, message)
         return False
 
-    return _replaced(Front, "_passes_on", passes_on)
+    return _replaced(ClientHandler, "_try_forward", passes_on)
 
 
 CANARY = "minority-decides"

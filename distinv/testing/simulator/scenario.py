@@ -230,7 +230,9 @@ class Scenario:
 
     def forwarded(self, server: SimServer) -> set[Key]:
         """Return the undecided commands that the server has forwarded to its leader."""
-        return set() if server.engine is None else set(server.engine.front._forwarder.waiting)
+        return (
+            set() if server.engine is None else set(server.engine.client_handler._forwarder.waiting)
+        )
 
     def durable_promise(self, server: SimServer) -> Ballot:
         """Return the server's durable promise, or `NO_BALLOT` while a promise is being written."""

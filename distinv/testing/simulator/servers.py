@@ -28,7 +28,7 @@ from distinv.server.background_jobs import BackgroundJob
 from distinv.server.cluster_keys import make_endpoint
 from distinv.server.context import Settings
 from distinv.server.engine import Engine, Turn
-from distinv.server.roll_call import RollCall
+from distinv.server.identity_check import IdentityCheck
 from distinv.storage.api import EntryRecord, IdentityRecord, Record, Recovered
 from distinv.testing.simulator.checkers import SafetyViolation
 from distinv.testing.simulator.disk import Disk
@@ -111,7 +111,7 @@ class SimServer(Process):
         """The reason why the server can never run again, or ""."""
         self._rolled_back = False
         """Whether the disk is a copy, which may lack entries that were acknowledged later."""
-        self._identity_check: RollCall | None = None
+        self._identity_check: IdentityCheck | None = None
         """The identity check in progress, during which the server does nothing else."""
         self._pending_start: Callable[[], None] = lambda: None
         """Callback that starts the engine with the state recovered by `start`."""
@@ -175,9 +175,9 @@ class SimServer(Process):
         config, payload_bytes = self.world.config, self.world.plan.payload_bytes
         return make_endpoint(node, boot, self._keyring, config, random, payload_bytes)
 
-    def _make_identity_check(self, random: Random) -> RollCall:
+    def _make_identity_check(self, random: Random) -> IdentityCheck:
         stranger, boot = self.world.random_id(), self.world.random_id()
-        return RollCall(
+        return IdentityCheck(
             node=self.node_id,
             boot=self.boot,
             make_endpoint=lambda: self._endpoint(stranger, boot, random),
@@ -185,7 +185,7 @@ class SimServer(Process):
             timing=self.world.timing,
             limits=self.world.config.limits,
             random=random,
-            tell=lambda text, level: self.world.note(self.name, text),
+            log=lambda text, level: self.world.note(self.name, text),
             now=self.now,
         )
 
@@ -213,7 +213,7 @@ class SimServer(Process):
             random=random,
             now=self.now,
             make_snapshot=self._snapshots.maker,
-            pieces=self._snapshots,
+            snapshot_sink=self._snapshots,
             group=BROADCAST,
             keyring=self._keyring,
             backend=self._backend(),
@@ -343,7 +343,7 @@ class SimServer(Process):
         except StorageError as problem:
             self.world.note(self.name, f"discards a snapshot: {problem}")
             snapshots.discard()
-            engine.refused_snapshot(self.now)
+            engine.snapshot_rejected(self.now)
         else:
             from_log = self.world.plan.shared_log
             if replace_store(engine, snapshots, head, self.now, from_log=from_log):
@@ -407,7 +407,7 @@ class SimServer(Process):
     @property
     def alarms(self) -> int:
         """Number of duplicate-id alarms that the server has raised since its last start."""
-        return 0 if self.engine is None else self.engine.neighbours.duplicates.alarms
+        return 0 if self.engine is None else self.engine.peers.duplicates.alarms
 
     @property
     def leads(self) -> bool:
@@ -438,15 +438,15 @@ class SimServer(Process):
             self.world.note(self.name, f"stops: {problem}")
             self.crash(0)
 
-    def _run_identity_check(self, check: RollCall, now: int) -> None:
+    def _run_identity_check(self, check: IdentityCheck, now: int) -> None:
         arrived, self.inbox = self.inbox, []
         for data, source in arrived:
             check.receive(data, source, now)
         check.on_deadline(now)
         for target, data in check.flush(now):
             self.world.send(self.address, target, data)
-        if check.refusal is not None:
-            raise check.refusal
+        if check.conflict is not None:
+            raise check.conflict
         if check.over(now):
             self._enter()
         else:
@@ -478,8 +478,8 @@ class SimServer(Process):
                 self._carry_out(engine, engine.end_turn(now))
         if self.engine is None:
             return
-        if engine.neighbours.duplicates.displaced is not None:
-            raise engine.neighbours.duplicates.displaced
+        if engine.peers.duplicates.displaced is not None:
+            raise engine.peers.duplicates.displaced
         if engine.node.outdated:
             self._restart_empty()
             return

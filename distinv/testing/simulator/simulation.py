@@ -219,7 +219,7 @@ class Simulation:
         for engine in engines:
             members.update(engine.node.voters, getattr(engine.node.role, "peers", ()))
         for engine in engines:
-            name_of = engine.neighbours.presence.server_list.name_of
+            name_of = engine.peers.announcer.server_list.name_of
             if any(name_of(member) is None for member in members - {engine.self_id}):
                 return None
         return [(server.boot, server.engine is None) for server in servers]

@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 
 from distinv._util.throttle import Throttle
 from distinv.core.leader import Leader
+from distinv.server.client_handler import ClientHandler
 from distinv.server.context import Context
 from distinv.server.dissolving import Dissolving
-from distinv.server.front import Front
 from distinv.server.histories import Histories
 from distinv.server.key_users import KeyUsers
 from distinv.server.machine import Machine, StoreDigest
@@ -25,13 +25,13 @@ from distinv.wire.messages import Beacon
 from distinv.wire.shared_limits import encode_limits
 
 
-class Presence:
+class Announcer:
     """Announces one engine's state. It only reads the engine's components."""
 
     def __init__(
         self,
         context: Context,
-        front: Front,
+        client_handler: ClientHandler,
         dissolving: Dissolving,
         targets: Callable[[], Sequence[Address]],
         mark: Callable[[], bytes],
@@ -40,7 +40,7 @@ class Presence:
         timing, limits = context.timing, context.limits
         self._node = context.node
         self._endpoint = context.endpoint
-        self._front = front
+        self._client_handler = client_handler
         self._settings = context.settings
         self._dissolving = dissolving
         self._targets = targets
@@ -50,10 +50,10 @@ class Presence:
         self._random = context.random
         self._log = context.log
         self.announce_at = now
-        self.server_list = ServerList(context, front, now)
-        self.histories = Histories(context, front)
+        self.server_list = ServerList(context, client_handler, now)
+        self.histories = Histories(context, client_handler)
         self.server_list.forked = self.histories.forked
-        self._key_users = KeyUsers(front, context.endpoint, self.server_list.name_of)
+        self._key_users = KeyUsers(client_handler, context.endpoint, self.server_list.name_of)
         self._alarms = Throttle(timing.alarm_us, limits.servers_max)
         """Rate limit for duplicate cluster name errors, by the other cluster's id."""
         self._warnings = Throttle(timing.alarm_us, limits.notices_max)
@@ -82,7 +82,7 @@ class Presence:
         for target in (*self._targets(), *self._node.announced_addresses()):
             self._endpoint.send_to(target, body, now)
         self._key_users.update(now)
-        self._front.forget_silent(now - self._timing.link_idle_us)
+        self._client_handler.drop_idle_clients(now - self._timing.link_idle_us)
         self.server_list.refresh(now)
 
     def answer_seek(self, incoming: Incoming, cluster_name: str, now: int) -> None:

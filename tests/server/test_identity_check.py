@@ -12,7 +12,7 @@ from virtual_cluster import log_of
 from distinv import config
 from distinv.credentials import make_claims
 from distinv.entry import NodeId
-from distinv.server.roll_call import PROBES, RollCall
+from distinv.server.identity_check import PROBES, IdentityCheck
 from distinv.testing.virtual_hosts import Server
 from distinv.testing.virtual_network import BROADCAST, Host, VirtualNetwork
 from distinv.transport.api import Address
@@ -45,7 +45,7 @@ class CheckingProcess(Host):
         super().__init__(network, (f"10.0.0.{number}", 4747))
         self.boot = boot
         self.logged: list[str] = []
-        self.check = RollCall(
+        self.check = IdentityCheck(
             node=NodeId(node),
             boot=boot,
             make_endpoint=lambda: network.endpoint(STRANGER, boot=1_000 + boot),
@@ -53,7 +53,7 @@ class CheckingProcess(Host):
             timing=network.config.timing,
             limits=network.config.limits,
             random=Random(number),
-            tell=lambda text, level: self.logged.append(text),
+            log=lambda text, level: self.logged.append(text),
             now=network.now,
         )
         self.wake()
@@ -81,7 +81,7 @@ def test_identity_check_passes_without_a_reply(network: VirtualNetwork) -> None:
     network.run(WINDOW_US - 1)
     assert not process.check.over(WINDOW_US - 1)
     assert process.check.over(WINDOW_US)
-    assert process.check.refusal is None
+    assert process.check.conflict is None
 
 
 def test_identity_check_sends_exactly_three_probes(network: VirtualNetwork) -> None:
@@ -106,10 +106,10 @@ def test_running_server_prevents_its_copy_from_starting(network: VirtualNetwork)
     copy = CheckingProcess(network, 2, boot=3)  # A lower boot number does not help the copy.
     network.run(5_000)
     assert copy.check.over(network.now)
-    assert "another process at 10.0.0.1:4747 has this server's identity" in str(copy.check.refusal)
+    assert "another process at 10.0.0.1:4747 has this server's identity" in str(copy.check.conflict)
     (alarm,) = elder.logged("identity")
     assert "another process at 10.0.0.2:4747 has this server's identity" in alarm
-    assert elder.engine.neighbours.duplicates.displaced is None
+    assert elder.engine.peers.duplicates.displaced is None
 
 
 @pytest.mark.parametrize("lost", range(PROBES))
@@ -119,7 +119,7 @@ def test_any_one_of_three_probes_detects_the_duplicate(network: VirtualNetwork, 
     copy, calls = CheckingProcess(network, 2, boot=3), count()
     network.intercept = lambda source, *_: source != copy.address or next(calls) >= lost
     network.run(WINDOW_US)
-    assert copy.check.refusal is not None
+    assert copy.check.conflict is not None
 
 
 def test_other_servers_ignore_the_identity_check(network: VirtualNetwork) -> None:
@@ -130,7 +130,7 @@ def test_other_servers_ignore_the_identity_check(network: VirtualNetwork) -> Non
     assert known.connected(NodeId(1))
     copy = CheckingProcess(network, 4, boot=3)
     network.run(WINDOW_US)
-    assert copy.check.refusal is not None
+    assert copy.check.conflict is not None
     assert known.address_of(NodeId(1)) == servers[0].address
     assert not known.connected(STRANGER)
     answered = {source for source, to, _ in network.recorded if to == copy.address}
@@ -155,7 +155,7 @@ def test_identity_check_sends_nothing_under_the_real_id(network: VirtualNetwork)
         (STRANGER, 1_007, 0)
     }
     assert any(to == process.address for _, to, _ in network.recorded)
-    assert process.check.refusal is None
+    assert process.check.conflict is None
 
 
 @pytest.mark.parametrize("difference_us", [0, 1_000, 7_000, WINDOW_US // 3, WINDOW_US // 2])
@@ -169,8 +169,8 @@ def test_only_one_of_two_simultaneous_copies_starts(
     other = CheckingProcess(network, 2, boot=boots[1])
     network.run(2 * WINDOW_US)
     low, high = sorted((one, other), key=lambda each: each.boot)
-    assert low.check.refusal is None
-    assert high.check.refusal is not None
+    assert low.check.conflict is None
+    assert high.check.conflict is not None
     assert len(low.logged) == 1
 
 
@@ -182,15 +182,15 @@ def test_later_copy_yields_regardless_of_boot_number(
     voter(network, 1, boot=9)
     second = CheckingProcess(network, 2, boot=1)
     network.run(WINDOW_US)
-    assert first.check.refusal is None
-    assert second.check.refusal is not None
+    assert first.check.conflict is None
+    assert second.check.conflict is not None
 
 
 def test_different_servers_can_check_identity_concurrently(network: VirtualNetwork) -> None:
     one, other = CheckingProcess(network, 1, boot=1), CheckingProcess(network, 2, boot=2, node=2)
     network.run(WINDOW_US)
-    assert one.check.refusal is None
-    assert other.check.refusal is None
+    assert one.check.conflict is None
+    assert other.check.conflict is None
 
 
 def test_zero_window_disables_identity_check() -> None:
@@ -211,11 +211,11 @@ def test_running_duplicates_are_detected_when_partition_heals(network: VirtualNe
     newer = voter(network, 2, boot=3)
     network.partition([elder], [newer])
     network.run(10_000_000)
-    assert newer.engine.neighbours.duplicates.displaced is None
+    assert newer.engine.peers.duplicates.displaced is None
     network.blocked.clear()
     network.run(2 * SETTINGS.timing.beacon_us)
-    assert newer.engine.neighbours.duplicates.displaced is not None
-    assert elder.engine.neighbours.duplicates.displaced is None
+    assert newer.engine.peers.duplicates.displaced is not None
+    assert elder.engine.peers.duplicates.displaced is None
     (alarm,) = elder.logged("identity")
     assert "10.0.0.2:4747" in alarm
 
@@ -230,7 +230,7 @@ def test_replay_of_earlier_run_does_not_stop_a_server(network: VirtualNetwork) -
         again.receive(data, ("10.0.0.9", 9))
     network.run(1_000_000)
     assert [to for _, to, _ in network.recorded].count(("10.0.0.9", 9)) == 1
-    assert again.engine.neighbours.duplicates.displaced is None
+    assert again.engine.peers.duplicates.displaced is None
     assert not again.logged("identity")
 
 

@@ -25,7 +25,7 @@ PROBES = 3
 """Number of probes to send, since datagrams can be lost."""
 
 
-class RollCall:
+class IdentityCheck:
     """A single identity check, without I/O."""
 
     def __init__(
@@ -38,13 +38,13 @@ class RollCall:
         timing: Timing,
         limits: Limits,
         random: Random,
-        tell: Callable[[str, str], None],
+        log: Callable[[str, str], None],
         now: int,
     ) -> None:
         """Prepare the check for the `node` id and `boot` number that the server would use.
 
         `make_endpoint` must return endpoints with a temporary id and boot number that are never
-        used for anything else. `tell(text, level)` logs a message.
+        used for anything else. `log(text, level)` logs a message.
         """
         self._endpoint = make_endpoint()
         self._receiver = make_endpoint()
@@ -56,7 +56,7 @@ class RollCall:
             random=random,
             timing=timing,
             limits=limits,
-            log=tell,
+            log=log,
         )
         self._targets = targets
         self._interval_us = timing.roll_call_us // PROBES
@@ -64,13 +64,13 @@ class RollCall:
         self._probe_at = now
 
     @property
-    def refusal(self) -> IdentityInUse | None:
+    def conflict(self) -> IdentityInUse | None:
         """The error that prevents the server from starting, or None if there is none so far."""
         return self._duplicates.displaced
 
     def over(self, now: int) -> bool:
         """Return whether the window has ended or a duplicate has been found."""
-        return now >= self._ends_at or self.refusal is not None
+        return now >= self._ends_at or self.conflict is not None
 
     def deadline(self) -> int:
         """Return the time of the next probe or the end of the window, whichever is first."""

@@ -13,8 +13,8 @@ from distinv.entry import ORIGIN, NodeId, Position
 from distinv.errors import InvalidRequest
 from distinv.inventory.apply.machine import Applied
 from distinv.server.background_jobs import BackgroundJobs
-from distinv.server.context import Situation
-from distinv.server.front import Front
+from distinv.server.client_handler import ClientHandler
+from distinv.server.context import LeadershipView
 from distinv.server.permissions import Permissions
 from distinv.wire.batch import (
     CloseSession,
@@ -40,10 +40,10 @@ from distinv.wire.messages import (
 TILL, OTHER = NodeId(100), NodeId(101)
 LEADER = NodeId(1)
 THERE = ("10.0.0.1", 4747)
-SERVING = Situation(True, False, True, LEADER, None)
-FOLLOWING = Situation(False, False, True, LEADER, THERE)
-LEADERLESS = Situation(False, False, True, None, None)
-ALONE = Situation(False, False, False, None, None)
+SERVING = LeadershipView(True, False, True, LEADER, None)
+FOLLOWING = LeadershipView(False, False, True, LEADER, THERE)
+LEADERLESS = LeadershipView(False, False, True, None, None)
+ALONE = LeadershipView(False, False, False, None, None)
 
 
 @define
@@ -135,40 +135,43 @@ def check(data: bytes) -> Checked:
 class HandlerHarness:
     """A client handler with one open session, by default on a serving leader."""
 
-    def __init__(self, limits: Limits | None = None, situation: Situation = SERVING) -> None:
+    def __init__(self, limits: Limits | None = None, situation: LeadershipView = SERVING) -> None:
         limits = limits or Limits()
         self.machine = Ledger()
         machine: Any = self.machine
-        self.front = Front(
+        self.client_handler = ClientHandler(
             *(machine, check, limits, BackgroundJobs(limits.pending_reads)),
             Permissions(machine, lambda: 0),
         )
-        self.front.situation = situation
+        self.client_handler.view = situation
         (opened,) = self.machine.apply(OpenCommand(7, "till"))
         self.session = opened.session
 
     def ask(self, number: int, copy: int = 1, body: bytes | None = None, lowest: int = 1) -> None:
         body = b"%d" % number if body is None else body
-        self.front.on_request(TILL, Request(self.session, number, copy, lowest, body))
+        self.client_handler.on_request(TILL, Request(self.session, number, copy, lowest, body))
 
     def apply(self, *commands: LogCommand) -> None:
-        self.front.on_applied(self.machine.apply(*commands))
+        self.client_handler.on_applied(self.machine.apply(*commands))
 
     def replies(self) -> list[Any]:
-        return [message for _, message in self.front.take_messages()]
+        return [message for _, message in self.client_handler.take_messages()]
 
     def submitted(self) -> list[Any]:
-        return self.front.take_submissions()
+        return self.client_handler.take_submissions()
 
     def numbers(self) -> list[int]:
         return [command.number for command in self.submitted()]
 
-    def become(self, situation: Situation) -> None:
-        self.front.situation = situation
-        self.front.on_leadership(situation.serving)
+    def become(self, situation: LeadershipView) -> None:
+        self.client_handler.view = situation
+        self.client_handler.on_leadership(situation.serving)
 
     def not_taken(self, number: int, copy: int, reason: str, detail: str = "") -> NotTaken:
-        leader, address = self.front.situation.leader or 0, self.front.situation.leader_address
+        leader, address = (
+            self.client_handler.view.leader or 0,
+            self.client_handler.view.leader_address,
+        )
         return NotTaken(self.session, number, copy, reason, detail, leader, address)
 
 
@@ -194,13 +197,13 @@ def test_command_after_a_gap_is_rejected() -> None:
 def test_reply_is_sent_once_to_the_latest_attempt() -> None:
     harness = HandlerHarness()
     harness.ask(1)
-    harness.front.on_request(OTHER, Request(harness.session, 1, 2, 1, b"1"))
+    harness.client_handler.on_request(OTHER, Request(harness.session, 1, 2, 1, b"1"))
     harness.apply(*harness.submitted())
-    assert harness.front.take_messages() == [(OTHER, Reply(harness.session, 1, b"1 done"))]
+    assert harness.client_handler.take_messages() == [(OTHER, Reply(harness.session, 1, b"1 done"))]
 
 
 @pytest.mark.parametrize("situation", [SERVING, FOLLOWING, LEADERLESS])
-def test_any_server_replies_to_an_applied_command(situation: Situation) -> None:
+def test_any_server_replies_to_an_applied_command(situation: LeadershipView) -> None:
     harness = HandlerHarness(situation=situation)
     harness.apply(SessionCommand(harness.session, 1, 1, b"1"))
     harness.ask(1, copy=5)
@@ -243,7 +246,7 @@ def test_command_unsupported_by_one_server_is_rejected() -> None:
         )
     ]
     assert harness.numbers() == []
-    harness.front.situation = msgspec.structs.replace(SERVING, protocol=2)
+    harness.client_handler.view = msgspec.structs.replace(SERVING, protocol=2)
     harness.ask(1, copy=2, body=b"new")
     assert harness.replies() == [harness.not_taken(1, 2, "overloaded")], (
         "the settings are not applied yet"
@@ -263,8 +266,12 @@ def test_forwarded_command_under_dropped_key_is_denied() -> None:
     harness = HandlerHarness()
     harness.machine.dropped_keys = (b"gone",)
     for copy, key in enumerate((b"gone", b"kept"), 1):
-        harness.front.on_request(LEADER, Request(harness.session, 1, copy, 1, b"sale", key=key))
-    assert [each.reason for _, each in harness.front.take_messages()] == ["permission_denied"]
+        harness.client_handler.on_request(
+            LEADER, Request(harness.session, 1, copy, 1, b"sale", key=key)
+        )
+    assert [each.reason for _, each in harness.client_handler.take_messages()] == [
+        "permission_denied"
+    ]
     assert harness.numbers() == [1]
 
 
@@ -277,13 +284,15 @@ def test_forwarded_command_under_dropped_key_is_denied() -> None:
         (FOLLOWING, "not_leader"),
         (LEADERLESS, "no_leader"),
         (ALONE, "no_quorum"),
-        (Situation(True, True, True, LEADER, None), "no_leader"),
+        (LeadershipView(True, True, True, LEADER, None), "no_leader"),
     ],
 )
-def test_rejection_includes_reason_and_current_leader(situation: Situation, reason: str) -> None:
+def test_rejection_includes_reason_and_current_leader(
+    situation: LeadershipView, reason: str
+) -> None:
     harness = HandlerHarness(situation=situation)
     harness.ask(1)
-    harness.front.on_open(TILL, OpenSession(8, "till", 3))
+    harness.client_handler.on_open(TILL, OpenSession(8, "till", 3))
     first, second = harness.replies()
     assert first == harness.not_taken(1, 1, reason)
     assert (second.session, second.number, second.copy, second.reason) == (0, 8, 3, reason)
@@ -293,18 +302,18 @@ def test_rejection_includes_reason_and_current_leader(situation: Situation, reas
 def test_follower_forwards_commands_and_replies_after_applying() -> None:
     harness = HandlerHarness(situation=FOLLOWING)
     sent = Request(harness.session, 1, 1, 1, b"ship", True)
-    harness.front.on_request(TILL, sent)
-    harness.front.on_open(OTHER, OpenSession(8, "till", 1, True))
-    harness.front.on_end(OTHER, EndSession(99, True))
-    passed = harness.front.take_messages()
+    harness.client_handler.on_request(TILL, sent)
+    harness.client_handler.on_open(OTHER, OpenSession(8, "till", 1, True))
+    harness.client_handler.on_end(OTHER, EndSession(99, True))
+    passed = harness.client_handler.take_messages()
     assert [client for client, _ in passed] == [LEADER] * 3
     assert not any(message.pass_on for _, message in passed)  # type: ignore[union-attr]
-    assert harness.front.pending == 3, "pending commands make the applier produce results"
+    assert harness.client_handler.pending == 3, "pending commands make the applier produce results"
     applied = harness.machine.apply(
         SessionCommand(harness.session, 1, 1, b"ship"), OpenCommand(8, "x")
     )
-    harness.front.on_applied(applied)
-    (reply, opened) = harness.front.take_messages()
+    harness.client_handler.on_applied(applied)
+    (reply, opened) = harness.client_handler.take_messages()
     assert reply == (TILL, Reply(harness.session, 1, b"ship done"))
     assert opened[0] == OTHER
 
@@ -315,14 +324,14 @@ def test_follower_forwards_commands_and_replies_after_applying() -> None:
 )
 def test_follower_relays_the_leaders_rejection(reason: str, heard: str) -> None:
     harness = HandlerHarness(situation=FOLLOWING)
-    harness.front.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
-    harness.front.on_request(TILL, Request(harness.session, 1, 2, 1, b"ship", True))
-    harness.front.take_messages()
+    harness.client_handler.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
+    harness.client_handler.on_request(TILL, Request(harness.session, 1, 2, 1, b"ship", True))
+    harness.client_handler.take_messages()
     rejection = NotTaken(harness.session, 1, 1, reason, "why", 0, None)
-    harness.front.on_refused(OTHER, rejection)
-    assert harness.front.take_messages() == [], "the sender is not the leader"
-    harness.front.on_refused(LEADER, rejection)
-    ((client, message),) = harness.front.take_messages()
+    harness.client_handler.on_rejected(OTHER, rejection)
+    assert harness.client_handler.take_messages() == [], "the sender is not the leader"
+    harness.client_handler.on_rejected(LEADER, rejection)
+    ((client, message),) = harness.client_handler.take_messages()
     assert client == TILL
     assert isinstance(message, NotTaken)
     assert (message.number, message.reason, message.detail) == (1, heard, "why")
@@ -331,10 +340,10 @@ def test_follower_relays_the_leaders_rejection(reason: str, heard: str) -> None:
 
 
 @pytest.mark.parametrize("situation", [LEADERLESS, ALONE])
-def test_nothing_is_forwarded_without_a_leader(situation: Situation) -> None:
+def test_nothing_is_forwarded_without_a_leader(situation: LeadershipView) -> None:
     harness = HandlerHarness(situation=situation)
-    harness.front.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
-    ((client, message),) = harness.front.take_messages()
+    harness.client_handler.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
+    ((client, message),) = harness.client_handler.take_messages()
     assert client == TILL
     assert isinstance(message, NotTaken)
 
@@ -342,12 +351,12 @@ def test_nothing_is_forwarded_without_a_leader(situation: Situation) -> None:
 def test_new_leader_does_not_reject_an_attempt_it_forwarded() -> None:
     """The attempt may still reach the former leader, which could be elected again."""
     harness = HandlerHarness(situation=FOLLOWING)
-    harness.front.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
-    harness.front.take_messages()
-    harness.front.situation = SERVING
-    harness.front.on_leadership(True)
-    assert harness.front.take_messages() == []
-    assert harness.front.pending == 0
+    harness.client_handler.on_request(TILL, Request(harness.session, 1, 1, 1, b"ship", True))
+    harness.client_handler.take_messages()
+    harness.client_handler.view = SERVING
+    harness.client_handler.on_leadership(True)
+    assert harness.client_handler.take_messages() == []
+    assert harness.client_handler.pending == 0
 
 
 def test_command_over_pending_limit_is_rejected() -> None:
@@ -364,12 +373,12 @@ def test_submitted_but_not_appended_command_is_rejected() -> None:
     harness = HandlerHarness()
     harness.ask(1)
     harness.ask(2)
-    harness.front.on_open(TILL, OpenSession(8, "till", 1))
+    harness.client_handler.on_open(TILL, OpenSession(8, "till", 1))
     commands = harness.submitted()
     harness.become(FOLLOWING)
-    harness.front.on_not_appended(commands, "no_leader")
+    harness.client_handler.on_not_appended(commands, "no_leader")
     assert [message.reason for message in harness.replies()] == ["no_leader"] * 3
-    harness.front.on_not_appended(commands, "no_leader")
+    harness.client_handler.on_not_appended(commands, "no_leader")
     assert harness.replies() == [], "once"
 
 
@@ -399,7 +408,7 @@ def test_retry_is_redirected_while_first_attempt_is_in_doubt() -> None:
 def test_reelected_leader_rejects_commands_that_did_not_survive() -> None:
     harness = HandlerHarness()
     harness.ask(1)
-    harness.front.on_open(TILL, OpenSession(8, "till", 1))
+    harness.client_handler.on_open(TILL, OpenSession(8, "till", 1))
     harness.submitted()
     harness.become(LEADERLESS)
     harness.become(SERVING)
@@ -440,12 +449,12 @@ def test_missing_command_of_unknown_session_is_accepted_after_gap() -> None:
 def test_session_is_opened_once_per_nonce() -> None:
     harness = HandlerHarness()
     for copy in (1, 2):
-        harness.front.on_open(TILL, OpenSession(8, "till", copy))
+        harness.client_handler.on_open(TILL, OpenSession(8, "till", copy))
     (command,) = harness.submitted()
     harness.apply(command)
     (opened,) = harness.replies()
     assert opened == SessionOpened(8, harness.machine.session_of_nonce(8))
-    harness.front.on_open(OTHER, OpenSession(8, "till", 3))
+    harness.client_handler.on_open(OTHER, OpenSession(8, "till", 3))
     assert harness.replies() == [opened]
     assert harness.submitted() == []
 
@@ -453,10 +462,10 @@ def test_session_is_opened_once_per_nonce() -> None:
 def test_deposed_leader_redirects_retry_of_session_open() -> None:
     """Without a response, the client would wait until its timeout."""
     harness = HandlerHarness()
-    harness.front.on_open(TILL, OpenSession(8, "till", 1))
+    harness.client_handler.on_open(TILL, OpenSession(8, "till", 1))
     (command,) = harness.submitted()
     harness.become(FOLLOWING)
-    harness.front.on_open(TILL, OpenSession(8, "till", 2))
+    harness.client_handler.on_open(TILL, OpenSession(8, "till", 2))
     (said,) = harness.replies()
     assert (said.number, said.copy, said.reason) == (8, 2, "not_leader")
     harness.apply(command)
@@ -465,14 +474,14 @@ def test_deposed_leader_redirects_retry_of_session_open() -> None:
 
 def test_session_with_overlong_name_is_rejected() -> None:
     harness = HandlerHarness()
-    harness.front.on_open(TILL, OpenSession(8, "x" * 300, 1))
+    harness.client_handler.on_open(TILL, OpenSession(8, "x" * 300, 1))
     (refused,) = harness.replies()
     assert refused.reason == "invalid_request"
 
 
 def test_session_is_closed_through_the_log() -> None:
     harness = HandlerHarness()
-    harness.front.on_end(TILL, EndSession(harness.session))
+    harness.client_handler.on_end(TILL, EndSession(harness.session))
     commands = harness.submitted()
     assert commands == [CloseSession(harness.session)]
     assert harness.replies() == []
@@ -492,62 +501,71 @@ def query(number: int, *, linearizable: bool = True, min_seq: int = 0) -> Query:
 
 def test_linearizable_read_waits_for_its_index_to_be_applied() -> None:
     harness = HandlerHarness()
-    harness.front.reads.on_query(TILL, query(1))
-    (ticket,) = harness.front.reads.take_request_ids()
-    harness.front.reads.serve()
+    harness.client_handler.reads.on_query(TILL, query(1))
+    (ticket,) = harness.client_handler.reads.take_request_ids()
+    harness.client_handler.reads.serve()
     assert harness.replies() == []
-    harness.front.reads.on_ready([ticket], 2)
+    harness.client_handler.reads.on_ready([ticket], 2)
     assert harness.replies() == [], "confirmed, but not applied"
     harness.apply()
-    harness.front.reads.serve()
+    harness.client_handler.reads.serve()
     assert harness.replies() == [Answer(1, b"how many at 2")]
-    assert not harness.front.reads.waiting
+    assert not harness.client_handler.reads.waiting
 
 
 def test_failed_read_reports_its_reason() -> None:
     harness = HandlerHarness(situation=FOLLOWING)
-    harness.front.reads.on_query(TILL, query(1))
-    harness.front.reads.on_failed(harness.front.reads.take_request_ids(), "no_leader")
+    harness.client_handler.reads.on_query(TILL, query(1))
+    harness.client_handler.reads.on_failed(
+        harness.client_handler.reads.take_request_ids(), "no_leader"
+    )
     assert harness.replies() == [QueryFailed(1, "no_leader", "", LEADER, THERE)]
-    harness.front.reads.on_failed([1, -1, 99], "no_leader")
+    harness.client_handler.reads.on_failed([1, -1, 99], "no_leader")
     assert harness.replies() == []
 
 
 def test_read_without_quorum_fails_with_no_quorum() -> None:
     """Otherwise clients would stay connected to a server that has no quorum."""
     harness = HandlerHarness(situation=ALONE)
-    harness.front.reads.on_query(TILL, query(1))
-    harness.front.reads.on_failed(harness.front.reads.take_request_ids(), "no_leader")
+    harness.client_handler.reads.on_query(TILL, query(1))
+    harness.client_handler.reads.on_failed(
+        harness.client_handler.reads.take_request_ids(), "no_leader"
+    )
     (failed,) = harness.replies()
     assert failed.reason == "no_quorum"
 
 
 def test_local_read_waits_only_for_its_min_seq() -> None:
     harness = HandlerHarness(situation=ALONE)
-    harness.front.reads.on_query(TILL, query(1, linearizable=False))
+    harness.client_handler.reads.on_query(TILL, query(1, linearizable=False))
     assert harness.replies() == [Answer(1, b"how many at 1")]
-    harness.front.reads.on_query(TILL, query(2, linearizable=False, min_seq=1))
+    harness.client_handler.reads.on_query(TILL, query(2, linearizable=False, min_seq=1))
     assert harness.replies() == []
     harness.apply(SessionCommand(harness.session, 1, 1, b"1"))
-    harness.front.reads.serve()
+    harness.client_handler.reads.serve()
     assert harness.replies() == [Answer(2, b"how many at 2")]
 
 
 def test_pending_reads_are_bounded() -> None:
     harness = HandlerHarness(Limits(pending_reads=2))
     for number in range(4):
-        harness.front.reads.on_query(TILL, query(number))
+        harness.client_handler.reads.on_query(TILL, query(number))
     assert [message.reason for message in harness.replies()] == ["overloaded"] * 2
-    assert len(harness.front.reads.take_request_ids()) == 2
+    assert len(harness.client_handler.reads.take_request_ids()) == 2
 
 
 # --- clients ----------------------------------------------------------------------------------
 
 
 def test_client_table_is_bounded_and_drops_idle_clients() -> None:
-    front = HandlerHarness(Limits(peers_max=2)).front
+    client_handler = HandlerHarness(Limits(peers_max=2)).client_handler
     spoke = [(1, 10), (1, 20), (2, 15), (3, 30)]
-    assert [front.heard(NodeId(client), now) for client, now in spoke] == [True, False, True, True]
-    assert front.clients == {1: 20, 3: 30}, "a new client evicts the longest-idle client"
-    front.forget_silent(25)
-    assert front.clients == {3: 30}
+    assert [client_handler.record_activity(NodeId(client), now) for client, now in spoke] == [
+        True,
+        False,
+        True,
+        True,
+    ]
+    assert client_handler.clients == {1: 20, 3: 30}, "a new client evicts the longest-idle client"
+    client_handler.drop_idle_clients(25)
+    assert client_handler.clients == {3: 30}

@@ -19,8 +19,8 @@ from distinv.entry import NodeId
 from distinv.errors import InvalidRequest
 from distinv.server.background_jobs import BackgroundJobs
 from distinv.server.client_reads import ClientReads
-from distinv.server.context import Situation
-from distinv.server.forwarding import Forwarder, Passed
+from distinv.server.context import LeadershipView
+from distinv.server.forwarding import Forwardable, Forwarder
 from distinv.server.machine import CommandResult, Machine
 from distinv.server.permissions import Permissions
 from distinv.wire.batch import CloseSession, LogCommand, OpenCommand, SessionCommand
@@ -64,7 +64,7 @@ class _Waiter:
     taken_us: int = 0
 
 
-class Front:
+class ClientHandler:
     """Handles the sessions, commands and queries of one server's clients."""
 
     def __init__(
@@ -90,9 +90,7 @@ class Front:
         self._last_owner = 0, ""
         """Cache of the last (session, owner) pair checked. A session never changes its owner."""
         self._forwarder = Forwarder(limits)
-        self.reads = ClientReads(
-            machine, limits, jobs, permissions, lambda: self.situation, self._send
-        )
+        self.reads = ClientReads(machine, limits, jobs, permissions, lambda: self.view, self._send)
         self.outbox: list[tuple[NodeId, Message]] = []
         """Outgoing messages, drained by `take_messages`."""
         self.submitted: list[LogCommand] = []
@@ -100,7 +98,7 @@ class Front:
         """Whether a command in this turn had to wait for the cluster settings to allow its
         protocol.
         """
-        self.situation = Situation(False, False, False, None, None)
+        self.view = LeadershipView(False, False, False, None, None)
         self.not_taken: dict[str, int] = {}
         """Number of rejected command attempts, by reason."""
         self.on_answered: Callable[[Request, int, bytes], None] | None = None
@@ -144,7 +142,7 @@ class Front:
 
     # --- clients ------------------------------------------------------------------------------
 
-    def heard(self, client: NodeId, now: int, claims: Claims | None = None) -> bool:
+    def record_activity(self, client: NodeId, now: int, claims: Claims | None = None) -> bool:
         """Record a message from a client. Return True if the client is new."""
         new = client not in self._clients
         if new and len(self._clients) >= self._limits.peers_max:
@@ -156,7 +154,7 @@ class Front:
         self._clients[client] = now
         return new
 
-    def forget_silent(self, before: int) -> None:
+    def drop_idle_clients(self, before: int) -> None:
         self._clients = {peer: seen for peer, seen in self._clients.items() if seen >= before}
         self.permissions.keep(self._clients)
         self.reads.keep(self._clients)
@@ -170,32 +168,30 @@ class Front:
 
     # --- commands -----------------------------------------------------------------------------
 
-    def _not_taken(
+    def _reject(
         self, client: NodeId, key: tuple[int, int], copy: int, reason: str, detail: str = ""
     ) -> None:
-        situation = self.situation
+        view = self.view
         self.not_taken[reason] = self.not_taken.get(reason, 0) + 1
-        if reason == "no_leader" and situation.dissolving:
+        if reason == "no_leader" and view.dissolving:
             detail = _DISSOLVING
-        message = NotTaken(
-            *key, copy, reason, detail, situation.leader or 0, situation.leader_address
-        )
+        message = NotTaken(*key, copy, reason, detail, view.leader or 0, view.leader_address)
         self.outbox.append((client, message))
 
     def _rejection_reason(self) -> str | None:
         """Return the reason why commands are currently rejected, or None."""
-        situation = self.situation
-        if not situation.serving and situation.leader is not None:
+        view = self.view
+        if not view.serving and view.leader is not None:
             return "not_leader"
-        if not situation.serving:
-            return "no_leader" if situation.quorum else "no_quorum"
-        if situation.handing_over or situation.dissolving:
+        if not view.serving:
+            return "no_leader" if view.quorum else "no_quorum"
+        if view.handing_over or view.dissolving:
             return "no_leader"
         return "overloaded" if self.pending >= self._limits.pending_commands else None
 
-    def _passes_on(self, client: NodeId, message: Passed) -> bool:
+    def _try_forward(self, client: NodeId, message: Forwardable) -> bool:
         """Forward a message to the leader if the client asks for it. Return True if forwarded."""
-        leader = self.situation.leader
+        leader = self.view.leader
         if not message.pass_on or self._rejection_reason() != "not_leader" or leader is None:
             return False
         claims = self.permissions.holders.get(client)
@@ -208,15 +204,15 @@ class Front:
             self.outbox.append((leader, passed))
         return passed is not None
 
-    def on_refused(self, server: NodeId, message: NotTaken) -> None:
+    def on_rejected(self, server: NodeId, message: NotTaken) -> None:
         """Relay the leader's rejection of a forwarded attempt to the client."""
-        client = self._forwarder.on_rejected(message) if server == self.situation.leader else None
+        client = self._forwarder.on_rejected(message) if server == self.view.leader else None
         if client is None:
             return
         # A redirect is useless to a client that cannot reach the leader, so make it retry here.
         reason = "no_leader" if message.reason == "not_leader" else message.reason
         key = (message.session, message.number)
-        self._not_taken(client, key, message.copy, reason, message.detail)
+        self._reject(client, key, message.copy, reason, message.detail)
 
     def on_open(self, client: NodeId, message: OpenSession) -> None:
         rejection = self._rejection_reason()
@@ -227,23 +223,23 @@ class Front:
                 message = replace(message, name=claims.name)
             denied = self.permissions.check_name(message.name, claims)
             # A follower may not know yet that a revocation was undone.
-            if denied and self.situation.serving:
-                self._not_taken(client, key, message.copy, "permission_denied", denied)
+            if denied and self.view.serving:
+                self._reject(client, key, message.copy, "permission_denied", denied)
                 return
         known = self._machine.session_of_nonce(message.nonce)
         taken = message.nonce in self._opening
         if known is not None:
             self.outbox.append((client, SessionOpened(message.nonce, known)))
-        elif self._passes_on(client, message):
+        elif self._try_forward(client, message):
             pass
-        elif rejection is not None and not (taken and self.situation.serving):
+        elif rejection is not None and not (taken and self.view.serving):
             # An open request from an earlier leadership keeps its waiter, because it may still be
             # applied.
-            self._not_taken(client, key, message.copy, rejection)
+            self._reject(client, key, message.copy, rejection)
         elif taken:
             self._opening[message.nonce] = _Waiter(client, message.copy)
         elif len(message.name) > self._limits.name_chars:
-            self._not_taken(
+            self._reject(
                 client, key, message.copy, "invalid_request", "the client name is too long"
             )
         else:
@@ -256,11 +252,11 @@ class Front:
             claims = self.permissions.claims_of(client, message.claims)
             denied = self.permissions.check_session(message.session, claims)
             if denied:
-                self._not_taken(client, (message.session, 0), 0, "permission_denied", denied)
+                self._reject(client, (message.session, 0), 0, "permission_denied", denied)
                 return
             if claims is not None and self.permissions.is_ahead(message.session):
                 return  # The session's owner is not known yet. The client will retry.
-        if self._passes_on(client, message):
+        if self._try_forward(client, message):
             return
         if message.session in self._closing:
             self._closing[message.session] = client
@@ -279,16 +275,16 @@ class Front:
         if claims is not None and self._last_owner != (session, claims.name):
             denied = permissions.check_session(session, claims)
             if denied:
-                self._not_taken(client, key, message.copy, "permission_denied", denied)
+                self._reject(client, key, message.copy, "permission_denied", denied)
                 return
             if permissions.is_ahead(session):
                 # The session's owner is not known yet.
-                self._not_taken(client, key, message.copy, self._rejection_reason() or "overloaded")
+                self._reject(client, key, message.copy, self._rejection_reason() or "overloaded")
                 return
             self._last_owner = session, claims.name
         if message.key and message.key in self._machine.dropped_keys:
             denied = f"the cluster key {message.key.hex()} has been dropped; use the new key"
-            self._not_taken(client, key, message.copy, "permission_denied", denied)
+            self._reject(client, key, message.copy, "permission_denied", denied)
             return
         applied = self._machine.last_number(session)
         if applied is not None and number <= applied:
@@ -297,23 +293,23 @@ class Front:
                 self.outbox.append((client, Reply(session, number, result)))
             # A result is discarded only after the client has confirmed that it no longer needs it.
             return
-        serving = self.situation.serving
+        serving = self.view.serving
         expires = claims is not None and claims.expires_s
         if serving and (expires or permissions.revoking or self._machine.revoked):
             denial = permissions.check_request(message, claims)
             if denial is not None:
-                self._not_taken(client, key, message.copy, *denial)
+                self._reject(client, key, message.copy, *denial)
                 return
         rejection = self._rejection_reason()
         if not serving:
             assert rejection is not None
-            if not self._passes_on(client, message):
-                self._not_taken(client, key, message.copy, rejection)
+            if not self._try_forward(client, message):
+                self._reject(client, key, message.copy, rejection)
             return
         if applied is None and self._may_be_opened_later(session):
             # The command might hit a gap, and a delayed duplicate of its record might still take
             # effect.
-            self._not_taken(client, key, message.copy, "overloaded")
+            self._reject(client, key, message.copy, "overloaded")
             return
         # A serving leader has applied everything from earlier leaderships, so a session's commands
         # in the log are those already applied plus those submitted here. An unknown session is
@@ -323,9 +319,9 @@ class Front:
             waiter = self._waiting.setdefault(key, _Waiter(client, message.copy))
             waiter.client, waiter.copy = client, message.copy
         elif rejection is not None:
-            self._not_taken(client, key, message.copy, rejection)
+            self._reject(client, key, message.copy, rejection)
         elif number != before + 1:
-            self._not_taken(client, key, message.copy, "gap", f"expected {before + 1}")
+            self._reject(client, key, message.copy, "gap", f"expected {before + 1}")
         elif self._acceptable(client, message, claims):
             self.in_log[session] = number
             self._waiting[key] = _Waiter(client, message.copy, message, now)
@@ -337,7 +333,7 @@ class Front:
 
     def _deny(self, client: NodeId, message: Request, claims: Claims, why: str) -> None:
         key = (message.session, message.number)
-        self._not_taken(client, key, message.copy, "permission_denied", why)
+        self._reject(client, key, message.copy, "permission_denied", why)
 
     def _acceptable(self, client: NodeId, message: Request, claims: Claims | None) -> bool:
         if not message.command:
@@ -346,7 +342,7 @@ class Front:
         try:
             command = self._check_command(message.command)
         except InvalidRequest as problem:
-            self._not_taken(client, key, message.copy, "invalid_request", str(problem))
+            self._reject(client, key, message.copy, "invalid_request", str(problem))
             return False
         if claims is not None and (denied := self._machine.check_command_access(command, claims)):
             self._deny(client, message, claims, denied)
@@ -356,12 +352,12 @@ class Front:
             # Only the log can enable a protocol, because this server's view may change before it
             # appends.
             detail = None
-            if needed > self.situation.protocol:
-                detail = self.situation.explain_protocol("the command", needed)
+            if needed > self.view.protocol:
+                detail = self.view.explain_protocol("the command", needed)
             else:
                 self.wants_settings = True
             reason = "overloaded" if detail is None else "version_mismatch"
-            self._not_taken(client, key, message.copy, reason, detail or "")
+            self._reject(client, key, message.copy, reason, detail or "")
             return False
         return True
 
@@ -373,11 +369,11 @@ class Front:
                 key = (command.session, command.number)
                 waiter = self._waiting.pop(key, None)
                 if waiter is not None:
-                    self._not_taken(waiter.client, key, waiter.copy, reason, detail)
+                    self._reject(waiter.client, key, waiter.copy, reason, detail)
             elif isinstance(command, OpenCommand):
                 waiter = self._opening.pop(command.nonce, None)
                 if waiter is not None:
-                    self._not_taken(waiter.client, (0, command.nonce), waiter.copy, reason, detail)
+                    self._reject(waiter.client, (0, command.nonce), waiter.copy, reason, detail)
             elif isinstance(command, CloseSession):
                 self._closing.pop(command.session, None)
 
@@ -396,10 +392,10 @@ class Front:
             return
         waiting, self._waiting = self._waiting, {}
         for key, waiter in waiting.items():
-            self._not_taken(waiter.client, key, waiter.copy, "no_leader")
+            self._reject(waiter.client, key, waiter.copy, "no_leader")
         opening, self._opening = self._opening, {}
         for nonce, waiter in opening.items():
-            self._not_taken(waiter.client, (0, nonce), waiter.copy, "no_leader")
+            self._reject(waiter.client, (0, nonce), waiter.copy, "no_leader")
 
     def on_applied(self, applied: Iterable[CommandResult]) -> None:
         """Reply to the clients that are waiting for the applied commands."""
@@ -432,7 +428,7 @@ class Front:
                     self.on_answered(waiter.request, waiter.taken_us, each.result)
             elif each.kind in ("expired", "gap"):
                 reason = "session_expired" if each.kind == "expired" else "gap"
-                self._not_taken(waiter.client, key, waiter.copy, reason)
+                self._reject(waiter.client, key, waiter.copy, reason)
 
     def on_installed(self, machine: Machine) -> None:
         """Switch to an installed snapshot, and reply to the clients whose results it contains."""

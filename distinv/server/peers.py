@@ -9,12 +9,12 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from distinv.core import events
-from distinv.server.agreement import OtherLimits
+from distinv.server.announcer import Announcer
+from distinv.server.client_handler import ClientHandler
+from distinv.server.cluster_settings import OtherLimits
 from distinv.server.context import Context
 from distinv.server.dissolving import Dissolved, Dissolving
 from distinv.server.duplicate_identity import DuplicateIdentity
-from distinv.server.front import Front
-from distinv.server.presence import Presence
 from distinv.transport.api import Address
 from distinv.wire.codec import encode
 from distinv.wire.endpoint import DuplicateSeen, Incoming, Notice, PeerSeen
@@ -31,11 +31,11 @@ from distinv.wire.messages import (
 PEER_MESSAGES = (Beacon, Seek, Claim, Claimed, Encounter, Encountered, ClusterDissolved)
 
 
-class Neighbours:
+class Peers:
     def __init__(
         self,
         context: Context,
-        front: Front,
+        client_handler: ClientHandler,
         targets: Callable[[], Sequence[Address]],
         remembered: Sequence[Dissolved],
         now: int,
@@ -48,7 +48,9 @@ class Neighbours:
         self._endpoint = context.endpoint
         self._step = context.step
         self.dissolving = Dissolving(context, remembered)
-        self.presence = Presence(context, front, self.dissolving, targets, self._beacon_mark, now)
+        self.announcer = Announcer(
+            context, client_handler, self.dissolving, targets, self._beacon_mark, now
+        )
         self.other_limits = OtherLimits(context.endpoint, limits, timing, context.log)
         self.duplicates = DuplicateIdentity(
             node=context.node.self_id,
@@ -64,10 +66,10 @@ class Neighbours:
         """Handle one of the `PEER_MESSAGES`."""
         match message:
             case Beacon():
-                if self.presence.on_beacon(incoming, message, now):
+                if self.announcer.on_beacon(incoming, message, now):
                     self._on_peer_beacon(incoming, message, now)
             case Seek():
-                self.presence.answer_seek(incoming, message.cluster_name, now)
+                self.announcer.answer_seek(incoming, message.cluster_name, now)
             case Claim() | Claimed():
                 self._on_claim(incoming, message, now)
             case Encounter():
@@ -81,7 +83,7 @@ class Neighbours:
     def on_event(self, event: object, now: int) -> None:
         """Handle an event from the endpoint."""
         if isinstance(event, PeerSeen):
-            self.presence.server_list.changed()
+            self.announcer.server_list.changed()
             if protocol := self._endpoint.protocol_of(event.peer):
                 self._step(events.ProtocolHeard(event.peer, protocol), now)
         elif isinstance(event, DuplicateSeen):
@@ -89,7 +91,7 @@ class Neighbours:
             if probe is not None:
                 self._endpoint.send_to(event.address, encode(probe), now, event.seal)
         elif isinstance(event, Notice):
-            self.presence.on_notice(event, now)
+            self.announcer.on_notice(event, now)
 
     def _beacon_mark(self) -> bytes:
         """Return no mark, because servers with a leader compare their logs entry by entry."""
