@@ -98,7 +98,7 @@ TRAPS: dict[str, tuple[str, ...]] = {
     'a corrupt entry treated as "never received"': (
         "storage/test_journal_torn.py::test_any_flipped_bit_is_detected",
         "storage/test_journal_torn.py::test_corrupt_journal_is_rejected_and_left_unchanged",
-        "runtime/test_opening.py::test_corrupt_journal_entry_prevents_startup",
+        "runtime/test_startup.py::test_corrupt_journal_entry_prevents_startup",
     ),
     "a data directory is copied, and two processes have one id": (
         "server/test_identity_check.py::test_running_server_prevents_its_copy_from_starting",

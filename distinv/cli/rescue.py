@@ -13,7 +13,7 @@ from distinv.cli.output import say, show_lines
 from distinv.errors import ConfigError
 
 if TYPE_CHECKING:
-    from distinv.runtime.founding import Rescued
+    from distinv.runtime.restore import BackupInfo
 
 _WARNING = (
     "Do this only when a majority of the servers is lost for good. {name} goes on alone with what "
@@ -105,14 +105,14 @@ def _path(text: str) -> Path:
 
 
 def _back_up(options: argparse.Namespace) -> int:
-    from distinv.runtime.rescue import back_up
+    from distinv.runtime.backup import back_up
 
     return _tell(options, back_up(options.data, options.file), "backed up")
 
 
 def _restore(options: argparse.Namespace) -> int:
+    from distinv.runtime.backup import restore
     from distinv.runtime.new_log import restore_to_log
-    from distinv.runtime.rescue import restore
 
     if (options.data is None) == (options.log is None):
         raise ConfigError("say where to restore to: either --data DIR or --log URL")
@@ -149,7 +149,7 @@ def _recover(options: argparse.Namespace) -> int:
     return _tell(options, recover(options.data), "recovered")
 
 
-def _tell(options: argparse.Namespace, found: Rescued, done: str) -> int:
+def _tell(options: argparse.Namespace, found: BackupInfo, done: str) -> int:
     from distinv.model import datetime_of
 
     found_at = datetime_of(found.time_us)

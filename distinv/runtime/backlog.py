@@ -17,7 +17,7 @@ from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import StoreState, read_state
 from distinv.runtime.applied import Mark, has_writer, read_mark
-from distinv.runtime.founding import read_with
+from distinv.runtime.restore import read_with
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.tail import Tail, read_tail
 

@@ -4,7 +4,7 @@
         await cluster.ready()
         await cluster.serve()
 
-`opening.py` assembles the server and `driver.py` runs it.
+`startup.py` assembles the server and `driver.py` runs it.
 """
 
 from __future__ import annotations
@@ -37,8 +37,8 @@ from distinv.multicast.api import MulticastFactory
 from distinv.plugins.manager import Plugins
 from distinv.runtime.driver import Driver
 from distinv.runtime.observers import Audience
-from distinv.runtime.opening import Opened, open_server
 from distinv.runtime.resources import Plan
+from distinv.runtime.startup import Opened, open_server
 from distinv.server.context import Settings
 from distinv.server.engine import Engine
 from distinv.sharedlog.api import LogFactory

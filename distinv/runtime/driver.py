@@ -31,7 +31,7 @@ from distinv.entry import NodeId, SnapshotHead
 from distinv.errors import DistinvError, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.schema import MEMORY
-from distinv.runtime.measuring import Measurements, counters_of, disk_space, tick_of
+from distinv.runtime.instrumentation import Measurements, counters_of, disk_space, tick_of
 from distinv.runtime.observers import LOGGER, Audience, Started, Stopped
 from distinv.runtime.resources import Resources
 from distinv.runtime.snapshots import Snapshots, replace_store
@@ -340,7 +340,7 @@ class Driver:
         """
         engine, snapshots = self.engine, self._snapshots
         try:
-            await self._run_blocking(lambda: snapshots.look(head))
+            await self._run_blocking(lambda: snapshots.verify(head))
         except StorageError as error:
             snapshots.discard()
             backoff_s = engine.snapshot_rejected(monotonic_us()) // SECOND

@@ -18,14 +18,14 @@ from distinv._util.entropy import random_id
 from distinv.errors import ConfigError, LogUnavailable
 from distinv.inventory.database.snapshot import Snapshot, write_snapshot
 from distinv.plugins.manager import Plugins
-from distinv.runtime.founding import (
-    Rescued,
+from distinv.runtime.recovery import copy_everything
+from distinv.runtime.restore import (
+    BackupInfo,
     copy_for_cluster,
     name_for,
     reporting_os_errors,
     summarize,
 )
-from distinv.runtime.recovery import copy_everything
 from distinv.sharedlog import records, snapshots
 from distinv.sharedlog.api import VALUE_BYTES_MAX, LogFactory, SharedLog
 
@@ -37,7 +37,7 @@ async def restore_to_log(
     cluster_name: str | None = None,
     keep_numbers: bool = False,
     plugins: Iterable[object] = (),
-) -> Rescued:
+) -> BackupInfo:
     """Create the shared log `log` from a backup or from the file of an `InventoryStore`.
 
     For `keep_numbers`, see `rescue.restore`.
@@ -70,7 +70,7 @@ async def restore_to_log(
 
 async def recover_to_log(
     data_dir: Path, log: str | LogFactory, *, plugins: Iterable[object] = ()
-) -> Rescued:
+) -> BackupInfo:
     """Create the shared log `log` from a stopped server's store and journal."""
     with TemporaryDirectory(prefix="distinv-") as folder:
         store = await anyio.to_thread.run_sync(copy_everything, data_dir, Path(folder))
@@ -79,7 +79,7 @@ async def recover_to_log(
 
 def _prepare(
     path: Path, folder: Path, header: records.Header, keep_numbers: bool
-) -> tuple[Snapshot, Rescued]:
+) -> tuple[Snapshot, BackupInfo]:
     with reporting_os_errors(folder):
         store = folder / "store"
         copy_for_cluster(path, store, header.voters, keep_numbers=keep_numbers)

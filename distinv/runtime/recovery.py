@@ -20,8 +20,11 @@ from distinv.entry import Ballot, Position
 from distinv.errors import ConfigError, CorruptLog, StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.file import sync_directory
-from distinv.runtime.founding import (
-    Rescued,
+from distinv.runtime.keyring_file import KEYRING_FILE
+from distinv.runtime.ownership import give, inherit_owner
+from distinv.runtime.reconcile import reconcile
+from distinv.runtime.restore import (
+    BackupInfo,
     create_data_dir,
     keep_owner,
     not_mounted,
@@ -30,9 +33,6 @@ from distinv.runtime.founding import (
     store_in,
     summarize,
 )
-from distinv.runtime.keyring_file import KEYRING_FILE
-from distinv.runtime.ownership import give, inherit_owner
-from distinv.runtime.reconcile import reconcile
 from distinv.runtime.snapshots import HEAD_FILE, STORE_FILE, FileSnapshots
 from distinv.storage.api import StorageContext
 from distinv.storage.files import Files
@@ -90,7 +90,7 @@ def check_not_interrupted(data_dir: Path) -> None:
         )
 
 
-def recover(data_dir: Path) -> Rescued:
+def recover(data_dir: Path) -> BackupInfo:
     """Make a stopped server the first server of a new cluster, keeping all of its data.
 
     The whole log is kept, including entries not known to be committed, because some may have been
@@ -163,7 +163,7 @@ def _remove_stray_dir(data_dir: Path) -> None:
     )
 
 
-def inspect(data_dir: Path) -> Rescued:
+def inspect(data_dir: Path) -> BackupInfo:
     """Summarize a stopped server's data. Raises StorageError or ConfigError.
 
     In the result, `seq` is the store's last seq and `position` is the end of the log.

@@ -23,12 +23,12 @@ from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.snapshot import Snapshot
 from distinv.multicast.api import MulticastFactory
 from distinv.runtime.applied import AppliedFile, Mark, read_mark
+from distinv.runtime.archive import finish, is_unfinished, put_back_us, remembered, set_aside
 from distinv.runtime.keyring_file import open_keyring
 from distinv.runtime.observers import Audience
 from distinv.runtime.ownership import inherit_owner
 from distinv.runtime.reconcile import hash_at, reconcile
 from distinv.runtime.recovery import check_not_interrupted
-from distinv.runtime.set_aside import finish, is_unfinished, put_back_us, remembered, set_aside
 from distinv.runtime.snapshots import STORE_FILE, FileSnapshots, MemorySnapshots, Snapshots
 from distinv.server.context import Settings
 from distinv.server.dissolving import Dissolved, ResetReason
@@ -83,7 +83,7 @@ class KeepsStore:
         head = self._store.head
         snapshots.begin(head)
         snapshots.write(0, self._store.read(0, head.size_bytes))
-        snapshots.look(head)
+        snapshots.verify(head)
         return snapshots.install(head)
 
 

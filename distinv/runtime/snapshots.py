@@ -48,7 +48,7 @@ class Snapshots(SnapshotSink, Protocol):
 
     def maker(self, machine: StateMachine) -> Callable[[], Snapshot]: ...
 
-    def look(self, head: SnapshotHead) -> None:
+    def verify(self, head: SnapshotHead) -> None:
         """Verify the received snapshot and make it durable.
 
         Call this in a thread. Raises StorageError if the snapshot is invalid.
@@ -145,7 +145,7 @@ class FileSnapshots:
         except OSError as error:
             raise disk_failure(self._data_dir, error) from error
 
-    def look(self, head: SnapshotHead) -> None:
+    def verify(self, head: SnapshotHead) -> None:
         verify_snapshot(self._incoming, head)
         try:  # Sync here, in a thread, so that the loop does not have to wait for it.
             sync_file(self._head)
@@ -212,7 +212,7 @@ class MemorySnapshots:
     def write(self, offset: int, data: bytes) -> None:
         self._data[offset : offset + len(data)] = data
 
-    def look(self, head: SnapshotHead) -> None:
+    def verify(self, head: SnapshotHead) -> None:
         self._found = self._open_copy(bytes(self._data), head)
 
     def continues(self, machine: StateMachine) -> bool:

@@ -18,7 +18,7 @@ from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.plugins.manager import Plugins
 from distinv.runtime.backlog import Backlog, read_backlog
-from distinv.runtime.founding import reporting_os_errors, state_of, store_in
+from distinv.runtime.restore import reporting_os_errors, state_of, store_in
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.sharedlog import records
 from distinv.sharedlog.api import LogFactory

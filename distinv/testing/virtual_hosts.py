@@ -205,7 +205,7 @@ class Server(Host):
     def _install(self, head: SnapshotHead) -> None:
         engine, snapshots = self.engine, self.snapshots
         try:
-            snapshots.look(head)
+            snapshots.verify(head)
         except StorageError:
             snapshots.discard()
             engine.snapshot_rejected(self.network.now)

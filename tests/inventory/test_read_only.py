@@ -18,7 +18,7 @@ from distinv.errors import StorageError
 from distinv.inventory.apply.machine import StateMachine
 from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import read_state
-from distinv.runtime.rescue import back_up
+from distinv.runtime.backup import back_up
 from distinv.runtime.verification import verify
 
 NOBODY = 65534

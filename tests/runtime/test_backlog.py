@@ -17,7 +17,7 @@ from distinv.cli.main import main
 from distinv.errors import OutcomeUnknown, StorageError
 from distinv.runtime import backlog
 from distinv.runtime.applied import read_mark
-from distinv.runtime.rescue import back_up, restore
+from distinv.runtime.backup import back_up, restore
 from distinv.runtime.verification import compare_with_log, verify
 from distinv.sharedlog.memory import MemoryLogService
 from distinv.testing.cluster import quick

@@ -16,9 +16,9 @@ from cluster_kit import MemoryCluster, running
 
 from distinv.errors import ConfigError, StorageError
 from distinv.inventory.database import snapshot
-from distinv.runtime import rescue as module
+from distinv.runtime import backup as module
+from distinv.runtime.backup import back_up, restore
 from distinv.runtime.recovery import inspect, recover
-from distinv.runtime.rescue import back_up, restore
 from distinv.storage.api import Recovered
 from distinv.storage.files import Files
 from distinv.storage.journal import Journal

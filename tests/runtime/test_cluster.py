@@ -33,7 +33,7 @@ from distinv import (
 )
 from distinv.core.events import InvariantBroken, LeaderChanged, Tell
 from distinv.plugins.observer import ObserverContext
-from distinv.runtime.measuring import disk_space
+from distinv.runtime.instrumentation import disk_space
 from distinv.runtime.observers import Progress
 from distinv.storage.api import Record, Storage, StorageContext
 from distinv.storage.memory import MemoryStorage

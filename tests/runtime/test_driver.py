@@ -444,7 +444,7 @@ async def test_snapshot_install_waits_for_a_job_that_has_not_started() -> None:
     done: list[str] = []
 
     class Snapshots:
-        def look(self, head: SnapshotHead) -> None: ...
+        def verify(self, head: SnapshotHead) -> None: ...
 
         def install(self, head: SnapshotHead) -> StubMachine:
             return StubMachine()

@@ -29,8 +29,8 @@ from distinv.inventory.apply import machine
 from distinv.inventory.protocol.commands import session_key
 from distinv.inventory.state.numbering import count_back, is_lost, with_skip
 from distinv.runtime import driver
+from distinv.runtime.backup import back_up, restore
 from distinv.runtime.recovery import recover
-from distinv.runtime.rescue import back_up, restore
 from distinv.runtime.verification import verify
 from distinv.server.histories import Histories
 from distinv.sharedlog.memory import MemoryLogService

@@ -15,8 +15,8 @@ from cluster_kit import MemoryCluster, running
 from distinv import InventoryStore
 from distinv.errors import ConfigError
 from distinv.runtime import recovery
+from distinv.runtime.backup import back_up, restore
 from distinv.runtime.ownership import inherit_owner
-from distinv.runtime.rescue import back_up, restore
 from distinv.runtime.verification import verify
 
 pytestmark = [pytest.mark.anyio, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]

@@ -20,8 +20,8 @@ from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.inventory.state.numbering import Skip
 from distinv.multicast.api import MulticastFactory
 from distinv.multicast.group import GroupMulticast
-from distinv.runtime.founding import first_records
 from distinv.runtime.reconcile import reconcile
+from distinv.runtime.restore import first_records
 from distinv.runtime.snapshots import MemorySnapshots, replace_store
 from distinv.server.backend import Backend
 from distinv.server.background_jobs import BackgroundJob
@@ -339,7 +339,7 @@ class SimServer(Process):
             return
         self._installing = False
         try:
-            snapshots.look(head)
+            snapshots.verify(head)
         except StorageError as problem:
             self.world.note(self.name, f"discards a snapshot: {problem}")
             snapshots.discard()

@@ -27,8 +27,10 @@ from distinv.inventory.database.schema import check_copy, read_state
 from distinv.inventory.database.snapshot import copy_store
 from distinv.inventory.protocol.rules import LIMITS
 from distinv.runtime.backlog import read_backlog
-from distinv.runtime.founding import (
-    Rescued,
+from distinv.runtime.ownership import give
+from distinv.runtime.recovery import check_not_interrupted
+from distinv.runtime.restore import (
+    BackupInfo,
     create_data_dir,
     keep_owner,
     not_mounted,
@@ -38,8 +40,6 @@ from distinv.runtime.founding import (
     store_in,
     summarize,
 )
-from distinv.runtime.ownership import give
-from distinv.runtime.recovery import check_not_interrupted
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.files import Files
 
@@ -49,7 +49,7 @@ _NO_LINKS = (errno.EPERM, errno.EACCES, errno.EMLINK, errno.ENOSYS, errno.EOPNOT
 """Error numbers that mean that hard links are unsupported or forbidden."""
 
 
-def back_up(data_dir: Path, path: Path) -> Rescued:
+def back_up(data_dir: Path, path: Path) -> BackupInfo:
     """Copy a server's store to the file `path`. The server may be running.
 
     The backup contains everything that the server had applied at the time of the call, and nothing
@@ -154,7 +154,7 @@ def _temp_dir_next_to(path: Path) -> Iterator[Path]:
 
 def restore(
     path: Path, data_dir: Path, *, cluster_name: str | None = None, keep_numbers: bool = False
-) -> Rescued:
+) -> BackupInfo:
     """Restore a backup into `data_dir`, as the first server of a new cluster.
 
     When run as root, this gives the files to the owner of `data_dir` or of its parent.

@@ -24,7 +24,7 @@ from distinv.inventory.database.read_only import read_store
 from distinv.inventory.database.schema import StoreState, check_copy, read_state
 from distinv.inventory.database.snapshot import write_snapshot
 from distinv.inventory.state.digest import stock_digest
-from distinv.runtime.set_aside import is_unfinished
+from distinv.runtime.archive import is_unfinished
 from distinv.runtime.snapshots import STORE_FILE
 from distinv.storage.api import BaseRecord, IdentityRecord, PromiseRecord, Record, StorageContext
 from distinv.storage.failures import DISK_FULL
@@ -34,7 +34,7 @@ T = TypeVar("T")
 
 
 @frozen
-class Rescued:
+class BackupInfo:
     """Summary of a backup or of a restored store."""
 
     cluster_name: str
@@ -135,7 +135,7 @@ def create_data_dir(
     cluster_name: str | None = None,
     *,
     keep_numbers: bool = False,
-) -> Rescued:
+) -> BackupInfo:
     """Create a data directory with a copy of `store` and a journal that starts after it.
 
     Everything is synced to disk except the directory's entry in its parent.
@@ -226,12 +226,12 @@ def state_of(store: Path) -> StoreState:
     return read_with(store, read)
 
 
-def summarize(store: Path) -> Rescued:
+def summarize(store: Path) -> BackupInfo:
     state, digest = read_with(
         store, lambda database: (read_state(database), stock_digest(database))
     )
     name = state.voters.cluster_name if state.voters is not None else ""
-    return Rescued(name, state.seq, state.time_us, state.position, digest, store)
+    return BackupInfo(name, state.seq, state.time_us, state.position, digest, store)
 
 
 def read_with(store: Path, read: Callable[[sqlite3.Connection], T]) -> T:

@@ -22,10 +22,10 @@ from distinv.errors import ConfigError
 from distinv.inventory.protocol.commands import decode_command_untrusted
 from distinv.multicast.api import Multicast, MulticastContext
 from distinv.runtime.driver import Driver
-from distinv.runtime.measuring import Measurements
+from distinv.runtime.identity_check import run_identity_check
+from distinv.runtime.instrumentation import Measurements
 from distinv.runtime.ownership import inherit_owner
 from distinv.runtime.resources import Plan, Resources, archive_and_reopen, blaming, open_resources
-from distinv.runtime.roll_call import run_identity_check
 from distinv.server.cluster_keys import make_endpoint
 from distinv.server.dissolving import ResetReason
 from distinv.server.engine import Engine
