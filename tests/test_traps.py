@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from distinv.testing.simulator.planted import PLANTED
+from distinv.testing.simulator.injected_bugs import PLANTED
 
 TESTS = Path(__file__).parent
 

@@ -70,7 +70,7 @@ def add_to(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from distinv.testing.simulator.planted import CANARY
+    from distinv.testing.simulator.injected_bugs import CANARY
 
     if options.schedule == "list":
         return _list_schedules()
@@ -85,10 +85,10 @@ def run(options: argparse.Namespace) -> int:
         raise ConfigError("--record and --first are for many seeds: --seeds A:B")
     if options.window and not options.diagram:
         raise ConfigError("--window is the part that is drawn: add --diagram FILE.svg")
-    from distinv.testing.simulator import story
+    from distinv.testing.simulator import trace
     from distinv.testing.simulator.pictures.diagram import Window
 
-    return story.tell(
+    return trace.run_seed(
         options.seed,
         plant=plant,
         schedule=options.schedule,

@@ -40,7 +40,7 @@ from distinv.transport.memory import MemoryNetwork
 from distinv.wire.messages import StatusReply
 
 PORT = 4747
-PATIENCE_S = 60
+TIMEOUT_S = 60
 """Timeout for the cluster to recover from a fault. A jumping clock makes a long timeout free."""
 _POLL_S = 0.005
 
@@ -438,12 +438,12 @@ class MemoryCluster:
         return len(ends) == 1 and all(applied == last for applied, last in ends)
 
     async def _until(self, what: str, condition: Callable[[], bool]) -> None:
-        with anyio.move_on_after(PATIENCE_S):
+        with anyio.move_on_after(TIMEOUT_S):
             while not condition():
                 await anyio.sleep(_POLL_S)
             return
         raise AssertionError(
-            f"timed out after {PATIENCE_S} s waiting until {what}; {list(self.servers)}"
+            f"timed out after {TIMEOUT_S} s waiting until {what}; {list(self.servers)}"
         )
 
     def _make(self, server: MemoryServer) -> Cluster:

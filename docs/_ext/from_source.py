@@ -28,7 +28,7 @@ import attrs
 from distinv import config
 from distinv.cli import options as cli_options
 from distinv.cli.main import make_parser
-from distinv.testing.simulator.planted import PLANTED, TOLD_BY
+from distinv.testing.simulator.injected_bugs import EXPOSED_BY, PLANTED
 from distinv.testing.simulator.schedules import SCHEDULES
 
 # --- settings ---------------------------------------------------------------------------------
@@ -210,7 +210,7 @@ def planted_table() -> str:
     for name, bug in PLANTED.items():
         if not bug.__doc__:
             raise ValueError(f"the planted bug {name} does not say what it does")
-        shown_by = f"`{TOLD_BY[name]}`" if name in TOLD_BY else "seeds"
+        shown_by = f"`{EXPOSED_BY[name]}`" if name in EXPOSED_BY else "seeds"
         rows.append(f"| `{name}` | {_cell(' '.join(bug.__doc__.split()))} | {shown_by} |")
     return "\n".join(rows)
 
@@ -219,9 +219,9 @@ def schedules_table() -> str:
     """The schedules with a name, and the story of each."""
     rows = ["| name | story |", "|---|---|"]
     for name, schedule in SCHEDULES.items():
-        if not schedule.story.__doc__:
+        if not schedule.script.__doc__:
             raise ValueError(f"the schedule {name} does not tell what it is about")
-        rows.append(f"| `{name}` | {_cell(' '.join(schedule.story.__doc__.split()))} |")
+        rows.append(f"| `{name}` | {_cell(' '.join(schedule.script.__doc__.split()))} |")
     return "\n".join(rows)
 
 

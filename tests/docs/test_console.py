@@ -16,8 +16,8 @@ from documents import PAGES, ROOT
 from distinv.cli.main import make_parser
 from distinv.cli.options import CLUSTER_VARIABLE
 from distinv.testing.fuzzing import __main__ as fuzzing
+from distinv.testing.simulator.injected_bugs import CANARY, PLANTED
 from distinv.testing.simulator.plan import draw_plan
-from distinv.testing.simulator.planted import CANARY, PLANTED
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.simulation import simulate
 

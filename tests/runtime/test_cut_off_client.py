@@ -12,7 +12,7 @@ from distinv.credentials.key_file import key_print
 from distinv.errors import InvalidRequest
 from distinv.server.client_handler import ClientHandler
 from distinv.testing import MemoryCluster, jumping_clock
-from distinv.testing.cluster import PATIENCE_S, CutNetwork
+from distinv.testing.cluster import TIMEOUT_S, CutNetwork
 from distinv.transport.api import Address
 
 pytestmark = pytest.mark.anyio
@@ -65,7 +65,7 @@ async def test_cut_off_client_writes_through_followers() -> None:
             assert (await late.ship({"MUG": 1})).levels[0].on_hand == 79
 
         network.closed = None
-        with anyio.fail_after(PATIENCE_S):
+        with anyio.fail_after(TIMEOUT_S):
             while leader.name not in [each.name for each in inventory.servers if each.home]:
                 await _sell(inventory, 1)
                 await anyio.sleep(0.01)

@@ -39,7 +39,7 @@ class Diary:
         self.descriptor = -1
         self.kept = MemoryStorage()
         self.kept.recover()
-        self.refusal = "recover() has not been called"
+        self.unusable_reason = "recover() has not been called"
 
     @property
     def path(self) -> Path:
@@ -55,7 +55,7 @@ class Diary:
         torn = end < os.fstat(self.descriptor).st_size
         os.ftruncate(self.descriptor, end)
         os.lseek(self.descriptor, end, os.SEEK_SET)
-        self.refusal = ""
+        self.unusable_reason = ""
         return self.recovered(torn)
 
     def lock(self) -> None:
@@ -98,7 +98,7 @@ class Diary:
         try:
             self.kept.commit(records)
         except StorageError as error:
-            self.refusal = str(error)
+            self.unusable_reason = str(error)
             raise
         self.write(frame(msgspec.msgpack.encode(list(records))))
 
@@ -111,11 +111,11 @@ class Diary:
         return self.kept.read(first, last, max_bytes)
 
     def close(self) -> None:
-        self.refusal = self.refusal or "the storage is closed"
+        self.unusable_reason = self.unusable_reason or "the storage is closed"
         if self.descriptor >= 0:
             os.close(self.descriptor)
             self.descriptor = -1
 
     def check(self) -> None:
-        if self.refusal:
-            raise StorageError(self.refusal)
+        if self.unusable_reason:
+            raise StorageError(self.unusable_reason)

@@ -31,7 +31,7 @@ from distinv.election.bully import Bully
 from distinv.election.ring import Ring
 from distinv.entry import Ballot, NodeId
 from distinv.testing import ElectionSuite
-from distinv.testing.simulator.planted import CANARY, PLANTED
+from distinv.testing.simulator.injected_bugs import CANARY, PLANTED
 
 TestBully = ElectionSuite.of(Bully)
 TestRing = ElectionSuite.of(Ring)

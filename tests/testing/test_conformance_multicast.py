@@ -22,7 +22,7 @@ from distinv.multicast.fanout import Fanout, fanout
 from distinv.multicast.group import group
 from distinv.testing import MulticastSuite
 from distinv.testing.conformance.assembly import Assembly, _are_prefixes
-from distinv.testing.simulator.planted import CANARY, PLANTED
+from distinv.testing.simulator.injected_bugs import CANARY, PLANTED
 
 TestFanout = MulticastSuite.of(fanout)
 TestGroup = MulticastSuite.of(group)

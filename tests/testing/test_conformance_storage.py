@@ -226,7 +226,7 @@ class UsableAfterFailure(Diary):
         try:
             super().commit(records)
         except StorageError:
-            self.refusal, self.kept = "", MemoryStorage()
+            self.unusable_reason, self.kept = "", MemoryStorage()
             self.kept.recover()
             self.kept.commit([IdentityRecord(7, "shop")])
             assert before is not self.kept
@@ -237,8 +237,8 @@ class WrongException(Diary):
     """Raises `ValueError` instead of `StorageError`."""
 
     def check(self) -> None:
-        if self.refusal:
-            raise ValueError(self.refusal)
+        if self.unusable_reason:
+            raise ValueError(self.unusable_reason)
 
 
 class ReadsAfterClose(Diary):

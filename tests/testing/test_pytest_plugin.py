@@ -181,7 +181,7 @@ async def test_memory_server_failure_does_not_fail_the_test(distinv_cluster: Mem
 async def test_memory_cluster_timeout_names_the_awaited_condition(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("distinv.testing.cluster.PATIENCE_S", 1)
+    monkeypatch.setattr("distinv.testing.cluster.TIMEOUT_S", 1)
     cluster = MemoryCluster(2, expect=3)
     with pytest.raises(
         AssertionError, match=r"after 1 s waiting until the servers are ready; .*server-0"

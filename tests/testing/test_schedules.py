@@ -10,8 +10,8 @@ from attrs import evolve
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
-from distinv.testing.simulator import campaign, story
-from distinv.testing.simulator.planted import CANARY, PLANTED, TOLD_BY
+from distinv.testing.simulator import campaign, trace
+from distinv.testing.simulator.injected_bugs import CANARY, EXPOSED_BY, PLANTED
 from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.shrink import failure_class
@@ -50,9 +50,9 @@ def test_schedule_runs_to_completion_for_many_seeds(name: str) -> None:
         assert outcome.commands > 0
 
 
-@pytest.mark.parametrize("bug", TOLD_BY)
+@pytest.mark.parametrize("bug", EXPOSED_BY)
 def test_schedule_exposes_its_injected_bug(bug: str) -> None:
-    assert first_failing(bug, TOLD_BY[bug], "safety", "liveness") is not None
+    assert first_failing(bug, EXPOSED_BY[bug], "safety", "liveness") is not None
 
 
 def test_swap_schedule_exposes_ignoring_the_old_voter_set() -> None:
@@ -61,7 +61,7 @@ def test_swap_schedule_exposes_ignoring_the_old_voter_set() -> None:
 
 
 def test_every_schedule_has_a_distinct_summary() -> None:
-    assert set(TOLD_BY.values()) <= set(SCHEDULES)
+    assert set(EXPOSED_BY.values()) <= set(SCHEDULES)
     assert len({schedule.summary for schedule in SCHEDULES.values()}) == len(SCHEDULES)
     assert all(schedule.summary.endswith(".") for schedule in SCHEDULES.values())
 
@@ -190,7 +190,7 @@ def test_failing_schedule_prints_the_replay_command(capsys: pytest.CaptureFixtur
     assert campaign.run(seeds=seeds, jobs=1, plant=bug, schedule=name, settings=LIGHT) == 1
     printed = capsys.readouterr().out
     assert f"distinv simulate --seed {seed} --trace --schedule {name} --plant {bug}" in printed
-    assert story.tell(seed, plant=bug, schedule=name, settings=LIGHT) == 1
+    assert trace.run_seed(seed, plant=bug, schedule=name, settings=LIGHT) == 1
 
 
 def test_failing_schedule_can_be_shrunk(
@@ -202,7 +202,7 @@ def test_failing_schedule_can_be_shrunk(
 
     monkeypatch.setitem(SCHEDULES, "fails", schedule_of(fails))
     seed = next(seed for seed in range(40) if SCHEDULES["fails"].draw(seed).clients > 1)
-    assert story.tell(seed, plant=CANARY, schedule="fails", shrink=True) == 1
+    assert trace.run_seed(seed, plant=CANARY, schedule="fails", shrink=True) == 1
     again = capsys.readouterr().out.splitlines()[-1]
     assert f"--schedule fails --plant {CANARY} --set clients=1 " in again
 

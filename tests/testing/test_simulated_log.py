@@ -9,8 +9,8 @@ from distinv.sharedlog import records, relay
 from distinv.sharedlog.api import ValueTooLarge
 from distinv.testing.simulator.fault_generator import LATER_SEEDS
 from distinv.testing.simulator.faults import Blank, ChangeVote, Clog, HandOver, Revoke
+from distinv.testing.simulator.injected_bugs import SHARED_LOG_BUGS
 from distinv.testing.simulator.plan import draw_plan
-from distinv.testing.simulator.planted import SHARED_LOG_BUGS
 from distinv.testing.simulator.shared_log import SimLog
 from distinv.testing.simulator.simulation import simulate
 from distinv.wire.batch import decode_batch

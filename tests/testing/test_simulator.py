@@ -16,7 +16,7 @@ from small_plans import MS, SPLIT, calm_plan
 
 from distinv.cli.main import main
 from distinv.errors import ConfigError
-from distinv.testing.simulator import campaign, story
+from distinv.testing.simulator import campaign, trace
 from distinv.testing.simulator.fault_generator import LATER_SEEDS
 from distinv.testing.simulator.faults import (
     KINDS,
@@ -29,8 +29,8 @@ from distinv.testing.simulator.faults import (
     Stall,
 )
 from distinv.testing.simulator.hostile import HOSTILE
+from distinv.testing.simulator.injected_bugs import CANARY, EXPOSED_BY, PLANTED, SHARED_LOG_BUGS
 from distinv.testing.simulator.plan import BOUNDS, LEFTOVERS, SETTINGS, Plan, draw_plan
-from distinv.testing.simulator.planted import CANARY, PLANTED, SHARED_LOG_BUGS, TOLD_BY
 from distinv.testing.simulator.shrink import Shrinker, failure_class
 from distinv.testing.simulator.simulation import Outcome, simulate
 
@@ -86,7 +86,7 @@ def draw(monkeypatch: pytest.MonkeyPatch) -> Callable[[Plan], None]:
     """Return a function that makes the CLI commands use the same plan for every seed."""
 
     def use(plan: Plan) -> None:
-        for module in (campaign, story):
+        for module in (campaign, trace):
             monkeypatch.setattr(module, "draw_plan", lambda seed: plan)
 
     return use
@@ -135,7 +135,7 @@ def test_different_seeds_produce_different_runs() -> None:
 # --- injected bugs --------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("bug", [bug for bug in PLANTED if bug not in TOLD_BY | SHARED_LOG_BUGS])
+@pytest.mark.parametrize("bug", [bug for bug in PLANTED if bug not in EXPOSED_BY | SHARED_LOG_BUGS])
 def test_simulator_detects_injected_bug(bug: str) -> None:
     found = first_found(bug)
     assert simulate(found.seed, plan=found.plan).failure == "", "the run must pass without the bug"
@@ -235,7 +235,7 @@ def test_simulation_runs_at_both_bounds_of_each_setting(name: str) -> None:
 def test_unknown_fault_number_is_rejected(number: int) -> None:
     last = len(draw_plan(7).faults) - 1
     with pytest.raises(ConfigError, match=rf"unknown fault {number}; .* 0\.\.{last}$"):
-        story.tell(7, faults=[0, number])
+        trace.run_seed(7, faults=[0, number])
 
 
 @pytest.mark.parametrize("arguments", [["--seeds=-5:3"], ["--seed", "-1"], ["--seed", "x"]])
@@ -352,7 +352,7 @@ def test_failing_seed_prints_the_replay_command(
     assert f"{len(seeds)} schedules" not in printed, "the campaign should stop early"
     failing = next(line for line in printed.splitlines() if " fails: " in line).split()[1]
     assert f"distinv simulate --seed {failing} --trace --plant {CANARY}" in printed
-    assert story.tell(int(failing), plant=CANARY) == 1
+    assert trace.run_seed(int(failing), plant=CANARY) == 1
 
 
 def test_default_seed_range_is_derived_from_the_time(
@@ -428,7 +428,7 @@ def test_corrupt_record_file_is_rejected_and_left_unchanged(record: Path) -> Non
 
 
 def test_single_seed_prints_its_digest_first(capsys: pytest.CaptureFixture[str]) -> None:
-    assert story.tell(5, trace=True) == 0
+    assert trace.run_seed(5, trace=True) == 0
     first, *lines = capsys.readouterr().out.splitlines()
     word, digest = first.split()
     assert word == "trace"
@@ -438,7 +438,7 @@ def test_single_seed_prints_its_digest_first(capsys: pytest.CaptureFixture[str])
 
 
 def test_replay_command_includes_plan_changes(capsys: pytest.CaptureFixture[str]) -> None:
-    assert story.tell(5, settings=["clients=1"], faults=[0], json=True) == 0
+    assert trace.run_seed(5, settings=["clients=1"], faults=[0], json=True) == 0
     report = json.loads(capsys.readouterr().out)
     assert report["again"] == "distinv simulate --seed 5 --trace --set clients=1 --faults 0"
 
@@ -446,7 +446,7 @@ def test_replay_command_includes_plan_changes(capsys: pytest.CaptureFixture[str]
 def test_passing_seed_cannot_be_shrunk(draw: Callable[[Plan], None]) -> None:
     draw(TINY)
     with pytest.raises(ConfigError, match="nothing to shrink"):
-        story.tell(5, shrink=True)
+        trace.run_seed(5, shrink=True)
 
 
 def test_interrupted_shrink_prints_the_smallest_run_so_far(
@@ -462,7 +462,7 @@ def test_interrupted_shrink_prints_the_smallest_run_so_far(
         raise KeyboardInterrupt
 
     monkeypatch.setattr(Shrinker, "shrink", interrupted)
-    assert story.tell(seed, plant=CANARY, shrink=True) == 1
+    assert trace.run_seed(seed, plant=CANARY, shrink=True) == 1
     printed = capsys.readouterr()
     assert "run 1: " in printed.err
     assert "the smallest so far" in printed.err

@@ -16,7 +16,7 @@ from player import CHECKS, play
 from script import Command, ScriptError, perform
 
 from distinv.entry import Ballot, EntryKind, NodeId, make_entry
-from distinv.testing.simulator.planted import PLANTED
+from distinv.testing.simulator.injected_bugs import PLANTED
 
 B = NodeId(2)
 HERE = Path(__file__).parent

@@ -6,6 +6,6 @@ the plan in a `world` of `servers`, each with a `disk`, and `clients` that run a
 progress remains possible. `schedules` are scripted scenarios that replace the random faults.
 
 `campaign` runs many seeds, `trace` prints a single run, and `shrink` minimizes a failing run. The
-bugs in `planted` prove that the checkers detect failures, and the `hostile` elections
+bugs in `injected_bugs` prove that the checkers detect failures, and the `hostile` elections
 prove that safety does not depend on the election.
 """

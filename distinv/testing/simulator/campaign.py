@@ -19,8 +19,8 @@ import msgspec
 import distinv
 from distinv.errors import ConfigError
 from distinv.testing.simulator.faults import KINDS
+from distinv.testing.simulator.injected_bugs import PLANTED
 from distinv.testing.simulator.plan import draw_plan
-from distinv.testing.simulator.planted import PLANTED
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.simulation import simulate
 
@@ -246,7 +246,7 @@ def run(
 ) -> int:
     """Run the seeds, print the results, and return the exit status (1 if any seed fails).
 
-    `plant` names a bug from `planted.PLANTED` to inject. `schedule` names an entry of
+    `plant` names a bug from `injected_bugs.PLANTED` to inject. `schedule` names an entry of
     `schedules.SCHEDULES` that replaces the random faults. `settings`, such as "multicast=group",
     are applied to every plan. Results are saved to the file `record`, and seeds that it already
     contains are counted but not rerun. `first_failure` stops after the first chunk that contains a

@@ -73,14 +73,14 @@ class Schedule:
     """A named script and the cluster that it runs on."""
 
     name: str
-    story: Callable[[Scenario], Script]
+    script: Callable[[Scenario], Script]
     servers: int
     late: tuple[int, ...]
     """Servers that the script starts itself. The others begin as a bootstrapped cluster."""
 
     @property
     def summary(self) -> str:
-        return (self.story.__doc__ or "").partition("\n")[0]
+        return (self.script.__doc__ or "").partition("\n")[0]
 
     def draw(self, seed: int) -> Plan:
         """Generate the seed's plan for this schedule, without random faults."""
@@ -114,7 +114,7 @@ class Scenario:
         self.servers = run.servers
         self.clients = run.clients
         self.random = Random(f"story {run.world.seed} {run.plan.stream}")
-        self._script = schedule.story(self)
+        self._script = schedule.script(self)
         self._awaited: Until | Heal | None = next(self._script, None)
         self.healing: tuple[SimServer, ...] | None = None
         """The servers to heal, once the script has yielded `Heal`."""

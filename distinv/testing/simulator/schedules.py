@@ -28,9 +28,9 @@ SCHEDULES: dict[str, Schedule] = {}
 def _schedule(
     name: str, *, servers: int, late: tuple[int, ...] = ()
 ) -> Callable[[Callable[[Scenario], Script]], Callable[[Scenario], Script]]:
-    def keep(story: Callable[[Scenario], Script]) -> Callable[[Scenario], Script]:
-        SCHEDULES[name] = Schedule(name, story, servers, late)
-        return story
+    def keep(script: Callable[[Scenario], Script]) -> Callable[[Scenario], Script]:
+        SCHEDULES[name] = Schedule(name, script, servers, late)
+        return script
 
     return keep
 

@@ -79,7 +79,7 @@ class Settings:
     kinds: tuple[Kind, ...] = plan.ALL
     seed: int = field(factory=lambda: SystemRandom().randrange(1_000_000))
     plant: str = ""
-    """Name of a bug from `simulator.planted` to inject. The campaign should then fail."""
+    """Name of a bug from `simulator.injected_bugs` to inject. The campaign should then fail."""
     history: Path | None = None
     """Output file for the history. Without it, the history is kept only on failure."""
     log: str = ""

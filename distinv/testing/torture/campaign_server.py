@@ -18,7 +18,7 @@ from distinv import config
 from distinv.core.events import LogEvent
 from distinv.errors import ConfigError
 from distinv.sharedlog.worker import LogWorker
-from distinv.testing.simulator.planted import PLANTED
+from distinv.testing.simulator.injected_bugs import PLANTED
 
 _PLANT = "--plant"
 _TWICE = "--twice"

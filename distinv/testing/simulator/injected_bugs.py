@@ -261,7 +261,7 @@ PLANTED: dict[str, Bug] = {
     **SHARED_LOG_BUGS,
 }
 
-TOLD_BY = {
+EXPOSED_BY = {
     "ballot-forgotten": "promise-and-restart",
     "old-set-forgotten": "unsynced-change",
     "dismissed-too-early": "leavers-switched-off",

@@ -11,16 +11,16 @@ from pathlib import Path
 
 from distinv.errors import ConfigError
 from distinv.testing.simulator.campaign import check_plant, check_schedule, replay_command
+from distinv.testing.simulator.injected_bugs import PLANTED
 from distinv.testing.simulator.pictures.diagram import Picture, Window, draw
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
-from distinv.testing.simulator.planted import PLANTED
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.shrink import Shrinker
 from distinv.testing.simulator.simulation import Outcome, simulate
 
 
-def tell(
+def run_seed(
     seed: int,
     *,
     plant: str | None = None,
