@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from distinv.testing.simulator.injected_bugs import PLANTED
+from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 
 TESTS = Path(__file__).parent
 
@@ -263,12 +263,12 @@ def test_what_would_fail_is_there(trap: str) -> None:
         elif witness.endswith(".txt"):
             assert (TESTS / "transcripts" / witness).is_file(), witness
         else:
-            assert witness.removeprefix("plant ") in PLANTED, witness
+            assert witness.removeprefix("plant ") in INJECTED_BUGS, witness
 
 
 def test_every_scene_and_every_planted_bug_is_about_a_trap() -> None:
     named = {witness for witnesses in TRAPS.values() for witness in witnesses}
     scenes = {path.name for path in (TESTS / "transcripts").glob("*.txt")}
-    plants = {f"plant {name}" for name in PLANTED}
+    plants = {f"plant {name}" for name in INJECTED_BUGS}
     assert scenes - named == {"old-ballot-entry.txt"}
     assert plants - named == {"plant minority-decides", "plant promise-before-sync"}

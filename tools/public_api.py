@@ -47,7 +47,7 @@ PUBLIC = {
     "Tests": """
         distinv.testing distinv.testing.pytest_plugin distinv.testing.log_services
         distinv.testing.processes distinv.testing.server_process
-        distinv.testing.simulator.injected_bugs:PLANTED distinv.testing.simulator.schedules:SCHEDULES
+        distinv.testing.simulator.planted:PLANTED distinv.testing.simulator.schedules:SCHEDULES
         distinv.testing.torture.checker:check distinv.testing.torture.history:Call
     """,
 }

@@ -1,9 +1,9 @@
 """Cluster settings: the protocol version and shared limits, recorded in the log.
 
-Once all servers support the settings, the leader appends an `ClusterSettings` ahead of its next commands.
-The settings therefore change at a single log position, and a cluster without commands has no such
-entry. An operation of a newer protocol is accepted only after that protocol's `ClusterSettings` has been
-applied.
+Once all servers support the settings, the leader appends an `ClusterSettings` ahead of its next
+commands. The settings therefore change at a single log position, and a cluster without commands has
+no such entry. An operation of a newer protocol is accepted only after that protocol's
+`ClusterSettings` has been applied.
 """
 
 from __future__ import annotations

@@ -62,7 +62,9 @@ class Machine(Protocol):
         ...
 
     def apply(self, entry: Entry, *, build_results: bool = True) -> Sequence[CommandResult]:
-        """Apply an entry. If `build_results` is false, the results are not needed and may be omitted."""
+        """Apply an entry. If `build_results` is false, the results are not needed and may be
+        omitted.
+        """
         ...
 
     @property
@@ -129,7 +131,9 @@ class Machine(Protocol):
         ...
 
     def is_slow_query(self, data: bytes) -> bool:
-        """Return whether a query is slow and must run through `slow_query_reader` instead of `query`."""
+        """Return whether a query is slow and must run through `slow_query_reader` instead of
+        `query`.
+        """
         ...
 
     def slow_query_reader(self, data: bytes) -> Callable[[], bytes]:

@@ -28,7 +28,7 @@ import attrs
 from distinv import config
 from distinv.cli import options as cli_options
 from distinv.cli.main import make_parser
-from distinv.testing.simulator.injected_bugs import EXPOSED_BY, PLANTED
+from distinv.testing.simulator.injected_bugs import EXPOSED_BY, INJECTED_BUGS
 from distinv.testing.simulator.schedules import SCHEDULES
 
 # --- settings ---------------------------------------------------------------------------------
@@ -207,7 +207,7 @@ def options_table(name: str) -> str:
 def planted_table() -> str:
     """The bugs that can be planted, and what each does."""
     rows = ["| name | what it does | shown by |", "|---|---|---|"]
-    for name, bug in PLANTED.items():
+    for name, bug in INJECTED_BUGS.items():
         if not bug.__doc__:
             raise ValueError(f"the planted bug {name} does not say what it does")
         shown_by = f"`{EXPOSED_BY[name]}`" if name in EXPOSED_BY else "seeds"

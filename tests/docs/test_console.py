@@ -16,7 +16,7 @@ from documents import PAGES, ROOT
 from distinv.cli.main import make_parser
 from distinv.cli.options import CLUSTER_VARIABLE
 from distinv.testing.fuzzing import __main__ as fuzzing
-from distinv.testing.simulator.injected_bugs import CANARY, PLANTED
+from distinv.testing.simulator.injected_bugs import CANARY, INJECTED_BUGS
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.simulation import simulate
@@ -103,7 +103,7 @@ def test_the_seed_shows_the_bug(command: Command) -> None:
     plan = plan.changed(options.set)
     if options.faults is not None:
         plan = plan.only(options.faults)
-    with PLANTED[bug]():
+    with INJECTED_BUGS[bug]():
         outcome = simulate(options.seed, plan=plan, schedule=schedule)
     assert outcome.failure, " ".join(command.words)
 

@@ -56,7 +56,7 @@ def test_transfer_without_target_lets_core_choose(admin: AdminRequests) -> None:
 
 
 @pytest.mark.parametrize(
-    ("situation", "failed"),
+    ("view", "failed"),
     [
         (FOLLOWS, QueryFailed(7, "not_leader", "not_leader", 31, ADDRESS)),
         (ALONE, QueryFailed(7, "no_leader", "no_leader", 0, None)),

@@ -31,7 +31,7 @@ from distinv.election.bully import Bully
 from distinv.election.ring import Ring
 from distinv.entry import Ballot, NodeId
 from distinv.testing import ElectionSuite
-from distinv.testing.simulator.injected_bugs import CANARY, PLANTED
+from distinv.testing.simulator.injected_bugs import CANARY, INJECTED_BUGS
 
 TestBully = ElectionSuite.of(Bully)
 TestRing = ElectionSuite.of(Ring)
@@ -342,7 +342,7 @@ def test_suite_reports_a_safety_violation() -> None:
         for seed in range(100):
             suite.test_clusters_under_faults_are_safe_and_live(seed)
 
-    with PLANTED[CANARY](), pytest.raises(AssertionError, match=r"seed \d+: safety"):
+    with INJECTED_BUGS[CANARY](), pytest.raises(AssertionError, match=r"seed \d+: safety"):
         run_them_all()
 
 

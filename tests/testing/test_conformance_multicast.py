@@ -22,7 +22,7 @@ from distinv.multicast.fanout import Fanout, fanout
 from distinv.multicast.group import group
 from distinv.testing import MulticastSuite
 from distinv.testing.conformance.assembly import Assembly, _are_prefixes
-from distinv.testing.simulator.injected_bugs import CANARY, PLANTED
+from distinv.testing.simulator.injected_bugs import CANARY, INJECTED_BUGS
 
 TestFanout = MulticastSuite.of(fanout)
 TestGroup = MulticastSuite.of(group)
@@ -241,7 +241,7 @@ def test_suite_reports_a_safety_violation() -> None:
         for seed in range(100):
             suite.test_clusters_under_faults_are_safe_and_live(seed)
 
-    with PLANTED[CANARY](), pytest.raises(AssertionError, match=r"seed \d+: safety"):
+    with INJECTED_BUGS[CANARY](), pytest.raises(AssertionError, match=r"seed \d+: safety"):
         run_them_all()
 
 

@@ -11,7 +11,7 @@ from attrs import evolve
 from distinv.cli.main import main
 from distinv.errors import ConfigError
 from distinv.testing.simulator import campaign, trace
-from distinv.testing.simulator.injected_bugs import CANARY, EXPOSED_BY, PLANTED
+from distinv.testing.simulator.injected_bugs import CANARY, EXPOSED_BY, INJECTED_BUGS
 from distinv.testing.simulator.scenario import Heal, Scenario, Schedule, Script
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.shrink import failure_class
@@ -27,7 +27,7 @@ def run_light(schedule: Schedule, seed: int, *, trace: bool = False) -> Outcome:
 
 def first_failing(bug: str, name: str, *kinds: str) -> int | None:
     """Return the first seed with which the schedule fails in one of these ways."""
-    with PLANTED[bug]():
+    with INJECTED_BUGS[bug]():
         runs = (run_light(SCHEDULES[name], seed) for seed in range(30))
         return next((run.seed for run in runs if failure_class(run) in kinds), None)
 

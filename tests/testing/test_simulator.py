@@ -29,7 +29,12 @@ from distinv.testing.simulator.faults import (
     Stall,
 )
 from distinv.testing.simulator.hostile import HOSTILE
-from distinv.testing.simulator.injected_bugs import CANARY, EXPOSED_BY, PLANTED, SHARED_LOG_BUGS
+from distinv.testing.simulator.injected_bugs import (
+    CANARY,
+    EXPOSED_BY,
+    INJECTED_BUGS,
+    SHARED_LOG_BUGS,
+)
 from distinv.testing.simulator.plan import BOUNDS, LEFTOVERS, SETTINGS, Plan, draw_plan
 from distinv.testing.simulator.shrink import Shrinker, failure_class
 from distinv.testing.simulator.simulation import Outcome, simulate
@@ -74,7 +79,7 @@ TARGETED_PLANS = {
 @cache
 def first_found(bug: str) -> Outcome:
     """Return the first run that violates safety with the bug injected."""
-    with PLANTED[bug]():
+    with INJECTED_BUGS[bug]():
         runs = (simulate(seed, plan=TARGETED_PLANS.get(bug)) for seed in range(60))
         found = next((run for run in runs if failure_class(run) == "safety"), None)
     assert found is not None, f"{bug} was not found"
@@ -135,7 +140,9 @@ def test_different_seeds_produce_different_runs() -> None:
 # --- injected bugs --------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("bug", [bug for bug in PLANTED if bug not in EXPOSED_BY | SHARED_LOG_BUGS])
+@pytest.mark.parametrize(
+    "bug", [bug for bug in INJECTED_BUGS if bug not in EXPOSED_BY | SHARED_LOG_BUGS]
+)
 def test_simulator_detects_injected_bug(bug: str) -> None:
     found = first_found(bug)
     assert simulate(found.seed, plan=found.plan).failure == "", "the run must pass without the bug"
@@ -146,7 +153,7 @@ def test_simulator_detects_injected_bug(bug: str) -> None:
     "bug", [CANARY, "read-unconfirmed", "retry-applied-twice", "expired-by-own-clock"]
 )
 def test_random_plans_detect_injected_bug(bug: str) -> None:
-    with PLANTED[bug]():
+    with INJECTED_BUGS[bug]():
         assert any(failure_class(simulate(seed)) == "safety" for seed in range(300))
 
 
@@ -155,7 +162,7 @@ def test_shrinker_removes_irrelevant_faults() -> None:
     seed = first_found(CANARY).seed
 
     def run(plan: Plan) -> Outcome:
-        with PLANTED[CANARY]():
+        with INJECTED_BUGS[CANARY]():
             return simulate(seed, plan=plan)
 
     failed = next(filter(failure_class, (run(evolve(whole, stream=n)) for n in range(20))))

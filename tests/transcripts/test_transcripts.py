@@ -16,7 +16,7 @@ from player import CHECKS, play
 from script import Command, ScriptError, perform
 
 from distinv.entry import Ballot, EntryKind, NodeId, make_entry
-from distinv.testing.simulator.injected_bugs import PLANTED
+from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 
 B = NodeId(2)
 HERE = Path(__file__).parent
@@ -88,7 +88,7 @@ NOTICED = {
 
 @pytest.mark.parametrize("bug", NOTICED)
 def test_transcript_cannot_be_regenerated_with_an_injected_bug(bug: str) -> None:
-    with PLANTED[bug](), pytest.raises(ScriptError, match=r"\.txt:\d+: .*FAILED"):
+    with INJECTED_BUGS[bug](), pytest.raises(ScriptError, match=r"\.txt:\d+: .*FAILED"):
         play(HERE / f"{NOTICED[bug]}.txt")
 
 

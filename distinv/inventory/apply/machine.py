@@ -191,7 +191,8 @@ class StateMachine:
         if state.protocol > 1:
             limits = with_shared_limits(limits, state.limits)
         self.limits = LIMITS if limits == LIMITS else limits
-        """The limits in force. Shared limits come from the log once it contains an `ClusterSettings`.
+        """The limits in force. Shared limits come from the log once it contains an
+        `ClusterSettings`.
 
         Default limits are the very `LIMITS` object used to validate incoming commands, so that a
         lookup in the decode cache does not have to compare sixty numbers.

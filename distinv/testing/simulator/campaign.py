@@ -19,7 +19,7 @@ import msgspec
 import distinv
 from distinv.errors import ConfigError
 from distinv.testing.simulator.faults import KINDS
-from distinv.testing.simulator.injected_bugs import PLANTED
+from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 from distinv.testing.simulator.plan import draw_plan
 from distinv.testing.simulator.schedules import SCHEDULES
 from distinv.testing.simulator.simulation import simulate
@@ -181,7 +181,7 @@ def _run_chunk(
     began: Counter[str] = Counter()
     drawn = 0
     digest = hashlib.blake2b(digest_size=8)
-    with PLANTED[plant]() if plant else nullcontext():
+    with INJECTED_BUGS[plant]() if plant else nullcontext():
         for seed in seeds:
             scripted = SCHEDULES[schedule] if schedule else None
             plan = (scripted.draw(seed) if scripted else draw_plan(seed)).changed(settings)
@@ -246,7 +246,7 @@ def run(
 ) -> int:
     """Run the seeds, print the results, and return the exit status (1 if any seed fails).
 
-    `plant` names a bug from `injected_bugs.PLANTED` to inject. `schedule` names an entry of
+    `plant` names a bug from `injected_bugs.INJECTED_BUGS` to inject. `schedule` names an entry of
     `schedules.SCHEDULES` that replaces the random faults. `settings`, such as "multicast=group",
     are applied to every plan. Results are saved to the file `record`, and seeds that it already
     contains are counted but not rerun. `first_failure` stops after the first chunk that contains a
@@ -279,8 +279,8 @@ def run(
 
 
 def check_plant(plant: str | None) -> None:
-    if plant is not None and plant not in PLANTED:
-        raise ConfigError(f"unknown bug {plant!r}; choose from {', '.join(PLANTED)}")
+    if plant is not None and plant not in INJECTED_BUGS:
+        raise ConfigError(f"unknown bug {plant!r}; choose from {', '.join(INJECTED_BUGS)}")
 
 
 def check_schedule(schedule: str | None) -> None:

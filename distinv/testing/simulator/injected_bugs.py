@@ -242,7 +242,7 @@ SHARED_LOG_BUGS: dict[str, Bug] = {
 }
 """Bugs that have an effect only with `--set shared_log=True`."""
 
-PLANTED: dict[str, Bug] = {
+INJECTED_BUGS: dict[str, Bug] = {
     CANARY: minority_decides,
     "commit-before-sync": commit_before_sync,
     "truncate-matching": truncate_matching,

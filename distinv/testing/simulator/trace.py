@@ -11,7 +11,7 @@ from pathlib import Path
 
 from distinv.errors import ConfigError
 from distinv.testing.simulator.campaign import check_plant, check_schedule, replay_command
-from distinv.testing.simulator.injected_bugs import PLANTED
+from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 from distinv.testing.simulator.pictures.diagram import Picture, Window, draw
 from distinv.testing.simulator.pictures.recording import Recording
 from distinv.testing.simulator.plan import Plan, draw_plan
@@ -53,7 +53,7 @@ def run_seed(
     recording = None if diagram is None else Recording()
 
     def run(plan: Plan, trace: bool = False, recording: Recording | None = None) -> Outcome:
-        with PLANTED[plant]() if plant else nullcontext():
+        with INJECTED_BUGS[plant]() if plant else nullcontext():
             return simulate(seed, plan=plan, trace=trace, schedule=scripted, recording=recording)
 
     outcome = run(plan, trace and not shrink, None if shrink else recording)

@@ -18,7 +18,7 @@ from distinv import config
 from distinv.core.events import LogEvent
 from distinv.errors import ConfigError
 from distinv.sharedlog.worker import LogWorker
-from distinv.testing.simulator.injected_bugs import PLANTED
+from distinv.testing.simulator.injected_bugs import INJECTED_BUGS
 
 _PLANT = "--plant"
 _TWICE = "--twice"
@@ -42,8 +42,8 @@ def program_with(bug: str = "", *, twice: bool = False) -> Sequence[str]:
 
     Raises ConfigError for an unknown bug.
     """
-    if bug and bug not in PLANTED:
-        raise ConfigError(f"unknown bug {bug!r}; choose from {', '.join(PLANTED)}")
+    if bug and bug not in INJECTED_BUGS:
+        raise ConfigError(f"unknown bug {bug!r}; choose from {', '.join(INJECTED_BUGS)}")
     switches = (*((_TWICE,) if twice else ()), *((_PLANT, bug) if bug else ()))
     return ("-m", "distinv.testing.torture.campaign_server", *switches)
 
@@ -71,7 +71,7 @@ def _run(arguments: Sequence[str]) -> int:
         arguments = arguments[1:]
     if arguments[0] != _PLANT:
         return main(arguments)
-    with PLANTED[arguments[1]]():
+    with INJECTED_BUGS[arguments[1]]():
         return main(arguments[2:])
 
 
