@@ -1,4 +1,4 @@
-"""What somebody gives as a key: any form in which a key or a credential is saved or pasted."""
+"""Loading keys and credentials in every form in which they may be saved or pasted."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def test_new_keys_differ() -> None:
     ],
     ids=["raw", "hex", "hex line", "base64", "Notepad", "PowerShell", "big endian", "echo"],
 )
-def test_key_files(tmp_path: Path, content: bytes) -> None:
+def test_load_key_accepts_common_file_encodings(tmp_path: Path, content: bytes) -> None:
     path = written(tmp_path, content)
     assert load_key(path) == load_key(str(path)) == load_secret(path) == KEY
 
@@ -63,19 +63,19 @@ def test_key_files(tmp_path: Path, content: bytes) -> None:
     ],
     ids=["as written", "Notepad", "PowerShell", "pasted", "by mail", "on one line"],
 )
-def test_credential_files(tmp_path: Path, content: bytes) -> None:
+def test_load_secret_accepts_reformatted_credential_files(tmp_path: Path, content: bytes) -> None:
     assert load_secret(written(tmp_path, content)) == TILL
     assert load_secret(content) == TILL
 
 
 @pytest.mark.parametrize("name", ["a", "ab", "abc"])
-def test_quotes_do_no_harm_to_a_credential_of_any_length(name: str) -> None:
+def test_quoted_credential_of_any_length_is_accepted(name: str) -> None:
     credential = make_credential(KEY, make_claims(name, "till"))
     line = write_credential(credential).splitlines()[1]
     assert load_secret(f'"{line}" \r\n'.encode()) == credential
 
 
-def test_what_is_no_file() -> None:
+def test_loaders_pass_through_values_that_are_not_paths() -> None:
     assert load_key(None) is None
     assert load_key(KEY) == KEY
     assert load_secret(TILL) is TILL
@@ -95,30 +95,30 @@ def test_what_is_no_file() -> None:
         (b"distinv-credential:", "damaged: copy the file again"),
     ],
 )
-def test_bad_files(tmp_path: Path, content: bytes, words: str) -> None:
+def test_load_secret_rejects_invalid_files(tmp_path: Path, content: bytes, words: str) -> None:
     with pytest.raises(ConfigError, match=words):
         load_secret(written(tmp_path, content))
 
 
-def test_a_credential_cannot_serve(tmp_path: Path) -> None:
-    with pytest.raises(ConfigError, match="the credential of 'till-7', and only the cluster key"):
+def test_load_key_rejects_a_credential(tmp_path: Path) -> None:
+    with pytest.raises(ConfigError, match="the credential of 'till-7', but the cluster key"):
         load_key(written(tmp_path, TEXT.encode()))
 
 
-def test_other_bad_keys(tmp_path: Path) -> None:
+def test_load_key_rejects_bad_paths_and_lengths(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="No such file"):
         load_key(tmp_path / "missing")
-    with pytest.raises(ConfigError, match="the cluster key itself") as raised:
+    with pytest.raises(ConfigError, match="but got a cluster key") as raised:
         load_key(KEY.hex())
-    assert KEY.hex() not in str(raised.value), "errors are read by others"
-    with pytest.raises(ConfigError, match="the name of the key file is empty"):
+    assert KEY.hex() not in str(raised.value), "the error must not leak the key"
+    with pytest.raises(ConfigError, match="the key file name is empty"):
         load_key("")
     with pytest.raises(ConfigError, match="not 5"):
         load_key(b"short")
 
 
-@pytest.mark.skipif(os.name != "posix", reason="files have no such mode")
-def test_people_are_told_when_everybody_can_read_it(
+@pytest.mark.skipif(os.name != "posix", reason="requires POSIX file modes")
+def test_world_readable_key_file_logs_a_warning(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     with caplog.at_level(logging.WARNING):

@@ -1,17 +1,18 @@
-"""Credentials: what a till, a scanner or a web shop gets instead of the cluster key.
+"""Credentials, which give a client such as a till limited rights instead of the cluster key.
 
     claims = make_claims("till-7", may="till", locations=["shop-1"])
     text = write_credential(make_credential(load_key("shop.key"), claims))
 
-A credential names its holder, what it may do and until when. Nothing of that is stored on a server:
-how the secret in it follows from the cluster key is told in `distinv.wire.keyring`.
+A credential states its holder's name, rights and expiry. Servers store none of this;
+`distinv.wire.keyring` explains how a credential's secret is derived from the cluster key.
 """
 
 from typing import TYPE_CHECKING
 
 from distinv._util.lazy import export_lazily
 
-# Lazily, because the command line imports `rights` for its help and must not wait for msgspec.
+# The exports are lazy, because the CLI imports `rights` for its help and must not wait for msgspec
+# to load.
 if TYPE_CHECKING:
     from distinv.credentials.claims import CLAIMS_BYTES_MAX as CLAIMS_BYTES_MAX
     from distinv.credentials.claims import CREDENTIAL_PREFIX as CREDENTIAL_PREFIX

@@ -19,7 +19,7 @@ from distinv.errors import ConfigError
 NAME_BYTES_MAX = 40
 LOCATIONS_MAX = 16
 CLAIMS_BYTES_MAX = 200
-"""Claims travel with every datagram of their holder."""
+"""Maximum size of encoded claims, which are sent with each of their holder's datagrams."""
 CREDENTIAL_PREFIX = "distinv-credential:"
 _NOT_BASE64 = re.compile(r"[^\w-]")
 _NUMBERS = {name: number for number, name in enumerate(RIGHTS)}
@@ -28,27 +28,27 @@ _Short = Annotated[str, Meta(min_length=1, max_length=CLAIMS_BYTES_MAX)]
 
 
 def bit_of(right: str) -> int:
-    """The right's place in `Claims.rights`."""
+    """Return the bit for a right in `Claims.rights`."""
     return 1 << _NUMBERS[right]
 
 
 class Claims(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """Who somebody is, and what they may do."""
+    """The name, rights, expiry and locations of a credential's holder."""
 
     name: _Short
-    """The actor in the ledger."""
+    """The holder's name, recorded as the actor in the ledger."""
     rights: Annotated[int, Meta(ge=0, lt=1 << 31)]
-    """One bit for each of `RIGHTS`."""
+    """Bit mask with one bit for each of `RIGHTS`."""
     expires_s: Annotated[int, Meta(ge=0, lt=1 << 40)] = 0
-    """From this second since 1970 on it is worth nothing; 0: it has no end."""
+    """Expiry time in seconds since the epoch, or 0 for no expiry."""
     locations: Annotated[tuple[_Short, ...], Meta(max_length=LOCATIONS_MAX)] = ()
-    """All that commands may touch; empty: everywhere."""
+    """Locations that the holder's commands may change; empty means all."""
 
     def may(self, right: str) -> bool:
         return bool(self.rights & bit_of(right))
 
     def lacks(self, right: str) -> str:
-        """What its holder is told who wants something that needs this right."""
+        """Return the error message for a request that needs `right`, which the holder lacks."""
         return (
             f"{self.name} may not do this: it needs the right {right!r}, and the credential allows "
             f"{', '.join(self.may_what) or 'nothing'}"
@@ -56,7 +56,7 @@ class Claims(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
     @property
     def may_what(self) -> tuple[str, ...]:
-        """The rights by their names."""
+        """Names of the granted rights."""
         return tuple(right for right in RIGHTS if self.may(right))
 
     @property
@@ -64,24 +64,26 @@ class Claims(msgspec.Struct, frozen=True, array_like=True, gc=False):
         return datetime.fromtimestamp(self.expires_s, UTC) if self.expires_s else None
 
     def __str__(self) -> str:
-        """What it allows, for people."""
+        """Return a human-readable summary of the claims."""
         where = f" at {', '.join(self.locations)}" if self.locations else ""
         until = "" if self.expires is None else f", until {self.expires:%Y-%m-%d %H:%M} UTC"
         return f"{self.name} may {', '.join(self.may_what) or 'do nothing'}{where}{until}"
 
 
 class Credential(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """What its holder has. Whoever has this is taken for the holder: keep it like a key."""
+    """A client's credential. Keep it secret, because anyone who has it can act as its holder."""
 
     claims: Claims
     key_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
-    """The fingerprint of the cluster key that it was made with."""
+    """Fingerprint of the cluster key that the credential was created with."""
     ticket_print: Annotated[bytes, Meta(min_length=4, max_length=4)]
-    """What datagrams of holders of any credential under that key name instead."""
+    """Fingerprint sent in datagrams instead of `key_print`, shared by all that key's
+    credentials.
+    """
     ticket: Annotated[bytes, Meta(min_length=1, max_length=255)]
-    """The claims as only a server can read them."""
+    """The claims, encrypted so that only servers can read them."""
     secret: Annotated[bytes, Meta(min_length=32, max_length=32)]
-    """What its datagrams are sealed with, and the answers to them."""
+    """Key that seals the holder's datagrams and the replies to them."""
 
 
 encode_claims = msgspec.msgpack.Encoder().encode
@@ -90,7 +92,7 @@ _credential_decoder = msgspec.msgpack.Decoder(Credential)
 
 
 def decode_claims(data: bytes) -> Claims | None:
-    """None for bytes that are no claims."""
+    """Decode claims, or return None if the data is invalid."""
     try:
         claims: Claims = _claims_decoder.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError):
@@ -99,25 +101,25 @@ def decode_claims(data: bytes) -> Claims | None:
 
 
 class RevokedName(NamedTuple):
-    """Nobody signs by this name any more."""
+    """A name whose credentials are revoked."""
 
     name: str
     since: datetime
     by: str
-    """Who wanted it; empty for somebody with the cluster key."""
+    """Name of the client that revoked it; empty if that client used the cluster key."""
 
 
 SEEN = b"seen"
-"""Answers who revokes a name that has been used lately."""
+"""Reply to a revocation if the revoked name was used recently."""
 
 
 def encode_revoked(revoked: Iterable[tuple[str, int, str]]) -> bytes:
-    """Names with the time in microseconds, and who wanted it."""
+    """Encode (name, time in microseconds, revoked by) tuples."""
     return msgspec.msgpack.encode(list(revoked))
 
 
 def revoked_names(data: bytes) -> tuple[RevokedName, ...]:
-    """What `encode_revoked` has made, the last one first."""
+    """Decode the output of `encode_revoked`, most recent first."""
     rows = msgspec.msgpack.decode(data, type=list[tuple[str, int, str]])
     rows.sort(key=lambda row: row[1], reverse=True)
     return tuple(
@@ -125,7 +127,7 @@ def revoked_names(data: bytes) -> tuple[RevokedName, ...]:
     )
 
 
-# --- what somebody may do, as people write it -------------------------------------------------
+# --- parsing user input -----------------------------------------------------------------------
 
 
 def make_claims(
@@ -135,32 +137,44 @@ def make_claims(
     locations: Iterable[str] = (),
     expires: str | date | timedelta | None = None,
 ) -> Claims:
-    """Check what somebody is to be allowed.
+    """Validate and build the claims for a new credential.
 
-    `may`: rights and sets of them, as a list or with commas between them. `expires`: a day, which
-    is included, a moment, or a span from now on; in UTC unless it names a zone. Raises ConfigError.
+    Args:
+        name: The holder's name, which the ledger records as the actor.
+        may: Rights or sets of rights, as an iterable or a comma-separated string.
+        locations: Locations where the holder may change stock; by default, all.
+        expires: The last valid date, a point in time, or a duration from now. A string can be an
+            ISO 8601 date or time, or a number of days such as `90d`. Times are in UTC unless they
+            have a time zone. By default the credential never expires.
+
+    Raises:
+        ConfigError: If an argument is invalid, or the claims are too large.
     """
     if not isinstance(name, str) or not name.strip() or not name.isprintable():
-        raise ConfigError(f"a credential's name is printable text, and {name!r} is not")
+        raise ConfigError(f"a credential's name must be printable text, not {name!r}")
     name = name.strip()
     if len(name.encode("utf-8", "replace")) > NAME_BYTES_MAX:
-        raise ConfigError(f"a credential's name has at most {NAME_BYTES_MAX} bytes: {name!r}")
-    places = (locations,) if isinstance(locations, str) else tuple(dict.fromkeys(locations))
-    for place in places:
-        if not place or not place.isprintable():
-            raise ConfigError(f"a location's name is printable text here, and {place!r} is not")
-    rights = _rights(may)
-    if places and "catalogue" in rights:
         raise ConfigError(
-            "items belong to no location, so who may change the catalogue cannot be limited to "
-            "some: leave out `catalogue` or the locations"
+            f"a credential's name must be at most {NAME_BYTES_MAX} bytes long: {name!r}"
+        )
+    location_names = (locations,) if isinstance(locations, str) else tuple(dict.fromkeys(locations))
+    for location in location_names:
+        if not location or not location.isprintable():
+            raise ConfigError(
+                f"a location in a credential must be printable text, not {location!r}"
+            )
+    rights = _rights(may)
+    if location_names and "catalogue" in rights:
+        raise ConfigError(
+            "the `catalogue` right cannot be limited to locations, because items belong to no "
+            "location; omit the right or the locations"
         )
     bits = sum(map(bit_of, rights))
-    claims = Claims(name, bits, _seconds(expires), places)
-    if len(places) > LOCATIONS_MAX or len(encode_claims(claims)) > CLAIMS_BYTES_MAX:
+    claims = Claims(name, bits, _seconds(expires), location_names)
+    if len(location_names) > LOCATIONS_MAX or len(encode_claims(claims)) > CLAIMS_BYTES_MAX:
         raise ConfigError(
-            f"a credential names at most {LOCATIONS_MAX} locations, in {CLAIMS_BYTES_MAX} bytes "
-            "with everything else: make several, or leave the locations out"
+            f"a credential can have at most {LOCATIONS_MAX} locations, and its claims must fit "
+            f"in {CLAIMS_BYTES_MAX} bytes; create several credentials, or omit the locations"
         )
     return claims
 
@@ -175,74 +189,79 @@ def _rights(may: str | Iterable[str]) -> tuple[str, ...]:
         found = SETS.get(word) or ((word,) if word in RIGHTS else ())
         if not found:
             raise ConfigError(
-                f"there is no right {word!r}: choose of {', '.join(RIGHTS)}, "
-                f"or of the sets {', '.join(SETS)}"
+                f"unknown right {word!r}; choose from {', '.join(RIGHTS)}, or from the sets "
+                f"{', '.join(SETS)}"
             )
         rights.update(dict.fromkeys(found))
     if not rights:
-        raise ConfigError(f"say what it may do: {', '.join([*RIGHTS, *SETS])}")
+        raise ConfigError(
+            f"at least one right is required; choose from {', '.join([*RIGHTS, *SETS])}"
+        )
     return tuple(rights)
 
 
 def _seconds(expires: str | date | timedelta | None) -> int:
-    """Raises ConfigError."""
+    """Convert an expiry to seconds since the epoch, or 0 for None. Raises ConfigError."""
     try:
         return _seconds_of(expires)
     except OverflowError:
-        raise ConfigError(f"{expires} is too far away: leave the end out") from None
+        raise ConfigError(f"expiry {expires} is too far in the future; omit it instead") from None
 
 
 def _seconds_of(expires: str | date | timedelta | None) -> int:
     if expires is None:
         return 0
     if isinstance(expires, str):
-        expires = _moment(expires.strip())
+        expires = _parse_expiry(expires.strip())
     if isinstance(expires, timedelta):
         expires = datetime.now(UTC) + expires
     elif not isinstance(expires, datetime):
         expires = datetime(expires.year, expires.month, expires.day) + timedelta(days=1)
     expires = expires.replace(tzinfo=expires.tzinfo or UTC).astimezone(UTC)
     if expires <= datetime.now(UTC):
-        raise ConfigError(f"{expires:%Y-%m-%d %H:%M} UTC is over already: give a later end")
+        raise ConfigError(f"expiry {expires:%Y-%m-%d %H:%M} UTC is in the past")
     return int(expires.timestamp())
 
 
-def _moment(text: str) -> date | timedelta:
+def _parse_expiry(text: str) -> date | timedelta:
     try:
         if text[-1:] in "dD" and text[:-1].isdigit():
             return timedelta(days=int(text[:-1]))
         return date.fromisoformat(text) if len(text) <= 10 else datetime.fromisoformat(text)
     except (ValueError, OverflowError):
         raise ConfigError(
-            f"{text!r:.60} is no end: give a day (2027-01-31), a moment (2027-01-31T18:00), or a "
-            "number of days from now on (90d)"
+            f"invalid expiry {text!r:.60}: expected a date (2027-01-31), a timestamp "
+            "(2027-01-31T18:00) or a number of days (90d)"
         ) from None
 
 
-# --- its file ---------------------------------------------------------------------------------
+# --- file format ------------------------------------------------------------------------------
 
 
 def write_credential(credential: Credential) -> str:
-    """The text of a credential's file."""
+    """Return the text of a credential file: a comment line, then the encoded credential."""
     body = msgspec.msgpack.encode(credential)
     body += crc32(body).to_bytes(4, "big")
     text = base64.urlsafe_b64encode(body).decode("ascii").rstrip("=")
-    return f"# {credential.claims}. Whoever has this file may do so.\n{CREDENTIAL_PREFIX}{text}\n"
+    return (
+        f"# {credential.claims}. Anyone with this file has these "
+        f"rights.\n{CREDENTIAL_PREFIX}{text}\n"
+    )
 
 
 def is_credential(content: bytes) -> bool:
-    """Whether a file is meant to hold one, whole or not; PowerShell writes such files in UTF-16."""
+    """Return whether data looks like a credential, even if damaged or in PowerShell's UTF-16."""
     return CREDENTIAL_PREFIX.encode() in content.replace(b"\0", b"")
 
 
 def read_credential(content: bytes, where: str) -> Credential:
-    """What a credential's file holds, also when its lines were broken or joined on the way.
+    """Parse a credential file, even if its lines were wrapped or joined in transit.
 
-    `where` names the file. Raises ConfigError.
+    `where` names the source in error messages. Raises ConfigError.
     """
     lines = content.decode("ascii", "ignore").replace("\0", "").splitlines()
     text = "".join([line.strip() for line in lines if not line.lstrip().startswith("#")])
-    if CREDENTIAL_PREFIX not in text:  # it stands on one line with the comment
+    if CREDENTIAL_PREFIX not in text:  # The credential was pasted onto the comment line.
         text = "".join(lines)
     text = _NOT_BASE64.sub("", text.partition(CREDENTIAL_PREFIX)[2])
     try:
@@ -254,6 +273,6 @@ def read_credential(content: bytes, where: str) -> Credential:
     except (binascii.Error, msgspec.MsgspecError, ValueError):
         pass
     raise ConfigError(
-        f"the credential in {where} is damaged: copy the file again, or make another one with "
+        f"the credential in {where} is damaged: copy the file again, or create a new one with "
         "`distinv credential`"
     )

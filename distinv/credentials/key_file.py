@@ -1,4 +1,4 @@
-"""The file that somebody gives as a key: a cluster key, or a credential."""
+"""Loading of key files, which hold either a cluster key or a credential."""
 
 from __future__ import annotations
 
@@ -23,20 +23,21 @@ _FINGERPRINT = re.compile(r"[0-9a-fA-F]{8}")
 
 
 def new_key() -> bytes:
-    """A random cluster key."""
+    """Return a new random cluster key."""
     return os.urandom(KEY_BYTES)
 
 
 def load_key(value: bytes | str | os.PathLike[str] | None) -> bytes | None:
-    """The cluster key that a user gave: its 32 bytes, or the path of a file that holds it.
+    """Load a cluster key, given as 32 bytes or as the path of a key file.
 
-    The file holds 32 raw bytes, 64 hex digits, or base64. Raises ConfigError, for a credential too.
+    The file may hold 32 raw bytes, 64 hex digits, or base64. Raises ConfigError if the key is
+    invalid or is a credential.
     """
     secret = load_secret(value)
     if isinstance(secret, Credential):
         raise ConfigError(
             f"{'this' if isinstance(value, bytes) else value} is the credential of "
-            f"{secret.claims.name!r}, and only the cluster key will do here: servers have it"
+            f"{secret.claims.name!r}, but the cluster key that the servers use is required here"
         )
     return secret
 
@@ -44,17 +45,17 @@ def load_key(value: bytes | str | os.PathLike[str] | None) -> bytes | None:
 def load_secret(
     value: bytes | str | os.PathLike[str] | Credential | None,
 ) -> bytes | Credential | None:
-    """A cluster key or a credential, as bytes or in a file. Raises ConfigError."""
+    """Load a cluster key or a credential from bytes or from a file. Raises ConfigError."""
     if value is None or isinstance(value, Credential):
         return value
     if isinstance(value, bytes):
         if is_credential(value):
-            return read_credential(value, "the bytes given")
+            return read_credential(value, "the given bytes")
         if len(value) != KEY_BYTES:
-            raise ConfigError(f"a cluster key has {KEY_BYTES} bytes, not {len(value)}")
+            raise ConfigError(f"a cluster key must be {KEY_BYTES} bytes long, not {len(value)}")
         return value
     if value == "":
-        raise ConfigError("the name of the key file is empty: see to --key, or to DISTINV_KEY")
+        raise ConfigError("the key file name is empty; check --key and DISTINV_KEY")
     path = os.fspath(value)
     try:
         with open(path, "rb") as file:
@@ -63,38 +64,36 @@ def load_secret(
     except OSError as error:
         if is_credential(os.fsencode(value)):
             raise ConfigError(
-                "this is a credential itself, which others could read here: write it into a file "
-                "that only you may read, and give the path of that"
+                "expected a file path, but got a credential, which other users could read here; "
+                "save it in a file that only you can read, and pass the path"
             ) from None
         if len(str(value)) != KEY_BYTES and _decode_key(os.fsencode(value)) is not None:
             raise ConfigError(
-                "this is the cluster key itself, which others could read here: write it into a "
-                "file that only you may read, and give the path of that"
+                "expected a file path, but got a cluster key, which other users could read "
+                "here; save it in a file that only you can read, and pass the path"
             ) from None
         raise ConfigError(f"cannot read the key file {path}: {error.strerror}") from None
     if os.name == "posix" and stat.S_ISREG(mode) and mode & stat.S_IROTH:
-        LOGGER.warning(
-            "everybody on this machine can read the key file %s: chmod 600 %s", path, path
-        )
+        LOGGER.warning("key file %s is readable by all users; run chmod 600 %s", path, path)
     if is_credential(content):
         return read_credential(content, path)
     key = _decode_key(content)
     if key is None:
         raise ConfigError(
-            f"the key file {path} {'is empty' if not content.strip() else 'holds no key'}: a "
-            "cluster key is 32 bytes, 64 hex digits or base64; a credential is what `distinv "
-            "credential` has written"
+            f"key file {path} {'is empty' if not content.strip() else 'holds no key'}: expected "
+            "a cluster key (32 bytes, 64 hex digits or base64) or the output of `distinv "
+            "credential`"
         )
     return key
 
 
 def key_print(key: bytes) -> str:
-    """A cluster key's fingerprint, in eight hex digits: anybody may see it."""
+    """Return a cluster key's fingerprint as eight hex digits. The fingerprint is not secret."""
     return KeySeal(key).key_print.hex()
 
 
 def fingerprint_of(key: bytes | str | os.PathLike[str]) -> str:
-    """Of a cluster key, its file, or the fingerprint itself. Raises ConfigError."""
+    """Return the fingerprint for a key, a key file or a fingerprint. Raises ConfigError."""
     if isinstance(key, str) and _FINGERPRINT.fullmatch(key) and not os.path.exists(key):
         return key.lower()
     found = load_key(key)

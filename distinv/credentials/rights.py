@@ -1,19 +1,19 @@
-"""What a credential may allow, in the words of a shop."""
+"""The rights that a credential can grant."""
 
 from __future__ import annotations
 
 RIGHTS: dict[str, str] = {
-    "read": "see stock, items, reservations and the history",
+    "read": "view stock, items, reservations and the history",
     "sell": "ship, purchase and reserve",
-    "receive": "take in goods, and transfer them between locations",
-    "count": "adjust and set stock, stocktakes, reversals",
+    "receive": "receive goods and transfer them between locations",
+    "count": "adjust and set stock, run stocktakes, and reverse commands",
     "catalogue": "change items, locations and reorder points",
-    "operate": "decide which servers vote and who leads, revoke credentials",
+    "operate": "change the voters and the leader, and revoke credentials",
 }
-"""Append only: a credential holds their places in this order."""
+"""Description of each right. Only append to this: credentials store rights by position."""
 SETS: dict[str, tuple[str, ...]] = {
     "till": ("read", "sell"),
     "warehouse": ("read", "receive", "count"),
     "office": ("read", "sell", "receive", "count", "catalogue"),
 }
-"""Names for what often goes together."""
+"""Names for common combinations of rights."""

@@ -1,10 +1,10 @@
-"""The built-in plugins. They are registered like any others.
+"""The built-in plugins, which are registered like any others.
 
-Each hook imports its own implementations, so that a client, which needs only a transport and a
-discovery, loads no election and no journal.
+Each hook imports its implementations lazily. A client needs only a transport and a discovery, so it
+never loads the elections or the journal.
 
-The memory transport is not here: it needs a network object that both sides share
-(`distinv.transport.memory.MemoryNetwork`), and is given as a factory.
+The memory transport is not registered here. It needs a network object that both sides share
+(`distinv.transport.memory.MemoryNetwork`), so it is passed as a factory.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ def distinv_storages() -> Mapping[str, StorageFactory]:
     from distinv.storage.journal import journal_storage
     from distinv.storage.memory import MemoryStorage
 
-    # "memory" is for tests: a server that stops has lost its promises, so it needs a new id.
+    # "memory" is for tests. A server that stops loses its promises, so it needs a new id.
     return {"journal": journal_storage, "memory": lambda context: MemoryStorage()}
 
 
@@ -89,7 +89,7 @@ async def _open_log(extra: str, context: LogContext) -> SharedLog:
 
 async def _open_log_discovery(context: DiscoveryContext) -> Discovery:
     from distinv.discovery.shared_log import LogDiscovery
-    from distinv.plugins.manager import plugins_with  # which registers this module
+    from distinv.plugins.manager import plugins_with  # Imported late to avoid an import cycle.
 
     discovery = LogDiscovery(plugins_with(()).log(context.argument, context.cluster_name), context)
     await discovery.refresh()

@@ -1,4 +1,4 @@
-"""What a plugin can add to distinv: named factories, one hook for each extension point.
+"""Hook specifications: one hook per extension point, each returning named factories.
 
 A plugin is a module or an object with functions marked `hookimpl`::
 
@@ -8,10 +8,10 @@ A plugin is a module or an object with functions marked `hookimpl`::
     def distinv_elections():
         return {"lowest-load": LowestLoad}
 
-It is found by an entry point in the group `distinv`, or given as `plugins=[…]`. Hooks are
-called once, when a cluster or a client is made; what the factories must be stands in the
-`api.py` of each extension point. A name consists of lower-case letters, digits, `-` and `_`,
-and belongs to one plugin only.
+Register a plugin with an entry point in the group `distinv`, or pass it in `plugins=[…]`. Hooks are
+called once, when a cluster or a client is created. The `api.py` of each extension point defines
+what its factories must return. A name consists of lower-case letters, digits, `-` and `_`, and only
+one plugin may provide it.
 """
 
 from __future__ import annotations
@@ -38,39 +38,39 @@ hookimpl = pluggy.HookimplMarker(PROJECT)
 
 Factory = TypeVar("Factory")
 Named: TypeAlias = Mapping[str, Factory] | Iterable[tuple[str, Factory]]
-"""What every hook returns: factories by name."""
+"""Return type of every hook: factories by name."""
 
 
 @hookspec
 def distinv_elections() -> Named[ElectionFactory]:  # type: ignore[empty-body]
-    """Ways to agree on whom to nominate (`distinv.election.api`)."""
+    """Return election algorithms, which nominate a leader (`distinv.election.api`)."""
 
 
 @hookspec
 def distinv_multicasts() -> Named[MulticastFactory]:  # type: ignore[empty-body]
-    """Ways to reach all peers (`distinv.multicast.api`)."""
+    """Return multicast methods, which send to all peers (`distinv.multicast.api`)."""
 
 
 @hookspec
 def distinv_discoveries() -> Named[DiscoveryFactory]:  # type: ignore[empty-body]
-    """Ways to find servers (`distinv.discovery.api`)."""
+    """Return discovery methods, which find servers (`distinv.discovery.api`)."""
 
 
 @hookspec
 def distinv_transports() -> Named[TransportFactory]:  # type: ignore[empty-body]
-    """Ways to move datagrams (`distinv.transport.api`)."""
+    """Return transports, which carry datagrams (`distinv.transport.api`)."""
 
 
 @hookspec
 def distinv_storages() -> Named[StorageFactory]:  # type: ignore[empty-body]
-    """Places for the log and the promises (`distinv.storage.api`)."""
+    """Return storage backends for the log and the promises (`distinv.storage.api`)."""
 
 
 @hookspec
 def distinv_logs() -> Named[LogFactory]:  # type: ignore[empty-body]
-    """Services that keep a shared log, by the scheme of their URL (`distinv.sharedlog.api`)."""
+    """Return shared log services, named by URL scheme (`distinv.sharedlog.api`)."""
 
 
 @hookspec
 def distinv_observers() -> Named[ObserverFactory]:  # type: ignore[empty-body]
-    """Who hears what happens (`distinv.plugins.observer`). All of them are used."""
+    """Return observers of server events (`distinv.plugins.observer`). All of them are used."""

@@ -1,7 +1,7 @@
-"""`Plugins`: everything that has been plugged in, by kind and name.
+"""`Plugins`: the registry of plugin factories, by kind and name.
 
-This, the hook specifications and the built-ins are the only files that know pluggy. It is used
-at start-up only: what a cluster or a client keeps are the factories.
+Only this module, the hook specifications and the built-ins depend on pluggy. The registry is used
+only at startup; clusters and clients keep just the factories.
 """
 
 from __future__ import annotations
@@ -48,12 +48,12 @@ _Factory = TypeVar("_Factory")
 
 @frozen
 class Origin:
-    """Where a plugin comes from."""
+    """The package, module or class that provides a plugin."""
 
     distribution: str
-    """The installed package; for a plugin given in the program, its module or class."""
+    """Name of the installed package, or the module or class of a plugin passed in code."""
     version: str
-    """Empty for a plugin given in the program."""
+    """Version of the package; empty for a plugin passed in code."""
 
     def __str__(self) -> str:
         return f"{self.distribution} {self.version}".rstrip()
@@ -69,10 +69,15 @@ class Listed:
 
 
 class Plugins:
-    """The built-in plugins, the installed ones, and those given. One per cluster or client.
+    """Registry of the built-in, installed and explicitly passed plugins.
 
-    Raises PluginError, in one line that names the plugin, when one cannot be loaded, has a
-    misspelt hook or none, or brings a name that another one has brought.
+    Args:
+        plugins: Additional plugin modules or objects.
+        installed: Whether to load plugins from the entry points of installed packages.
+
+    Raises:
+        PluginError: If a plugin cannot be loaded, has no hooks or a misspelled one, or provides a
+            name that is already taken. The message is one line and names the plugin.
     """
 
     def __init__(self, plugins: Iterable[object] = (), *, installed: bool = True) -> None:
@@ -88,21 +93,28 @@ class Plugins:
         for plugin in plugins:
             self._register(plugin, Origin(_describe(plugin), ""))
         self._collected: dict[str, dict[str, tuple[Any, Origin]]] = {}
-        # The mistakes of other plugins are reported now. The built-ins wait until they are needed.
+        # Report errors in third-party plugins now, but load the built-ins only on demand.
         for kind in _HOOKS:
             if any(each.plugin is not builtin for each in self._implementations(kind)):
                 self._factories(kind)
 
     def election(self, choice: str | ElectionFactory) -> ElectionFactory:
-        """The factory of this name, or `choice` itself. Raises PluginError for an unknown name."""
+        """Return the election factory with this name, or `choice` itself if it is a factory.
+
+        Raises:
+            PluginError: If the name is unknown.
+        """
         return self._choose("election", choice)
 
     def multicast(self, choice: str | MulticastFactory) -> MulticastFactory:
-        """Like `election`."""
+        """Return a multicast factory, like `election`."""
         return self._choose("multicast", choice)
 
     def discovery(self, choice: str | DiscoveryFactory) -> DiscoveryFactory:
-        """Like `election`; what follows a colon behind the name becomes `context.argument`."""
+        """Return a discovery factory, like `election`.
+
+        In a name of the form `NAME:ARGUMENT`, the text after the colon becomes `context.argument`.
+        """
         if not isinstance(choice, str) or ":" not in choice:
             return self._choose("discovery", choice)
         name, _, argument = choice.partition(":")
@@ -114,15 +126,20 @@ class Plugins:
         return open_with_argument
 
     def transport(self, choice: str | TransportFactory) -> TransportFactory:
-        """Like `election`."""
+        """Return a transport factory, like `election`."""
         return self._choose("transport", choice)
 
     def storage(self, choice: str | StorageFactory) -> StorageFactory:
-        """Like `election`."""
+        """Return a storage factory, like `election`."""
         return self._choose("storage", choice)
 
     def log(self, choice: str | LogFactory, cluster_name: str) -> ChosenLog:
-        """The log at this URL, or of this factory. Raises ConfigError, PluginError."""
+        """Return the shared log for a URL or a factory, without opening it.
+
+        Raises:
+            ConfigError: If the URL is invalid.
+            PluginError: If no plugin handles the URL's scheme.
+        """
         from distinv.sharedlog.api import LogContext
         from distinv.sharedlog.urls import ChosenLog, parse_url
 
@@ -132,16 +149,16 @@ class Plugins:
         return ChosenLog(scheme, self._choose("log", scheme), context)
 
     def observers(self) -> tuple[tuple[str, ObserverFactory], ...]:
-        """All observers with their names, in the order of their names."""
+        """Return the name and factory of every observer, sorted by name."""
         found = self._factories("observer")
         return tuple((name, found[name][0]) for name in sorted(found))
 
     def names(self, kind: str) -> tuple[str, ...]:
-        """What can be chosen for a kind (`election`, `multicast`, …), in alphabetical order."""
+        """Return the sorted names available for a kind, such as `election` or `multicast`."""
         return tuple(sorted(self._factories(kind)))
 
     def listing(self) -> tuple[Listed, ...]:
-        """Everything there is, by kind in the order of the hooks, then by name."""
+        """Return all available factories, grouped by kind and sorted by name."""
         return tuple(
             Listed(kind, name, self._factories(kind)[name][1])
             for kind in _HOOKS
@@ -154,22 +171,22 @@ class Plugins:
         found = self._factories(kind)
         if choice not in found:
             choices = ", ".join(sorted(found))
-            raise PluginError(f"there is no {kind} {choice!r}; choose one of: {choices}")
+            raise PluginError(f"unknown {kind} {choice!r}; choose one of: {choices}")
         return cast("_Factory", found[choice][0])
 
     def _register(self, plugin: object, origin: Origin) -> None:
         if self._manager.is_registered(plugin):
             return
         if isinstance(plugin, type):
-            raise PluginError(f"the plugin {origin} is a class: give an instance of it")
+            raise PluginError(f"plugin {origin} is a class; pass an instance instead")
         name = f"{len(self._origins)} {origin}"
         try:
             self._manager.register(plugin, name)
             self._manager.check_pending()
         except pluggy.PluginValidationError as error:
-            raise PluginError(f"the plugin {origin} does not fit: {_one_line(error)}") from error
+            raise PluginError(f"invalid plugin {origin}: {_one_line(error)}") from error
         if not self._manager.get_hookcallers(plugin):
-            raise PluginError(f"the plugin {origin} has no function that is marked @hookimpl")
+            raise PluginError(f"plugin {origin} has no function marked @hookimpl")
         self._origins[name] = origin
 
     def _implementations(self, kind: str) -> list[pluggy.HookImpl]:
@@ -177,17 +194,17 @@ class Plugins:
         return caller.get_hookimpls()
 
     def _factories(self, kind: str) -> dict[str, tuple[Any, Origin]]:
-        """Return the factories by name. Plugins are called one by one, so an error can name one."""
+        """Return a kind's factories by name, calling each plugin separately to attribute errors."""
         if kind in self._collected:
             return self._collected[kind]
         found: dict[str, tuple[Any, Origin]] = {}
         for implementation in self._implementations(kind):
             origin = self._origins[implementation.plugin_name]
-            for name, factory in _ask(implementation, kind, origin):
+            for name, factory in _call_hook(implementation, kind, origin):
                 if name in found:
                     raise PluginError(
-                        f"two plugins bring the {kind} {name!r}: "
-                        f"{found[name][1]} and {origin}; remove one"
+                        f"two plugins provide the {kind} {name!r}: {found[name][1]} and "
+                        f"{origin}; remove one"
                     )
                 found[name] = (factory, origin)
         self._collected[kind] = found
@@ -195,7 +212,7 @@ class Plugins:
 
 
 def plugins_with(plugins: Iterable[object]) -> Plugins:
-    """`Plugins(plugins)`, for whoever is made many times, as clients are."""
+    """Return `Plugins(plugins)`, cached if `plugins` is empty, since clients are created often."""
     given = tuple(plugins)
     return Plugins(given) if given else _installed(tuple(sys.path))
 
@@ -214,17 +231,19 @@ def _entry_points(path: tuple[tuple[str, int], ...]) -> list[tuple[EntryPoint, O
 
 
 def _with_mtime(directory: str) -> tuple[str, int]:
-    """Installing or removing a package changes the time of its directory."""
+    """Return a directory and its mtime, which changes when a package is installed or removed."""
     try:
         return directory, os.stat(directory or ".").st_mtime_ns
     except OSError:
         return directory, 0
 
 
-def _ask(implementation: pluggy.HookImpl, kind: str, origin: Origin) -> list[tuple[str, object]]:
+def _call_hook(
+    implementation: pluggy.HookImpl, kind: str, origin: Origin
+) -> list[tuple[str, object]]:
     hook = _HOOKS[kind]
     if implementation.wrapper or implementation.hookwrapper:
-        raise PluginError(f"{hook} of {origin} is a wrapper, but there is nothing to wrap")
+        raise PluginError(f"{hook} of {origin} is a hook wrapper, which is not supported")
     try:
         answer: Any = implementation.function()
         pairs = list(answer.items() if isinstance(answer, Mapping) else answer)
@@ -237,14 +256,17 @@ def _ask(implementation: pluggy.HookImpl, kind: str, origin: Origin) -> list[tup
 
 def _check(pair: object, hook: str, origin: Origin) -> None:
     if not isinstance(pair, tuple) or len(pair) != 2:
-        raise PluginError(f"{hook} of {origin} returns {pair!r} instead of (name, factory)")
+        raise PluginError(f"{hook} of {origin} returned {pair!r} instead of (name, factory)")
     name, factory = pair
     if not isinstance(name, str) or not _NAME.fullmatch(name):
         raise PluginError(
-            f"{hook} of {origin} returns the name {name!r}: take 1 to 32 of a-z, 0-9, - and _"
+            f"{hook} of {origin} returned the invalid name {name!r}; use 1 to 32 characters from "
+            "a-z, 0-9, - and _"
         )
     if not callable(factory):
-        raise PluginError(f"{hook} of {origin}: {name!r} is {factory!r} and not a factory")
+        raise PluginError(
+            f"{hook} of {origin} returned {factory!r} for {name!r}, which is not a factory"
+        )
 
 
 def _load(entry: EntryPoint) -> object:
@@ -252,8 +274,8 @@ def _load(entry: EntryPoint) -> object:
         return entry.load()
     except Exception as error:
         raise PluginError(
-            f"the plugin {entry.name!r} of {_origin_of(entry)} cannot be loaded: "
-            f"{_one_line(error)}; repair or uninstall it"
+            f"plugin {entry.name!r} from {_origin_of(entry)} cannot be loaded: "
+            f"{_one_line(error)}; fix or uninstall it"
         ) from error
 
 

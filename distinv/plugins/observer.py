@@ -1,8 +1,9 @@
-"""The extension point "observer": who wants to hear what happens?
+"""The observer extension point, for plugins that receive a server's events.
 
-Who calls: the runtime, once per turn in which something happened, on the event loop; the
-classes of what can happen stand in `distinv.runtime.observers`. What may not happen: waiting,
-since the server stands still meanwhile. An observer that raises is logged, and called no more.
+The runtime calls each observer on the event loop, once per turn that produced events. The event
+classes are defined in `distinv.runtime.observers`. An observer must not block, because that would
+stall the server. If an observer raises an exception, the error is logged and the observer is not
+called again.
 """
 
 from __future__ import annotations
@@ -14,16 +15,20 @@ from attrs import frozen
 
 
 class Observer(Protocol):
-    """The last event that it gets is `Stopped`: that is the time to close what it has opened."""
+    """Receiver of a server's events. The last event is `Stopped`; release resources then."""
 
     def on_events(self, events: Sequence[object]) -> None:
-        """What happened in this turn, in order. An observer skips the classes it does not know."""
+        """Handle the events of one turn.
+
+        Args:
+            events: The events in order. Ignore any event class that you do not know.
+        """
         ...
 
 
 @frozen
 class ObserverContext:
-    """What an observer factory receives."""
+    """Argument of an observer factory, which identifies the observed server."""
 
     cluster_name: str
     server_name: str

@@ -1,1 +1,1 @@
-"""Metrics and traces, as plugins. They need `distinv[metrics]` and `distinv[tracing]`."""
+"""Metrics and tracing plugins. They require `distinv[metrics]` and `distinv[tracing]`."""

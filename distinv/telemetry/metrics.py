@@ -1,12 +1,12 @@
-"""Prometheus metrics and health checks of one server: an observer, and its HTTP endpoint.
+"""Prometheus metrics and health checks for one server, with an HTTP endpoint.
 
     metrics = ServerMetrics()
     with metrics.serving("127.0.0.1", 9747):
         async with Cluster("shop", data_dir="node-1", plugins=[metrics]) as cluster:
             await cluster.serve()
 
-Requests are answered in threads, from the last `Tick`. They never wait for the server's event loop,
-so they can also report that it hangs.
+Requests are served by threads from the latest `Tick`. They never wait for the server's event loop,
+so they can report that it hangs.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ from distinv.runtime.observers import CommandAnswered, LeaderElected, Started, S
 
 BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10)
 HANGS_AFTER_S = 10
-"""Without a `Tick`, which is due each second."""
+"""Time without a `Tick` after which the server is unhealthy. Ticks are due every second."""
 READY_LAG_MAX = 1_000
-"""Log entries. A server that keeps up is a few behind."""
+"""Maximum lag of a ready server, in log entries. A normal lag is a few entries."""
 READY_STALL_MAX_S = 5
-"""A commit takes milliseconds. Half of a client's default time-out."""
+"""Wait for a commit after which a server is not ready: half the default client timeout."""
 CONNECTIONS_MAX = 16
 
 _SECOND_US = 1_000_000
@@ -46,16 +46,21 @@ _COUNTERS = {
     "received_bytes": "Bytes received in datagrams.",
     "sent_datagrams": "Datagrams sent.",
     "sent_bytes": "Bytes sent in datagrams.",
-    "repaired_segments": "Segments that were sent again after a loss.",
+    "repaired_segments": "Segments retransmitted after a loss.",
 }
 _COUNTERS_BY_REASON = {
-    "dropped: ": ("dropped_datagrams", "Datagrams that were received and not used."),
-    "not taken: ": ("commands_not_taken", "Commands that were turned away before the log."),
+    "dropped: ": ("dropped_datagrams", "Received datagrams that were dropped."),
+    "not taken: ": ("commands_not_taken", "Commands that were not appended to the log."),
 }
 
 
 class ServerMetrics(Collector):
-    """A plugin for one `Cluster`. Its metrics go to `registry`, by default one of its own."""
+    """Plugin that exports the metrics and health of one `Cluster`.
+
+    Args:
+        registry: Prometheus registry for the metrics. By default, a new registry is created that
+            also has process metrics.
+    """
 
     def __init__(self, registry: CollectorRegistry | None = None) -> None:
         if registry is None:
@@ -64,13 +69,13 @@ class ServerMetrics(Collector):
         self.registry = registry
         self._commands = Counter(
             "distinv_commands",
-            "Commands that this server has answered as the leader or as a relay.",
+            "Commands that this server has replied to as the leader or as a relay.",
             ("kind", "outcome"),
             registry=registry,
         )
         self._durations = Histogram(
             "distinv_command_duration_seconds",
-            "Time from the arrival of a command to its answer.",
+            "Time from the arrival of a command to its reply.",
             ("kind",),
             buckets=BUCKETS_S,
             registry=registry,
@@ -82,10 +87,12 @@ class ServerMetrics(Collector):
             registry=registry,
         )
         self._elections = Counter(
-            "distinv_elections", "Leaderships that this server has seen begin.", registry=registry
+            "distinv_elections",
+            "Leader elections that this server has observed.",
+            registry=registry,
         )
         self._series: dict[tuple[str, str], tuple[Counter, Histogram]] = {}
-        """By kind and outcome: looking labels up costs more than counting."""
+        """Cached series by kind and outcome, because a label lookup costs more than counting."""
         self._info = {"version": distinv.__version__}
         self._tick: Tick | None = None
         self._ticked_at = 0.0
@@ -124,47 +131,64 @@ class ServerMetrics(Collector):
         duration.observe((command.end_us - command.start_us) / _SECOND_US)
 
     def collect(self) -> Iterator[Metric]:
-        """Called by the registry, in any thread."""
+        """Yield the current metrics. The registry may call this from any thread."""
         tick, labels = self._tick, self._info
-        info = GaugeMetricFamily("distinv_server_info", "Which server this is.", labels=[*labels])
+        info = GaugeMetricFamily(
+            "distinv_server_info", "Identity and version of this server.", labels=[*labels]
+        )
         info.add_metric([*labels.values()], 1)
         yield info
-        yield GaugeMetricFamily("distinv_ready", "1 if /readyz says ok.", not self.why_not_ready())
+        yield GaugeMetricFamily("distinv_ready", "1 if /readyz succeeds.", not self.why_not_ready())
         healthy = not self.why_not_healthy()
-        yield GaugeMetricFamily("distinv_healthy", "1 if /healthz says ok.", healthy)
+        yield GaugeMetricFamily("distinv_healthy", "1 if /healthz succeeds.", healthy)
         if tick is not None:
             yield from _gauges(tick)
             yield from _counters(tick.counters)
 
     def why_not_healthy(self) -> str:
-        """Why the process should be restarted; empty if there is no reason."""
+        """Return the reason to restart the process, or an empty string if it is healthy."""
         if self._stopped:
             return "the server has stopped"
         if self._tick is not None and time.monotonic() - self._ticked_at > HANGS_AFTER_S:
-            return "the server's event loop hangs"
+            return "the server's event loop is not responding"
         return ""
 
     def why_not_ready(self) -> str:
-        """Why the server is of no use to clients now; empty if it is."""
+        """Return why the server cannot serve clients, or an empty string if it is ready."""
         tick = self._tick
         if problem := self.why_not_healthy():
             return problem
         if tick is None:
             return "the server is starting"
         if not tick.has_leader:
-            return "the server waits for its shared log" if tick.log else "the server has no leader"
+            return (
+                "the server is waiting for its shared log"
+                if tick.log
+                else "the server has no leader"
+            )
         if (stalled_s := tick.stalled_us // _SECOND_US) >= READY_STALL_MAX_S:
             return f"the server has waited {stalled_s} s for a commit"
         return f"the server is {tick.lag} log entries behind" if tick.lag > READY_LAG_MAX else ""
 
     @contextmanager
     def serving(self, host: str, port: int) -> Iterator[tuple[str, int]]:
-        """Answer /metrics, /healthz and /readyz. Yields the address. Raises ConfigError."""
+        """Serve /metrics, /healthz and /readyz for the duration of the block.
+
+        Args:
+            host: Address to listen on.
+            port: TCP port, or 0 for any free port.
+
+        Yields:
+            The bound host and port.
+
+        Raises:
+            ConfigError: If the address cannot be bound.
+        """
         try:
             server = _Server((host, port), self)
         except OSError as error:
             raise ConfigError(
-                f"cannot serve metrics on {host}:{port}: {error.strerror}. Give another address"
+                f"cannot serve metrics on {host}:{port}: {error.strerror}; choose another address"
             ) from None
         with server:
             Thread(target=server.serve_forever, name="distinv-metrics", daemon=True).start()
@@ -181,26 +205,42 @@ def _gauges(tick: Tick) -> Iterator[Metric]:
     for name, description, value in (
         ("has_leader", "1 if this server knows of a leader, or is a relay.", tick.has_leader),
         ("term", "The term of the last known leader.", tick.term),
-        ("commit_index", "The last log entry that is committed here.", tick.progress.commit),
-        ("applied_index", "The last log entry that is applied here.", tick.progress.applied),
-        ("seq", "The last command that is applied here.", tick.progress.seq),
-        ("lag_entries", "Committed log entries that are not applied here.", tick.lag),
-        ("commit_stall_seconds", "How long it has waited in vain for a commit.", stalled_s),
-        ("voters", "Servers that vote.", len(voters)),
+        (
+            "commit_index",
+            "Index of the last log entry that this server knows is committed.",
+            tick.progress.commit,
+        ),
+        (
+            "applied_index",
+            "Index of the last log entry that this server has applied.",
+            tick.progress.applied,
+        ),
+        ("seq", "Seq of the last command that this server has applied.", tick.progress.seq),
+        ("lag_entries", "Committed log entries that this server has not applied.", tick.lag),
+        ("commit_stall_seconds", "Time that this server has been waiting for a commit.", stalled_s),
+        ("voters", "Number of voters.", len(voters)),
         ("voters_reachable", "Voters that are known to be reachable.", len(reached)),
         ("shared_log_failing", "1 while the shared log cannot be used.", bool(log and log.problem)),
-        ("shared_log_warnings", "Unsafe settings of its service.", len(log.warnings) if log else 0),
+        (
+            "shared_log_warnings",
+            "Number of unsafe settings in the log service.",
+            len(log.warnings) if log else 0,
+        ),
         ("clients", "Connected clients.", tick.clients),
     ):
         yield GaugeMetricFamily(f"distinv_{name}", description, value)
     free, total = (tick.disk.free_bytes, tick.disk.total_bytes) if tick.disk else (None, None)
     yield GaugeMetricFamily("distinv_disk_free_bytes", "Free space in the data directory.", free)
-    yield GaugeMetricFamily("distinv_disk_size_bytes", "Size of the data's file system.", total)
+    yield GaugeMetricFamily(
+        "distinv_disk_size_bytes", "Size of the data directory's file system.", total
+    )
     roles = GaugeMetricFamily("distinv_role", "1 for the role of this server.", labels=["role"])
     for role in _ROLES:
         roles.add_metric([role], role == tick.role)
     yield roles
-    queues = GaugeMetricFamily("distinv_queue_length", "How much waits.", labels=["queue"])
+    queues = GaugeMetricFamily(
+        "distinv_queue_length", "Number of entries in each internal queue.", labels=["queue"]
+    )
     for queue, length in tick.queues.items():
         queues.add_metric([queue], length)
     yield queues
@@ -217,11 +257,11 @@ def _counters(counters: Mapping[str, int]) -> Iterator[Metric]:
         yield family
 
 
-# --- the endpoint -------------------------------------------------------------------------------
+# --- HTTP endpoint ------------------------------------------------------------------------------
 
 
 class _Server(ThreadingTCPServer):
-    """A thread for each connection; one that is over the limit is closed at once."""
+    """HTTP server with one thread per connection. Connections over the limit are closed."""
 
     allow_reuse_address = True
     daemon_threads = True
@@ -239,7 +279,7 @@ class _Server(ThreadingTCPServer):
         try:
             super().finish_request(request, client_address)
         except ConnectionError:
-            pass  # the other side has left
+            pass  # The client has disconnected.
         finally:
             self._free.release()
 
@@ -267,4 +307,4 @@ class _Handler(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def log_message(self, format: str, *args: Any) -> None:
-        """Requests do not belong in the server's log."""
+        """Keep HTTP requests out of the server's log."""

@@ -4,8 +4,9 @@
     client = InventoryClient("shop", tracer=tracing)
     server = Cluster("shop", data_dir="node-1", plugins=[tracing])
 
-The client decides what is sampled: it sends its span's ids with the command, and a server records
-only such commands. The server makes its spans afterwards, from the times that observers get.
+The client makes the sampling decision. It sends the ids of a sampled span with the command, and
+servers trace only those commands. A server creates its spans afterwards, from the timestamps in
+observer events.
 """
 
 from __future__ import annotations
@@ -26,11 +27,15 @@ from distinv.runtime.observers import CommandAnswered, Synced
 _TRACE_ID_BYTES = 16
 _SPAN_ID_BYTES = 8
 _SYNCS_KEPT = 64
-"""A command is answered a few syncs after its own."""
+"""Number of recent syncs to keep. A reply is sent within a few syncs of the command's own."""
 
 
 class Tracing:
-    """A tracer for clients, and a plugin for servers. By default it uses the global provider."""
+    """OpenTelemetry support: a tracer for clients, and a plugin for servers.
+
+    Args:
+        provider: Tracer provider; by default, the global one.
+    """
 
     def __init__(self, provider: trace.TracerProvider | None = None) -> None:
         self._tracer = trace.get_tracer("distinv", tracer_provider=provider)
@@ -41,7 +46,15 @@ class Tracing:
 
     @contextmanager
     def command(self, cluster_name: str, kind: str) -> Iterator[bytes]:
-        """The client's span. A refusal is an answer, and does not count as an error."""
+        """Wrap a command in a client span. A rejected command does not count as an error.
+
+        Args:
+            cluster_name: Name of the cluster that receives the command.
+            kind: Kind of command, such as `ship`.
+
+        Yields:
+            The trace and span ids to send with the command, or empty bytes if it is not sampled.
+        """
         span = self._tracer.start_span(
             f"{kind} {cluster_name}",
             kind=SpanKind.CLIENT,
@@ -63,7 +76,7 @@ class Tracing:
 
 @contextmanager
 def continuing(headers: Mapping[str, str]) -> Iterator[None]:
-    """Spans inside belong to the trace that a request's `traceparent` names."""
+    """Attach spans created in the block to the trace in the `traceparent` header."""
     token = context.attach(propagate.extract(headers))
     try:
         yield
@@ -117,7 +130,7 @@ class _ServerSpans:
         span.end(wall_ns(command.end_us))
 
     def _steps(self, command: CommandAnswered) -> Iterator[tuple[str, int, int]]:
-        """The first sync that reached the command's entry, and what came after it."""
+        """Yield the child spans: the first sync of the command's entry, and the time after it."""
         for sync in self._syncs:
             if sync.index >= command.index and sync.start_us >= command.start_us:
                 yield "sync journal", sync.start_us, sync.end_us

@@ -1,4 +1,4 @@
-"""A third party's election: installed as a package, found by its entry point, and it elects."""
+"""The example election plugin, installed as a package and loaded through its entry point."""
 
 from __future__ import annotations
 
@@ -55,16 +55,16 @@ def look(*path: Path) -> dict[str, list[object]]:
     return answer
 
 
-def test_it_is_found_by_its_entry_point_and_elects(site: Path) -> None:
+def test_example_election_is_found_and_nominates(site: Path) -> None:
     answer = look(site, ROOT)
     assert ["election", "lowest-load", "distinv-lowest-load-election 1.0.0"] in answer["listing"]
     assert answer["nominates"] == [1]
 
 
-def test_without_it_nothing_is_found() -> None:
+def test_example_election_is_unknown_unless_installed() -> None:
     with pytest.raises(subprocess.CalledProcessError) as raised:
         look(ROOT)
-    assert b"there is no election 'lowest-load'; choose one of: bully, ring" in raised.value.stderr
+    assert b"unknown election 'lowest-load'; choose one of: bully, ring" in raised.value.stderr
 
 
 def test_building_leaves_nothing_in_the_source_tree(site: Path) -> None:

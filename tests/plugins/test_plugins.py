@@ -1,4 +1,4 @@
-"""What is plugged in is found, and what is wrong with it is said in one line."""
+"""Plugin discovery, and one-line errors for invalid plugins."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def some_factory(context: object) -> Any:
 
 
 class Named:
-    """A plugin that brings one election."""
+    """A plugin that provides one election."""
 
     def __init__(self, name: Any = "mine", factory: Any = some_factory) -> None:
         self.answer: Any = {name: factory}
@@ -40,7 +40,7 @@ class Named:
 
 
 def install(directory: Path, name: str, source: str, *, module: str | None = None) -> None:
-    """An installed distribution `name` 1.2 whose entry point `door` is a module."""
+    """Fake an installed distribution `name`, version 1.2, with a module as entry point `door`."""
     module = module or name.replace("-", "_")
     (directory / f"{module}.py").write_text(textwrap.dedent(source))
     info = directory / f"{name.replace('-', '_')}-1.2.dist-info"
@@ -51,7 +51,7 @@ def install(directory: Path, name: str, source: str, *, module: str | None = Non
 
 @pytest.fixture
 def site(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
-    """A directory of installed distributions; its modules are forgotten afterwards."""
+    """A directory for fake distributions, whose modules are unloaded after the test."""
     monkeypatch.syspath_prepend(str(tmp_path))
     yield tmp_path
     for file in tmp_path.glob("*.py"):
@@ -67,7 +67,7 @@ def one_line(raised: pytest.ExceptionInfo[PluginError]) -> str:
 # --- the built-ins ----------------------------------------------------------------------------
 
 
-def test_the_built_ins_are_there() -> None:
+def test_built_in_plugins_are_registered() -> None:
     plugins = Plugins(installed=False)
     assert plugins.names("election") == ("bully", "ring")
     assert plugins.names("multicast") == ("fanout", "group")
@@ -78,14 +78,14 @@ def test_the_built_ins_are_there() -> None:
     assert plugins.names("observer") == ()
 
 
-def test_built_ins_come_in_by_the_entry_point_too_and_only_once() -> None:
+def test_built_in_entry_point_adds_no_duplicates() -> None:
     listing = [row for row in Plugins().listing() if row.origin.distribution == "distinv"]
     assert [(row.kind, row.name) for row in listing] == [
         (row.kind, row.name) for row in Plugins(installed=False).listing()
     ]
 
 
-def test_each_kind_has_a_typed_way_to_its_factories() -> None:
+def test_each_plugin_kind_has_a_lookup_method() -> None:
     plugins = Plugins(installed=False)
     elections: Mapping[str, object] = builtin.distinv_elections()
     assert plugins.election("ring") is elections["ring"]
@@ -98,12 +98,12 @@ def test_each_kind_has_a_typed_way_to_its_factories() -> None:
         assert callable(choose(name))
 
 
-def test_a_factory_stands_for_itself() -> None:
+def test_factory_is_returned_unchanged() -> None:
     assert Plugins(installed=False).election(some_factory) is some_factory
 
 
 class Registry:
-    """Looks its servers up somewhere, which has to be said."""
+    """A discovery plugin that takes an argument."""
 
     def __init__(self) -> None:
         self.seen: list[DiscoveryContext] = []
@@ -126,7 +126,7 @@ class Registry:
         ("registry:http://10.0.0.1:8500/shop", "http://10.0.0.1:8500/shop"),
     ],
 )
-async def test_a_discovery_is_told_what_stands_behind_its_name(choice: str, argument: str) -> None:
+async def test_discovery_receives_the_argument_after_its_name(choice: str, argument: str) -> None:
     registry = Registry()
     factory = Plugins([registry], installed=False).discovery(choice)
     await factory(DiscoveryContext(Network(), (), loopback_only=True, server=False))
@@ -135,7 +135,7 @@ async def test_a_discovery_is_told_what_stands_behind_its_name(choice: str, argu
 
 @pytest.mark.anyio
 @pytest.mark.parametrize("name", ["beacon", "static"])
-async def test_a_built_in_discovery_takes_no_argument(name: str) -> None:
+async def test_built_in_discovery_takes_no_argument(name: str) -> None:
     factory = Plugins(installed=False).discovery(f"{name}:eth0")
     with pytest.raises(ConfigError, match=f"{name} discovery takes no argument"):
         await factory(DiscoveryContext(Network(), (), loopback_only=True, server=False))
@@ -151,17 +151,17 @@ async def test_a_built_in_discovery_takes_no_argument(name: str) -> None:
         ("storage", "journal, memory"),
     ],
 )
-def test_an_unknown_name_is_an_error_that_lists_the_choices(kind: str, choices: str) -> None:
+def test_unknown_plugin_name_error_lists_the_choices(kind: str, choices: str) -> None:
     plugins = Plugins(installed=False)
     with pytest.raises(PluginError) as raised:
         getattr(plugins, kind)("nonsense")
-    assert one_line(raised) == f"there is no {kind} 'nonsense'; choose one of: {choices}"
+    assert one_line(raised) == f"unknown {kind} 'nonsense'; choose one of: {choices}"
 
 
-# --- plugins given in the program -------------------------------------------------------------
+# --- plugins passed in code -------------------------------------------------------------------
 
 
-def test_an_object_adds_a_name() -> None:
+def test_plugin_object_adds_a_factory() -> None:
     plugins = Plugins([Named("mine")], installed=False)
     assert plugins.election("mine") is some_factory
     assert plugins.names("election") == ("bully", "mine", "ring")
@@ -169,7 +169,7 @@ def test_an_object_adds_a_name() -> None:
     assert str(row.origin) == "test_plugins.Named"
 
 
-def test_a_module_adds_a_name() -> None:
+def test_plugin_module_adds_a_factory() -> None:
     module = ModuleType("somebodys")
     module.distinv_elections = hookimpl(  # type: ignore[attr-defined]
         lambda: [("mine", some_factory)], specname="distinv_elections"
@@ -177,13 +177,13 @@ def test_a_module_adds_a_name() -> None:
     assert Plugins([module], installed=False).election("mine") is some_factory
 
 
-def test_pairs_do_as_well_as_a_mapping() -> None:
+def test_hook_may_return_pairs_instead_of_a_mapping() -> None:
     plugin = Named()
     plugin.answer = (pair for pair in [("one", some_factory), ("two", some_factory)])
     assert Plugins([plugin], installed=False).names("election") == ("bully", "one", "ring", "two")
 
 
-def test_observers_come_all_in_the_order_of_their_names() -> None:
+def test_observers_are_sorted_by_name() -> None:
     heard: list[object] = []
 
     class Listener:
@@ -202,82 +202,84 @@ def test_observers_come_all_in_the_order_of_their_names() -> None:
     assert heard == ["something"]
 
 
-def test_nothing_is_shared_between_two_sets_of_plugins() -> None:
+def test_plugin_registries_are_independent() -> None:
     Plugins([Named("mine")], installed=False)
     assert "mine" not in Plugins(installed=False).names("election")
 
 
-def test_the_same_plugin_given_twice_is_one() -> None:
+def test_plugin_passed_twice_is_registered_once() -> None:
     plugin = Named("mine")
     assert "mine" in Plugins([plugin, plugin], installed=False).names("election")
 
 
-# --- what can be wrong ------------------------------------------------------------------------
+# --- invalid plugins --------------------------------------------------------------------------
 
 
-def test_a_name_that_is_taken_is_an_error_that_names_both() -> None:
+def test_duplicate_name_error_names_both_plugins() -> None:
     with pytest.raises(PluginError) as raised:
         Plugins([Named("ring")], installed=False)
     text = one_line(raised)
-    assert "two plugins bring the election 'ring'" in text
+    assert "two plugins provide the election 'ring'" in text
     assert "distinv" in text
     assert "test_plugins.Named" in text
 
 
-def test_one_plugin_that_brings_a_name_twice_is_an_error() -> None:
+def test_duplicate_name_within_one_plugin_is_an_error() -> None:
     plugin = Named()
     plugin.answer = [("mine", some_factory), ("mine", some_factory)]
-    with pytest.raises(PluginError, match="two plugins bring the election 'mine'"):
+    with pytest.raises(PluginError, match="two plugins provide the election 'mine'"):
         Plugins([plugin], installed=False)
 
 
-def test_a_misspelt_hook_is_an_error() -> None:
+def test_misspelled_hook_is_an_error() -> None:
     class Misspelt:
         @hookimpl
         def distinv_electoins(self) -> Mapping[str, Any]:
             return {}
 
-    with pytest.raises(PluginError, match=r"Misspelt does not fit: .*distinv_electoins") as raised:
+    with pytest.raises(
+        PluginError, match=r"invalid plugin .*Misspelt: .*distinv_electoins"
+    ) as raised:
         Plugins([Misspelt()], installed=False)
     one_line(raised)
 
 
-def test_a_hook_without_the_mark_is_an_error() -> None:
+def test_hook_without_hookimpl_is_an_error() -> None:
     class Unmarked:
         def distinv_elections(self) -> Mapping[str, Any]:
             return {}
 
-    with pytest.raises(PluginError, match="no function that is marked @hookimpl"):
+    with pytest.raises(PluginError, match="no function marked @hookimpl"):
         Plugins([Unmarked()], installed=False)
 
 
-def test_a_hook_with_an_argument_is_an_error() -> None:
+def test_hook_with_an_argument_is_an_error() -> None:
     class Asking:
         @hookimpl
         def distinv_elections(self, config: object) -> Mapping[str, Any]:
             return {}
 
-    with pytest.raises(PluginError, match=r"Asking does not fit: .*config") as raised:
+    with pytest.raises(PluginError, match=r"invalid plugin .*Asking: .*config") as raised:
         Plugins([Asking()], installed=False)
     one_line(raised)
 
 
-def test_a_class_instead_of_an_instance_is_an_error_that_says_so() -> None:
-    with pytest.raises(PluginError, match="is a class: give an instance of it"):
+def test_plugin_class_instead_of_an_instance_is_an_error() -> None:
+    with pytest.raises(PluginError, match="is a class; pass an instance instead"):
         Plugins([Named], installed=False)
 
 
-def test_a_wrapper_is_an_error() -> None:
+def test_hook_wrapper_is_an_error() -> None:
     class Wrapping:
         @hookimpl(wrapper=True)
         def distinv_elections(self) -> Any:
             return (yield)
 
-    with pytest.raises(PluginError, match="there is nothing to wrap"):
+    with pytest.raises(PluginError, match="is a hook wrapper"):
         Plugins([Wrapping()], installed=False)
 
 
-def test_a_hook_that_raises_is_an_error_that_names_it() -> None:
+def test_exception_in_a_hook_is_reported_with_the_hook_name() -> None:
     class Raising:
         @hookimpl
         def distinv_storages(self) -> Mapping[str, Any]:
@@ -295,14 +297,14 @@ def test_a_hook_that_raises_is_an_error_that_names_it() -> None:
         (5, "failed: TypeError"),
         ([("name",)], "instead of"),
         (["ab"], "instead of"),
-        ({"": some_factory}, "the name ''"),
-        ({"With Space": some_factory}, "the name 'With Space'"),
+        ({"": some_factory}, "invalid name ''"),
+        ({"With Space": some_factory}, "invalid name 'With Space'"),
         ({"x" * 33: some_factory}, "1 to 32"),
-        ({7: some_factory}, "the name 7"),
+        ({7: some_factory}, "invalid name 7"),
         ({"mine": "not callable"}, "not a factory"),
     ],
 )
-def test_an_answer_of_another_shape_is_an_error(answer: object, says: str) -> None:
+def test_malformed_hook_result_is_an_error(answer: object, says: str) -> None:
     plugin = Named()
     plugin.answer = answer
     with pytest.raises(PluginError) as raised:
@@ -321,7 +323,7 @@ GOOD = """
 """
 
 
-def test_an_installed_plugin_is_found_with_its_version(site: Path) -> None:
+def test_installed_plugin_is_found_with_its_version(site: Path) -> None:
     install(site, "some-election", GOOD)
     plugins = Plugins()
     assert "theirs" in plugins.names("election")
@@ -330,7 +332,7 @@ def test_an_installed_plugin_is_found_with_its_version(site: Path) -> None:
     assert "theirs" not in Plugins(installed=False).names("election")
 
 
-def test_a_plugin_is_found_that_was_installed_while_the_program_runs(site: Path) -> None:
+def test_plugin_installed_at_runtime_is_found(site: Path) -> None:
     os.utime(site, (0, 0))
     assert "late" not in Plugins().names("election")
     source = """
@@ -344,14 +346,14 @@ def test_a_plugin_is_found_that_was_installed_while_the_program_runs(site: Path)
     assert "late" in Plugins().names("election")
 
 
-def test_an_installed_plugin_given_as_well_is_one(site: Path) -> None:
+def test_installed_plugin_that_is_also_passed_is_registered_once(site: Path) -> None:
     install(site, "some-election", GOOD)
     found = Plugins()
     assert "theirs" in found.names("election")
     assert "theirs" in Plugins([sys.modules["some_election"]]).names("election")
 
 
-def test_two_installed_plugins_with_one_name_are_both_named(site: Path) -> None:
+def test_name_conflict_of_installed_plugins_names_both_packages(site: Path) -> None:
     install(site, "some-election", GOOD)
     install(site, "other-election", GOOD)
     with pytest.raises(PluginError) as raised:
@@ -369,18 +371,16 @@ def test_two_installed_plugins_with_one_name_are_both_named(site: Path) -> None:
         ("def broken(:", "SyntaxError"),
     ],
 )
-def test_a_plugin_that_cannot_be_imported_is_one_clear_line(
-    site: Path, source: str, says: str
-) -> None:
+def test_plugin_import_failure_is_reported_in_one_line(site: Path, source: str, says: str) -> None:
     install(site, "broken-election", source)
     with pytest.raises(PluginError) as raised:
         Plugins()
     text = one_line(raised)
-    assert text.startswith("the plugin 'door' of broken-election 1.2 cannot be loaded: ")
+    assert text.startswith("plugin 'door' from broken-election 1.2 cannot be loaded: ")
     assert says in text
 
 
-def test_a_module_without_hooks_is_an_error(site: Path) -> None:
+def test_plugin_module_without_hooks_is_an_error(site: Path) -> None:
     install(site, "empty-election", "")
     with pytest.raises(PluginError, match=r"empty-election 1\.2 has no function"):
         Plugins()
@@ -389,15 +389,14 @@ def test_a_module_without_hooks_is_an_error(site: Path) -> None:
 # --- many clients -----------------------------------------------------------------------------
 
 
-def test_what_is_installed_is_looked_up_once_for_all_clients_and_servers(
+def test_entry_points_are_scanned_once_per_process(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Of five thousand clients that began at once a quarter had no answer after a minute: each
-    read the metadata of every installed package."""
+    """Reading every package's metadata per client would stall thousands of starting clients."""
     Plugins()
 
     def refuse(**selection: object) -> object:
-        raise AssertionError("it is looked up again")
+        raise AssertionError("the entry points were scanned again")
 
     monkeypatch.setattr("importlib.metadata.entry_points", refuse)
     InventoryClient("shop")

@@ -1,4 +1,4 @@
-"""What observers are told, and the metrics and health checks that are made from it."""
+"""Observer events, and the metrics and health checks derived from them."""
 
 from __future__ import annotations
 
@@ -66,18 +66,18 @@ async def trade(client):
         await client.ship({"MUG": 1})
 
 
-async def test_each_command_and_each_leadership_is_told_once():
-    told = Recorder()
-    async with MemoryCluster(plugins=[told]) as shop, shop.client() as client:
+async def test_observers_see_each_command_and_election_once():
+    recorder = Recorder()
+    async with MemoryCluster(plugins=[recorder]) as shop, shop.client() as client:
         await trade(client)
         first = await shop.leader()
         await shop.crash(first)
         await client.adjust("MUG", 1)
         second = await shop.leader()
         node = second.cluster.node_id
-        await shop.start(first)  # it applies its log again
+        await shop.start(first)  # The restarted server applies its log again.
         await shop.converged()
-    commands = [each for server in shop.servers for each in told.of(server, CommandAnswered)]
+    commands = [each for server in shop.servers for each in recorder.of(server, CommandAnswered)]
     assert sorted((each.seq, each.kind, each.outcome) for each in commands) == [
         (1, "put_item", "accepted"),
         (2, "receive", "accepted"),
@@ -86,31 +86,31 @@ async def test_each_command_and_each_leadership_is_told_once():
         (4, "ship", "insufficient_stock"),
         (5, "adjust", "accepted"),
     ]
-    elected = told.of(second, LeaderElected)
+    elected = recorder.of(second, LeaderElected)
     assert len(set(elected)) == len(elected)
     assert {first.name, second.name} <= {each.name for each in elected}
-    changes = told.of(second, LeaderChanged)
+    changes = recorder.of(second, LeaderChanged)
     assert all(one != other for one, other in zip(changes, changes[1:]))  # noqa: RUF007
-    assert told.of(second, Started) == [Started(node, second.address)]
-    assert told.events[second.name][-1] == Stopped(None)
+    assert recorder.of(second, Started) == [Started(node, second.address)]
+    assert recorder.events[second.name][-1] == Stopped(None)
 
 
-async def test_an_idle_server_ticks_and_notices_that_its_quorum_is_gone(monkeypatch):
+async def test_idle_server_ticks_and_reports_a_lost_quorum(monkeypatch):
     monkeypatch.setattr("distinv.runtime.driver._TICK_S", 0.05)
-    told = Recorder()
-    async with MemoryCluster(plugins=[told]) as shop:
+    recorder = Recorder()
+    async with MemoryCluster(plugins=[recorder]) as shop:
         leader = await shop.leader()
-        before = len(told.of(leader, Tick))
+        before = len(recorder.of(leader, Tick))
         with anyio.fail_after(30):
-            while len(told.of(leader, Tick)) == before:
+            while len(recorder.of(leader, Tick)) == before:
                 await anyio.sleep(0.01)
-            assert len(told.of(leader, Tick)[-1].servers) == 3
+            assert len(recorder.of(leader, Tick)[-1].servers) == 3
             shop.cut(leader)
-            while told.of(leader, Tick)[-1].has_leader:
+            while recorder.of(leader, Tick)[-1].has_leader:
                 await anyio.sleep(0.01)
 
 
-async def test_metrics_count_what_happened():
+async def test_metrics_count_commands_syncs_and_elections():
     metrics = ServerMetrics()
     value = metrics.registry.get_sample_value
     assert (metrics.why_not_healthy(), metrics.why_not_ready()) == ("", "the server is starting")
@@ -126,19 +126,19 @@ async def test_metrics_count_what_happened():
     assert value("distinv_has_leader") is None
 
 
-async def test_an_observed_server_checks_that_an_idle_log_commits(monkeypatch):
+async def test_observed_server_checks_commits_while_idle(monkeypatch):
     monkeypatch.setattr("distinv.runtime.driver._TICK_S", 0.01)
-    told = Recorder()
+    recorder = Recorder()
     config = evolve(quick(), timing=evolve(quick().timing, commit_check_us=20_000))
-    async with MemoryCluster(1, plugins=[told], config=config) as shop:
+    async with MemoryCluster(1, plugins=[recorder], config=config) as shop:
         (server,) = shop.servers
         with anyio.fail_after(30):
-            while told.of(server, Progress)[-1].applied < 5:
+            while recorder.of(server, Progress)[-1].applied < 5:
                 await anyio.sleep(0.01)
-        assert told.of(server, Progress)[-1].seq == 0
+        assert recorder.of(server, Progress)[-1].seq == 0
 
 
-def test_health_and_readiness(monkeypatch):
+def test_healthz_and_readyz_report_the_server_state(monkeypatch):
     metrics = ServerMetrics()
     well = Tick("follower", 1, True, Progress(9, 9, 9), 0, (), 0, {}, {})
     with metrics.serving("127.0.0.1", 0) as (host, port):
@@ -152,15 +152,18 @@ def test_health_and_readiness(monkeypatch):
             metrics.on_events([tick])
             assert (get(f"{root}/readyz"), get(f"{root}/healthz")[0]) == (ready, 200)
         monkeypatch.setattr(module, "HANGS_AFTER_S", -1)
-        assert get(f"{root}/healthz") == (503, "the server's event loop hangs\n")
+        assert get(f"{root}/healthz") == (503, "the server's event loop is not responding\n")
         monkeypatch.setattr(module, "_COUNTERS", {})
         assert metrics.registry.get_sample_value("distinv_healthy") == 0
         assert get(f"{root}/")[0] == 404
-        with pytest.raises(ConfigError, match="Give another address"), metrics.serving(host, port):
+        with (
+            pytest.raises(ConfigError, match="choose another address"),
+            metrics.serving(host, port),
+        ):
             pass
 
 
-def test_a_connection_over_the_limit_is_closed(monkeypatch):
+def test_metrics_connection_over_the_limit_is_closed(monkeypatch):
     monkeypatch.setattr(module._Handler, "timeout", None)
     with ServerMetrics().serving("127.0.0.1", 0) as address, ExitStack() as stack:
         for _ in range(module.CONNECTIONS_MAX + 1):
@@ -168,7 +171,7 @@ def test_a_connection_over_the_limit_is_closed(monkeypatch):
         assert last.recv(1) == b""
 
 
-async def test_a_real_server_passes_promtool(anyio_backend, quick_program):
+async def test_metrics_of_a_real_server_pass_promtool(anyio_backend, quick_program):
     arguments = ("--metrics", "127.0.0.1:0")
     async with ServerProcesses(
         1, backend=anyio_backend, arguments=arguments, program=quick_program
@@ -186,7 +189,7 @@ async def test_a_real_server_passes_promtool(anyio_backend, quick_program):
     assert (ran.returncode, ran.stdout + ran.stderr) == (0, "")
 
 
-async def test_a_client_counts_its_retries():
+async def test_client_counts_its_retries():
     async with MemoryCluster() as shop, shop.client() as client:
         await client.put_item("MUG")
         before = client.counters()["command_retries"]

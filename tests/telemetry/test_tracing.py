@@ -1,4 +1,4 @@
-"""One trace from the application's span to the leader's disk."""
+"""Tracing of a command from the application's span to the leader's disk."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def recording():
     return Tracing(provider), spans.get_finished_spans
 
 
-async def test_the_spans_of_client_and_server_are_one_tree():
+async def test_client_and_server_spans_form_one_trace():
     tracing, finished = recording()
     async with MemoryCluster(plugins=[tracing]) as shop, shop.client(tracer=tracing) as client:
         with continuing({"traceparent": f"00-{7:032x}-{8:016x}-01"}):
@@ -36,7 +36,7 @@ async def test_the_spans_of_client_and_server_are_one_tree():
     assert {span.context.trace_id for span in finished()} == {7}
 
 
-async def test_a_server_records_only_what_the_client_has_sampled():
+async def test_server_traces_only_sampled_commands():
     tracing, finished = recording()
     never = Tracing(TracerProvider(ALWAYS_OFF, shutdown_on_exit=False))
     async with MemoryCluster(1, plugins=[tracing]) as shop, shop.client(tracer=never) as client:
@@ -44,7 +44,7 @@ async def test_a_server_records_only_what_the_client_has_sampled():
     assert finished() == ()
 
 
-async def test_an_outage_is_an_error_and_a_refusal_is_not():
+async def test_span_status_is_error_for_an_outage_but_not_a_rejection():
     tracing, finished = recording()
     async with MemoryCluster(1) as shop, shop.client(tracer=tracing) as client:
         with pytest.raises(UnknownItem):
@@ -52,6 +52,6 @@ async def test_an_outage_is_an_error_and_a_refusal_is_not():
         await shop.crash(shop.servers[0])
         with pytest.raises((Unavailable, OutcomeUnknown)):
             await client.ship({"MUG": 1}, timeout=0.05)
-    refused, failed = finished()
-    assert refused.attributes["db.response.status_code"] == "unknown_item"
-    assert (refused.status.is_ok, failed.status.is_ok) == (True, False)
+    rejected, failed = finished()
+    assert rejected.attributes["db.response.status_code"] == "unknown_item"
+    assert (rejected.status.is_ok, failed.status.is_ok) == (True, False)
