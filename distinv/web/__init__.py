@@ -1,4 +1,4 @@
-"""An HTTP interface to an inventory: `make_app(client)`. It needs `distinv[web]`."""
+"""HTTP interface to an inventory; see `make_app`. Requires `distinv[web]`."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Whose rights a request has: those of the application's own file, or of a bearer's credential.
+"""Selection of the client for a request: the application's own, or one for a bearer credential.
 
-A credential means here what it means everywhere: whoever bears it speaks to the cluster by a client
-of its own, under its own name, and the servers judge.
+Each credential gets a separate client, which talks to the cluster under the holder's name. The
+servers therefore enforce its rights, as they do for any other client.
 """
 
 from __future__ import annotations
@@ -16,17 +16,17 @@ from anyio.abc import TaskGroup
 from distinv.client.client import InventoryClient
 from distinv.credentials import CREDENTIAL_PREFIX, Credential, read_credential
 from distinv.errors import ConfigError, DistinvError, Unavailable
-from distinv.web.problems import Refused, busy
+from distinv.web.problems import RequestError, busy
 
 LOGGER = logging.getLogger("distinv.web")
 
 OpenClient = Callable[[Credential], InventoryClient]
-"""Makes a client of the same cluster with somebody's credential."""
+"""Factory that creates a client of the same cluster for a given credential."""
 
 CLIENTS_MAX = 100
-"""Bearers whose clients are kept open. Who comes then takes the place of who rested longest."""
+"""Maximum number of open bearer clients. A new one evicts the least recently used idle client."""
 
-WHO = {"WWW-Authenticate": 'Bearer realm="distinv"'}
+BEARER_CHALLENGE = {"WWW-Authenticate": 'Bearer realm="distinv"'}
 
 
 class _Bearer:
@@ -42,18 +42,18 @@ class Access:
     def __init__(
         self, own: InventoryClient, open_client: OpenClient | None, *, needs_credential: bool
     ) -> None:
-        """`needs_credential`: nobody has the rights of the application's own file."""
+        """With `needs_credential`, no request may use the application's own client."""
         self._own = own
         self._open_client = open_client
         self._needs_credential = needs_credential
         self._bearers: dict[str, _Bearer] = {}
-        """By credential; who came last is last."""
+        """Bearer clients by token, least recently used first."""
         self._group: TaskGroup | None = None
         self._open: list[InventoryClient] = [own]
         self._retries_of_closed = 0
 
     def retries(self) -> int:
-        """Commands that any of the clients has sent again."""
+        """Return the total number of command retries by all clients, including closed ones."""
         return self._retries_of_closed + sum(map(_retries_of, self._open))
 
     @property
@@ -62,7 +62,7 @@ class Access:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[None]:
-        """While this is entered bearers are served."""
+        """Accept bearer credentials for the duration of the block."""
         async with anyio.create_task_group() as self._group:
             yield
             self._group.cancel_scope.cancel()
@@ -71,9 +71,9 @@ class Access:
 
     @asynccontextmanager
     async def client(self, authorization: str | None) -> AsyncIterator[InventoryClient]:
-        """The client for a request; without `authorization`, check `OwnRights` first.
+        """Yield the client for a request. Raises RequestError.
 
-        Raises Refused.
+        If `authorization` is None, the caller must have checked `AnonymousPolicy` first.
         """
         if authorization is None:
             yield self._own
@@ -91,7 +91,9 @@ class Access:
     def _bearer(self, authorization: str) -> _Bearer:
         token, credential = _read(authorization)
         if self._open_client is None or self._group is None:
-            raise Refused(501, "no_credentials", "This application takes no credentials.")
+            raise RequestError(
+                501, "no_credentials", "This application does not accept credentials."
+            )
         bearer = self._bearers.pop(token, None)
         if bearer is None:
             self._make_room()
@@ -103,13 +105,13 @@ class Access:
     def _make_room(self) -> None:
         if len(self._bearers) < CLIENTS_MAX:
             return
-        resting = next((each for each, one in self._bearers.items() if not one.requests), None)
-        if resting is None:
-            raise busy("Too many people with credentials are here at once: try again.")
-        self._bearers.pop(resting).end.set()
+        idle = next((each for each, one in self._bearers.items() if not one.requests), None)
+        if idle is None:
+            raise busy("Too many credentials are in use at the same time. Try again later.")
+        self._bearers.pop(idle).end.set()
 
     async def _serve(self, token: str, bearer: _Bearer) -> None:
-        """A client is entered and left by one task."""
+        """Keep a bearer's client open. The same task must enter and exit the client."""
         try:
             async with bearer.client:
                 bearer.opened.set()
@@ -119,9 +121,9 @@ class Access:
                 finally:
                     self._open.remove(bearer.client)
                     self._retries_of_closed += _retries_of(bearer.client)
-        except Exception as error:  # it may be anything, and nobody else has to suffer for it
-            LOGGER.warning("the client of somebody with a credential has failed: %r", error)
-            unknown = Unavailable("No client could be opened.")
+        except Exception as error:  # No failure of this client may affect other requests.
+            LOGGER.warning("the client for a bearer credential failed: %r", error)
+            unknown = Unavailable("Cannot open a client for this credential.")
             bearer.problem = error if isinstance(error, DistinvError) else unknown
         finally:
             bearer.opened.set()
@@ -137,16 +139,19 @@ def _read(authorization: str) -> tuple[str, Credential]:
     scheme, _, token = authorization.partition(" ")
     token = token.strip().removeprefix(CREDENTIAL_PREFIX)
     if scheme.lower() != "bearer" or not token:
-        raise Refused(
-            401, "credential_needed", "Only `Authorization: Bearer CREDENTIAL` is known.", WHO
+        raise RequestError(
+            401,
+            "credential_needed",
+            "Only `Authorization: Bearer CREDENTIAL` is supported.",
+            BEARER_CHALLENGE,
         )
     try:
         text = f"{CREDENTIAL_PREFIX}{token}".encode("ascii")
         return token, read_credential(text, "the header")
     except (ConfigError, UnicodeEncodeError):
-        raise Refused(
+        raise RequestError(
             401,
             "credential_damaged",
-            "This is no credential: send the last line of the file, whole.",
-            WHO,
+            "Invalid credential. Send the complete last line of the credential file.",
+            BEARER_CHALLENGE,
         ) from None

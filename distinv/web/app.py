@@ -1,4 +1,4 @@
-"""The ASGI application: reads requests, judges who asks, and answers."""
+"""The ASGI application, which parses requests, checks access and runs operations."""
 
 from __future__ import annotations
 
@@ -28,21 +28,28 @@ from distinv.web.bodies import Upload, announces_body, read_body
 from distinv.web.cluster import cluster
 from distinv.web.conditions import answer_query, etag_of, for_command, for_query
 from distinv.web.files import IMPORTS_MAX, cut_short, export, import_file
-from distinv.web.guards import Headers, OwnRights, Room, check_same_origin, headers_of, open_route
+from distinv.web.guards import (
+    AnonymousPolicy,
+    ConcurrencyLimit,
+    Headers,
+    check_same_origin,
+    headers_of,
+    open_route,
+)
 from distinv.web.idempotency import KeysInUse, key_as_sent, key_to_use, unquoted
 from distinv.web.metrics import WebMetrics
 from distinv.web.openapi import document
 from distinv.web.operations import NUMBERS, OPERATIONS, WARNING_HEADER, Call, Operation, as_json
 from distinv.web.page.site import Site
-from distinv.web.problems import Refused, busy, problem, refusal
+from distinv.web.problems import RequestError, busy, error_response, problem
 from distinv.web.requests import Empty
 from distinv.web.watching import EVENT_STREAM, STREAMS_MAX, watch
 
 REQUESTS_MAX = 1_000
-"""At once, streams aside."""
+"""Maximum number of concurrent requests, not counting streams."""
 
 _ADDED = cluster, export, import_file, watch
-"""Importing them has made them operations, as those of `distinv.web.operations` are."""
+"""Operations that register themselves on import, like those in `distinv.web.operations`."""
 
 LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 
@@ -59,20 +66,32 @@ def make_app(
     direct: bool = False,
     stock: LiveStock | None = None,
 ) -> Starlette:
-    """An ASGI application by which others use the inventory that `client` is connected to.
+    """Create an ASGI application that serves an inventory over HTTP.
 
-    Enter `client` around it. `open_client` makes a client of the same cluster with somebody's
-    credential, and lets requests bear one; `needs_credential` refuses all others, which else have
-    the rights of `client`. `hosts`: the names under which it is reached, by default any: name them
-    where only your network reaches it, or a page of another site may. `direct`: a request
-    with any sign of a proxy needs a credential; not every proxy leaves one. With `stock`, entered
-    around it as well, `/` is the live page.
+    Args:
+        client: Client of the cluster. Keep it open while the application runs. Requests without a
+            credential have its rights.
+        open_client: Factory that creates a client of the same cluster for a given credential. Pass
+            it to accept bearer credentials.
+        needs_credential: Reject requests that have no credential.
+        hosts: Allowed `Host` names; by default, any. Set this if the application is only reachable
+            from your network, or a page on another site may be able to reach it too.
+        direct: Require a credential from any request that shows signs of a proxy. Not every proxy
+            can be detected.
+        stock: Live copy of the stock, which enables the live page at `/`. Keep it open while the
+            application runs.
+
+    Returns:
+        A Starlette application, which can be served directly or mounted in another one.
     """
     access = Access(client, open_client, needs_credential=needs_credential)
     named = None if hosts is None else tuple([host.lower() for host in hosts])
-    own_rights = OwnRights(named, direct, needs_credential)
-    requests, streams = Room(REQUESTS_MAX, "requests"), Room(STREAMS_MAX, "open streams")
-    imports = Room(IMPORTS_MAX, "imports")
+    anonymous = AnonymousPolicy(named, direct, needs_credential)
+    requests, streams = (
+        ConcurrencyLimit(REQUESTS_MAX, "requests"),
+        ConcurrencyLimit(STREAMS_MAX, "open streams"),
+    )
+    imports = ConcurrencyLimit(IMPORTS_MAX, "imports")
     keys = KeysInUse(client)
     metrics = WebMetrics(access, {"requests": requests, "streams": streams})
 
@@ -81,27 +100,27 @@ def make_app(
         async with access.running():
             yield
 
-    places: dict[str, dict[str, Operation]] = {}
+    by_path: dict[str, dict[str, Operation]] = {}
     for each in OPERATIONS:
-        places.setdefault(each.path, {})[each.method] = each
+        by_path.setdefault(each.path, {})[each.method] = each
     routes = [
         Route(
             _pattern(path),
-            _Place(there, access, own_rights, keys, requests, streams, imports, metrics),
-            methods=[*there],
+            _PathHandler(operations, access, anonymous, keys, requests, streams, imports, metrics),
+            methods=[*operations],
         )
-        for path, there in places.items()
+        for path, operations in by_path.items()
     ]
-    # Routes are tried one after the other: commands without a name in their path come first.
+    # Routes are matched in order, so put commands without path parameters first.
     routes.sort(key=lambda route: "{" in route.path or route.methods != {"POST"})
     routes += [
         open_route("/openapi.json", _openapi),
         open_route("/healthz", _healthz),
         open_route("/readyz", partial(_readyz, client)),
-        open_route("/metrics", partial(_metrics, metrics, own_rights)),
+        open_route("/metrics", partial(_metrics, metrics, anonymous)),
     ]
     if stock is not None:
-        routes += Site(stock, access, own_rights, keys, requests).routes()
+        routes += Site(stock, access, anonymous, keys, requests).routes()
     app = Starlette(
         routes=routes,
         lifespan=lifespan,
@@ -112,28 +131,28 @@ def make_app(
 
 
 def _pattern(path: str) -> str:
-    """A sku at the end may hold slashes."""
+    """Return the Starlette pattern for a path, allowing slashes in a trailing SKU or name."""
     last = path.rpartition("{")[2].removesuffix("}")
     return path.removesuffix("}") + ":path}" if path.endswith("}") and last not in NUMBERS else path
 
 
 @frozen
-class _Place:
-    """Answers the operations at one path."""
+class _PathHandler:
+    """ASGI handler for the operations at one path."""
 
     operations: Mapping[str, Operation]
     access: Access
-    own_rights: OwnRights
+    anonymous: AnonymousPolicy
     keys: KeysInUse
-    requests: Room
-    streams: Room
-    imports: Room
+    requests: ConcurrencyLimit
+    streams: ConcurrencyLimit
+    imports: ConcurrencyLimit
     metrics: WebMetrics
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         start_s, request, headers = perf_counter(), Request(scope, receive), headers_of(scope)
         operation = self.operations["GET" if request.method == "HEAD" else request.method]
-        # Without clients for credentials it is the login of an application around this one.
+        # If credentials are not accepted, the header belongs to an enclosing application's login.
         authorization = headers.get("authorization") if self.access.takes_credentials else None
 
         async def respond(response: Response) -> None:
@@ -142,30 +161,30 @@ class _Place:
 
         try:
             if authorization is None:
-                self.own_rights.check(scope, headers)
+                self.anonymous.check(scope, headers)
                 check_same_origin(headers)
             sent = None if operation.method == "GET" else key_as_sent(headers)
-        except Refused as refused:
-            return await respond(refusal(refused))
+        except RequestError as rejection:
+            return await respond(error_response(rejection))
         key = sent and unquoted(sent)
         with self.keys.request(key):
             try:
-                with self._room_for(operation):
+                with self._limit_for(operation):
                     async with self.access.client(authorization) as client:
-                        response = await self._answer(operation, request, headers, client, sent)
+                        response = await self._run(operation, request, headers, client, sent)
                         self.keys.may_be_applied(key)
                         await respond(response)
-            except (Refused, DistinvError) as error:
+            except (RequestError, DistinvError) as error:
                 await respond(_failure(operation, request, self.keys.checked(key, error)))
             except ClientDisconnect:
                 pass
 
-    def _room_for(self, operation: Operation) -> Room:
+    def _limit_for(self, operation: Operation) -> ConcurrencyLimit:
         if operation.takes_file:
             return self.imports
         return self.streams if operation.media == EVENT_STREAM else self.requests
 
-    async def _answer(
+    async def _run(
         self,
         operation: Operation,
         request: Request,
@@ -181,7 +200,7 @@ class _Place:
             if call.idempotency_key != unquoted(sent_key):
                 self.keys.may_be_applied(unquoted(sent_key))
         if operation.media != _JSON:
-            # A stream or a file has no ETag, and is only begun if it will be sent.
+            # Streams and files have no ETag. Start one only if its body will be sent.
             empty = answer_query(call.conditions, Response(media_type=operation.media))
             if request.method == "HEAD" or empty.status_code == 304:
                 return empty
@@ -205,20 +224,22 @@ def _as_response(operation: Operation, request: Request, value: Any) -> Response
     return Response(as_json(value), operation.status, headers, _JSON)
 
 
-def _failure(operation: Operation, request: Request, error: Refused | DistinvError) -> Response:
+def _failure(
+    operation: Operation, request: Request, error: RequestError | DistinvError
+) -> Response:
     if operation.takes_file:
-        # An import is never "certainly not applied": an earlier request may have begun it.
+        # An earlier request may have started this import, so never report it as not applied.
         if isinstance(error, Unavailable | OutcomeUnknown):
             error = cut_short(error)
-        elif isinstance(error, Refused) and error.status == 503:
+        elif isinstance(error, RequestError) and error.status == 503:
             error.status = 429
-    if isinstance(error, Refused):
-        return refusal(error)
+    if isinstance(error, RequestError):
+        return error_response(error)
     compared = "if-match" in request.headers or "if-none-match" in request.headers
     return problem(error, root=request.scope.get("root_path", ""), compared=compared)
 
 
-# --- reading --------------------------------------------------------------------------------------
+# --- request parsing ------------------------------------------------------------------------------
 
 
 async def _read(
@@ -227,7 +248,7 @@ async def _read(
     parts_of_path = {name: request.path_params[name] for name in operation.parts}
     number = next((text for name, text in parts_of_path.items() if name in NUMBERS), "0")
     if not number.isdecimal() or len(number) > _DIGITS_MAX:
-        raise Refused(404, "not_found", f"There is no number {number!r:.40}.")
+        raise RequestError(404, "not_found", f"Not found: {number!r:.40} is not a valid number.")
     names = [text for name, text in parts_of_path.items() if name not in NUMBERS]
     if operation.method == "GET":
         conditions = for_query(headers)
@@ -244,7 +265,7 @@ async def _read(
         parts["body"] = await _read_body(request, headers, operation.body)
     elif operation.takes_file:
         if _media_type(headers).startswith("multipart/"):
-            raise Refused(415, "unsupported", "Send the file itself as the body, not a form.")
+            raise RequestError(415, "unsupported", "Send the file itself as the body, not a form.")
         parts["file"] = Upload(request.receive, headers)
     elif operation.method != "GET" or announces_body(headers):
         await _read_body(request, headers, Empty)
@@ -258,13 +279,13 @@ def _read_query(request: Request, kind: type[msgspec.Struct]) -> msgspec.Struct:
         if name in several:
             given.setdefault(name, []).append(value)
         elif name in given:
-            raise Refused(400, "invalid_request", f"`{name}` is there twice.")
+            raise RequestError(400, "invalid_request", f"Duplicate query parameter `{name}`.")
         else:
             given[name] = value
     try:
         return msgspec.convert(given, kind, strict=False)
     except msgspec.ValidationError as error:
-        raise Refused(400, "invalid_request", f"Invalid query string: {error}.") from None
+        raise RequestError(400, "invalid_request", f"Invalid query string: {error}.") from None
 
 
 def _media_type(headers: Headers) -> str:
@@ -276,26 +297,26 @@ async def _read_body(
 ) -> msgspec.Struct:
     content = await read_body(request.receive, headers)
     if content and _media_type(headers) != _JSON:
-        raise Refused(415, "unsupported", f"Send JSON, with `Content-Type: {_JSON}`.")
+        raise RequestError(415, "unsupported", f"Send JSON, with `Content-Type: {_JSON}`.")
     try:
         body = msgspec.json.decode(content or b"{}", type=kind)
         _check_names(content.decode() or "{}")
     except (msgspec.DecodeError, ValueError) as error:
-        raise Refused(400, "invalid_request", f"{error}.") from None
+        raise RequestError(400, "invalid_request", f"{error}.") from None
     return body
 
 
-def _refuse_repeated(pairs: list[tuple[str, Any]]) -> None:
-    """A JSON decoder keeps the last of two equal names: a line of an order would get lost."""
+def _reject_duplicates(pairs: list[tuple[str, Any]]) -> None:
+    """Reject duplicate JSON keys. A decoder keeps only the last, which would drop an order line."""
     if len(dict(pairs)) < len(pairs):
         ((name, _),) = Counter([name for name, _ in pairs]).most_common(1)
-        raise ValueError(f"{name!r:.80} is there twice: name it once, or send the lines as a list")
+        raise ValueError(f"Duplicate key {name!r:.80}: give it once, or send the lines as a list")
 
 
-_check_names = json.JSONDecoder(object_pairs_hook=_refuse_repeated).decode
+_check_names = json.JSONDecoder(object_pairs_hook=_reject_duplicates).decode
 
 
-# --- what is no operation -------------------------------------------------------------------------
+# --- other routes ---------------------------------------------------------------------------------
 
 
 async def _openapi(request: Request) -> JSONResponse:
@@ -303,8 +324,9 @@ async def _openapi(request: Request) -> JSONResponse:
     return JSONResponse({**document(), "servers": servers})
 
 
-async def _metrics(metrics: WebMetrics, own_rights: OwnRights, request: Request) -> Response:
-    own_rights.check_host(request.headers, or_address=True)  # Prometheus often uses addresses
+async def _metrics(metrics: WebMetrics, anonymous: AnonymousPolicy, request: Request) -> Response:
+    # Prometheus often scrapes by IP address.
+    anonymous.check_host(request.headers, or_address=True)
     return metrics.answer(request)
 
 
@@ -313,10 +335,10 @@ async def _healthz(request: Request) -> Response:
 
 
 async def _readyz(client: InventoryClient, request: Request) -> Response:
-    """Report whether the cluster commits, and so whether stock can change."""
+    """Report whether the cluster can commit writes."""
     try:
         if not (await client.cluster(timeout=2)).leader:
-            raise busy("The cluster has no leader just now.")
+            raise busy("The cluster currently has no leader.")
         await client.check_commits(timeout=2)
     except DistinvError as error:
         return JSONResponse(*problem_of(error, 503))
@@ -324,8 +346,8 @@ async def _readyz(client: InventoryClient, request: Request) -> Response:
 
 
 async def _on_http_exception(request: Request, error: Exception) -> Response:
-    """No such place, or no such method there."""
+    """Return a problem response for an unknown path or an unsupported method."""
     assert isinstance(error, HTTPException)
     code = {404: "no_such_path", 405: "method_not_allowed"}.get(error.status_code, "error")
-    detail = f"{request.method} {request.url.path} is nothing here: see openapi.json."
-    return refusal(Refused(error.status_code, code, detail, error.headers))
+    detail = f"{request.method} {request.url.path} is not a known operation; see openapi.json."
+    return error_response(RequestError(error.status_code, code, detail, error.headers))

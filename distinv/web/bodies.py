@@ -1,4 +1,4 @@
-"""Request bodies: each is read completely and within its limits, or the request is refused."""
+"""Reading of request bodies. A request is rejected if its body is incomplete or over a limit."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import Receive
 
 from distinv.web.guards import Headers
-from distinv.web.problems import Refused
+from distinv.web.problems import RequestError
 
 BODY_BYTES_MAX = 1 << 20
 BODY_TIMEOUT_S = 20
@@ -24,7 +24,7 @@ def announces_body(headers: Headers) -> bool:
 
 
 async def read_body(receive: Receive, headers: Headers) -> bytes:
-    """Return a JSON body or a form. Raises Refused and ClientDisconnect."""
+    """Read a JSON or form body. Raises RequestError or ClientDisconnect."""
     parts: list[bytes] = []
 
     async def keep(part: bytes) -> None:
@@ -36,21 +36,21 @@ async def read_body(receive: Receive, headers: Headers) -> bytes:
 
 
 class Upload:
-    """A file that is the body of a request, and has not been read yet."""
+    """An uploaded file in a request body that has not been read yet."""
 
     def __init__(self, receive: Receive, headers: Headers) -> None:
-        """Raises Refused."""
+        """Raise RequestError if the announced length exceeds the limit."""
         _check_length(headers, FILE_BYTES_MAX)
         self._receive = receive
         self._headers = headers
 
     async def copy_to(self, write: Write) -> None:
-        """Raises Refused and ClientDisconnect."""
+        """Pass the body to `write` in chunks. Raises RequestError or ClientDisconnect."""
         await _copy(self._receive, self._headers, write, FILE_BYTES_MAX, FILE_TIMEOUT_S)
 
 
 def _check_length(headers: Headers, bytes_max: int) -> None:
-    """Call this before the first `receive`, which makes the server send `100 Continue`."""
+    """Reject an oversized body before the first `receive` triggers `100 Continue`."""
     if _announced_bytes(headers) > bytes_max:
         raise _too_large(bytes_max)
 
@@ -70,12 +70,14 @@ async def _copy(
                 raise _too_large(bytes_max)
             await write(part)
     if timeout.cancelled_caught:
-        raise Refused(408, "too_slow", f"The request body did not arrive within {timeout_s} s.")
-    # In a mounted application, a plain uvicorn drops the body of a request that offers an upgrade.
+        raise RequestError(
+            408, "too_slow", f"The request body did not arrive within {timeout_s} s."
+        )
+    # Under an unmodified uvicorn, a request with an Upgrade header loses its body.
     is_dropped = not size and "upgrade" in headers and announces_body(headers)
     if is_dropped or size < _announced_bytes(headers):
         advice = " without the Upgrade header" if is_dropped else ""
-        raise Refused(
+        raise RequestError(
             400, "incomplete_body", f"The request body is incomplete: send it again{advice}."
         )
 
@@ -83,9 +85,9 @@ async def _copy(
 def _announced_bytes(headers: Headers) -> int:
     text = headers.get("content-length", "0").strip()
     if not text.isdecimal() or len(text) > 20:
-        raise Refused(400, "invalid_request", "Content-Length must be a number of bytes.")
+        raise RequestError(400, "invalid_request", "Content-Length must be a number of bytes.")
     return int(text)
 
 
-def _too_large(bytes_max: int) -> Refused:
-    return Refused(413, "too_large", f"The request body exceeds {bytes_max:,} bytes.")
+def _too_large(bytes_max: int) -> RequestError:
+    return RequestError(413, "too_large", f"The request body exceeds {bytes_max:,} bytes.")

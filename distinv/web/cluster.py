@@ -1,6 +1,6 @@
-"""Operations on the cluster itself: its servers, and the names of credentials.
+"""HTTP operations for cluster administration and credential revocation.
 
-The cluster key cannot be changed over HTTP: it should never travel in a request.
+The cluster key cannot be changed over HTTP, because it should never travel in a request.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from distinv.web.requests import HandOver, Promotion, Removal
 
 @frozen
 class Identity:
-    """Whose rights a request has. Without a name: those of the cluster key."""
+    """The name and rights of a caller. The name is null for the cluster key."""
 
     name: str | None
     may: tuple[str, ...]
@@ -29,7 +29,7 @@ class Identity:
 
 @frozen
 class Revocation:
-    """A name whose credentials are refused."""
+    """A name whose credentials are revoked."""
 
     name: str
     since: datetime
@@ -38,15 +38,16 @@ class Revocation:
 
 @frozen
 class Revoked:
-    """If the name has not been used lately, check its spelling."""
+    """Result of a revocation. If `used_lately` is false, check the name's spelling."""
 
     used_lately: bool
 
 
 async def _check_credential(call: Call) -> None:
-    """Raise PermissionDenied for a revoked or expired credential, to which servers list themselves.
+    """Raise PermissionDenied if the credential is revoked or expired.
 
-    Every valid credential may make this query, and a server answers it without a quorum.
+    Servers report their status even to such credentials. The query used here is allowed for every
+    valid credential, and needs no quorum.
     """
     if backend_of(call.client).claims is not None:
         await backend_of(call.client).query(query_builders.resolve("-", read="local"))
@@ -54,42 +55,42 @@ async def _check_credential(call: Call) -> None:
 
 @operation("GET", "/cluster")
 async def cluster(call: Call) -> ClusterStatus:
-    """Who leads, who follows, and how far each server has come."""
+    """Return the leader, and the role and progress of each server."""
     await _check_credential(call)
     return await call.client.cluster()
 
 
 @operation("POST", "/cluster/hand-over", status=204)
 async def transfer_leadership(call: Call, body: HandOver) -> None:
-    """Let another voter lead, by default the best follower."""
+    """Transfer leadership to another voter, by default the most up-to-date one."""
     await _check_credential(call)
     await call.client.transfer_leadership(body.server)
 
 
 @operation("POST", "/cluster/promote", status=204)
 async def promote_server(call: Call, body: Promotion) -> None:
-    """Give a server a vote."""
+    """Make a server a voter."""
     await _check_credential(call)
     await call.client.promote_server(body.server)
 
 
 @operation("POST", "/cluster/remove", status=204)
 async def remove_server(call: Call, body: Removal) -> None:
-    """Take a server's vote."""
+    """Remove a server from the voters."""
     await _check_credential(call)
     await call.client.remove_server(body.server, confirmed=body.confirmed)
 
 
 @operation("POST", "/cluster/leave", status=204)
 async def dismiss_server(call: Call, body: Removal) -> None:
-    """Take a server's vote, and let it stop."""
+    """Remove a server from the voters, and stop it."""
     await _check_credential(call)
     await call.client.dismiss_server(body.server, confirmed=body.confirmed)
 
 
 @operation("GET", "/whoami")
 async def whoami(call: Call) -> Identity:
-    """What a server takes this request for."""
+    """Return the caller's name and rights, as a server sees them."""
     claims = await call.client.whoami()
     if claims is None:
         return Identity(None, tuple(RIGHTS))
@@ -98,17 +99,17 @@ async def whoami(call: Call) -> Identity:
 
 @operation("GET", "/revocations")
 async def revoked(call: Call) -> list[Revocation]:
-    """The names that were revoked, the last one first."""
+    """List the revoked names, most recent first."""
     return [Revocation(*each) for each in await call.client.revoked()]
 
 
 @operation("PUT", "/revocations/{name}")
 async def revoke_credentials(call: Call) -> Revoked:
-    """Refuse whoever has this name, from now on."""
+    """Revoke all credentials with this name."""
     return Revoked(await call.client.revoke_credentials(call.name))
 
 
 @operation("DELETE", "/revocations/{name}", status=204)
 async def allow_credentials(call: Call) -> None:
-    """Take a revocation back."""
+    """Lift a revocation."""
     await call.client.allow_credentials(call.name)

@@ -1,7 +1,6 @@
 """ETags and conditional requests (RFC 9110, section 13).
 
-`etag_of` makes the ETag of an item or a level, and `_version_in` reads one. No other code knows
-their form.
+Only `etag_of` and `_version_in` know the format of the ETag of an item or a level.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from distinv.client.client import InventoryClient
 from distinv.errors import IdempotencyKeyReused, NotFound, PermissionDenied, StaleVersion
 from distinv.inventory.protocol.commands import check_key
 from distinv.model import Item, Level, Location
-from distinv.web.problems import Refused
+from distinv.web.problems import RequestError
 
 T = TypeVar("T")
 Resource = Item | Level | Location
@@ -37,7 +36,7 @@ def etag_of(value: object) -> str | None:
     """Return the ETag of an item or a level, and None for any other value.
 
     The version alone is not enough: an expiry changes a level without a new version, and a database
-    that was put back issues versions again.
+    that was rolled back reuses versions.
     """
     content: tuple[object, ...]
     if isinstance(value, Level):
@@ -61,7 +60,7 @@ def _version_in(tag: str) -> int | None:
 
 @frozen
 class Conditions:
-    """The entity tags that a request lists; None for a header that it does not have."""
+    """The entity tags in a request's If-Match and If-None-Match headers; None if absent."""
 
     if_match: Tags | None = None
     if_none_match: Tags | None = None
@@ -75,7 +74,7 @@ class Conditions:
             return True
         if tag is None or tag.startswith("W/"):
             return False
-        version = _version_in(tag)  # a caller may also send the bare version
+        version = _version_in(tag)  # A caller may also send the bare version.
         return tag in self.if_match or (
             version is not None and _etag_of_version(version) in self.if_match
         )
@@ -98,7 +97,7 @@ class Conditions:
         return [each for each in map(_version_in, self.if_match) if each is not None]
 
     def need_only_a_version(self) -> bool:
-        """Return whether the command's `if_version` checks all that the request asks for."""
+        """Return whether the command's `if_version` is enough to check these conditions."""
         if self.if_match is None:
             return self.if_none_match in (None, ANY)
         bare = [_etag_of_version(each) for each in self.versions() if each]
@@ -109,17 +108,18 @@ _NONE = Conditions()
 
 
 def for_query(headers: Mapping[str, str]) -> Conditions:
-    """Read the conditions of a GET or HEAD request. Raises Refused."""
+    """Read the conditions of a GET or HEAD request. Raises RequestError."""
     if "if-match" not in headers and "if-none-match" not in headers:
         return _NONE
     if_match = _tags(headers, "If-Match")
-    with suppress(Refused):
+    with suppress(RequestError):
         return Conditions(if_match, _tags(headers, "If-None-Match"))
-    return Conditions(if_match)  # a full response is never wrong
+    # Ignoring an invalid If-None-Match is safe: a full response is never wrong.
+    return Conditions(if_match)
 
 
 def for_command(headers: Mapping[str, str], *, supported: bool) -> Conditions:
-    """Read the conditions of a command, and refuse those that it cannot check."""
+    """Parse the conditions of a command. Raises RequestError if it cannot check them."""
     if "if-unmodified-since" in headers and "if-match" not in headers:
         raise _unsupported("If-Unmodified-Since cannot be checked: use If-Match with an ETag.")
     if "if-match" not in headers and "if-none-match" not in headers:
@@ -129,7 +129,7 @@ def for_command(headers: Mapping[str, str], *, supported: bool) -> Conditions:
         return found
     if not found.passes_if_match(None):
         raise _mismatch(None)
-    raise _unsupported("This operation cannot check If-Match or If-None-Match: leave them out.")
+    raise _unsupported("This operation does not support If-Match or If-None-Match.")
 
 
 def _tags(headers: Mapping[str, str], name: str) -> Tags | None:
@@ -145,22 +145,22 @@ def _tags(headers: Mapping[str, str], name: str) -> Tags | None:
         tags.append(found[1])
         at = found.end()
     if at < len(text):
-        expected = f"* or a list of at most {TAGS_MAX} ETags, each with its quotes"
-        raise Refused(400, "invalid_request", f"{name} must be {expected}.")
+        expected = f"* or a list of at most {TAGS_MAX} quoted ETags"
+        raise RequestError(400, "invalid_request", f"{name} must be {expected}.")
     return tuple(tags)
 
 
-def _unsupported(detail: str) -> Refused:
-    return Refused(400, "unsupported_condition", detail)
+def _unsupported(detail: str) -> RequestError:
+    return RequestError(400, "unsupported_condition", detail)
 
 
-def _mismatch(tag: str | None) -> Refused:
+def _mismatch(tag: str | None) -> RequestError:
     current = f"the current ETag is {tag}" if tag else "this resource has no ETag"
-    return Refused(412, "precondition_failed", f"If-Match does not match: {current}.")
+    return RequestError(412, "precondition_failed", f"If-Match does not match: {current}.")
 
 
 def answer_query(conditions: Conditions, response: Response) -> Response:
-    """Return the response to a GET or HEAD request, or 304 in its place. Raises Refused."""
+    """Return the response to a GET or HEAD request, or 304 in its place. Raises RequestError."""
     if not conditions or response.status_code not in (200, 304):
         return response
     tag = response.headers.get("etag")
@@ -197,8 +197,9 @@ async def send_if_met(
     except PermissionDenied:
         if not has_if_version or conditions.if_none_match or len(versions) != 1 or not versions[0]:
             raise
-        return await send(versions[0])  # a credential that cannot read compares only the version
-    # The first attempt of this very request may be what has made the conditions false.
+        # Without the right to read, only the version can be compared.
+        return await send(versions[0])
+    # The conditions may be false only because an earlier attempt of this request was applied.
     if not (conditions.hold_for(current) or (await _was_applied(client, key) and versions)):
         raise _stale(current)
     versions.sort(key=lambda each: current is None or each != current.version)
@@ -211,7 +212,7 @@ async def send_if_met(
 async def _was_applied(client: InventoryClient, key: str | None) -> bool:
     if key is None:
         return False
-    check_key(key)  # given a session's key, `resolve` may close that session
+    check_key(key)  # Resolving a key that belongs to a session could close that session.
     return await client.resolve(key) is not None
 
 

@@ -1,4 +1,4 @@
-"""Files in and out: a file is the body of its request, and the answer to another one."""
+"""File import and export. The file is the body of the request or of the response."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from distinv.errors import DistinvError, InvalidRequest
 from distinv.model import ImportReport
 from distinv.web.bodies import Upload
 from distinv.web.operations import Call, operation
-from distinv.web.problems import Refused
+from distinv.web.problems import RequestError
 from distinv.web.requests import ExportOptions, ImportOptions
 
 IMPORTS_MAX = 8
-"""At once. Each keeps its file on disk, and a worker thread busy with parsing."""
+"""Maximum number of concurrent imports. Each needs a temporary file and a worker thread."""
 PART_BYTES = 64 << 10
 EXPORT_MEDIA = {
     "csv": "text/csv",
@@ -32,35 +32,37 @@ EXPORT_MEDIA = {
 
 @operation("POST", "/imports/{kind}")
 async def import_file(call: Call, query: ImportOptions, file: Upload) -> ImportReport:
-    """Apply a file of items, receipts, orders …, or with `dry_run` say what it would change."""
+    """Import a file of items, stock or orders, or preview the changes with `dry_run`."""
     kind = _one_of(call.name, "items", "receive", "adjust", "set", "orders", "count")
     folder = Path(await anyio.to_thread.run_sync(mkdtemp))
     try:
         path = folder / f"file.{query.format or 'csv'}"
-        await call.client.list_locations()  # store nothing until a server accepts the credential
+        # Store nothing until a server has accepted the credential.
+        await call.client.list_locations()
         await _store(file, path)
         return await call.client.import_file(
             path, kind=kind, import_id=call.idempotency_key, **asdict(query)
         )
     except InvalidRequest as error:
-        error.args = (str(error).replace(f"{folder}/", ""),)  # the caller knows no such folder
+        # Hide the temporary directory from the caller.
+        error.args = (str(error).replace(f"{folder}/", ""),)
         raise
     finally:
-        rmtree(folder)  # also when cancelled
+        rmtree(folder)  # Remove it synchronously, so that this also runs after cancellation.
 
 
-def cut_short(error: DistinvError) -> Refused:
-    return Refused(
+def cut_short(error: DistinvError) -> RequestError:
+    return RequestError(
         504,
         "import_cut_short",
-        f"A part of the file may be applied ({error.code}). Send the same file again, with the "
-        "same Idempotency-Key: no line is applied twice.",
+        f"The file may have been partly imported ({error.code}). Send the same file again with "
+        "the same Idempotency-Key; no line will be applied twice.",
     )
 
 
 @operation("GET", "/exports/{what}", media="text/csv")
 async def export(call: Call, query: ExportOptions) -> str:
-    """All stock (`levels`) or all `items`, as they are at one moment."""
+    """Export a consistent snapshot of all stock (`levels`) or all `items`."""
     what = _one_of(call.name, "levels", "items")
     folder = Path(await anyio.to_thread.run_sync(mkdtemp))
     path = folder / f"{what}.{query.format}"
@@ -81,12 +83,12 @@ async def export(call: Call, query: ExportOptions) -> str:
 
 def _one_of(name: str, *known: str) -> Any:
     if name not in known:
-        raise InvalidRequest(f"There is no {name!r:.40}: choose of {', '.join(known)}.")
+        raise InvalidRequest(f"Invalid value {name!r:.40}: expected one of {', '.join(known)}.")
     return name
 
 
 async def _read(path: Path) -> AsyncGenerator[bytes, None]:
-    """Each request makes its own file, so none is ever continued; it is gone when it is read."""
+    """Stream an export, then delete it. Each request has its own file, so none can be resumed."""
     try:
         async with await anyio.open_file(path, "rb") as file:
             while part := await file.read(PART_BYTES):
@@ -101,4 +103,4 @@ async def _store(upload: Upload, path: Path) -> None:
             await upload.copy_to(file.write)
     except OSError as error:
         detail = f"Cannot store the upload in the temporary directory: {error.strerror}."
-        raise Refused(507, "cannot_store", detail) from None
+        raise RequestError(507, "cannot_store", detail) from None

@@ -1,8 +1,8 @@
-"""What every request has to pass, of the API and of the page: limits, and where it comes from.
+"""Concurrency limits and origin checks for all requests, to the API and to the page.
 
-A browser sends requests for any page that it shows, also to addresses that only this machine
-reaches. So a request without a bearer token may change nothing unless it comes from a page of this
-application, or from no page at all; and its Host has to be one that was named.
+Any web page can make a browser send requests, even to addresses that only this machine can reach. A
+request without a bearer token may therefore only make changes if it comes from this application's
+own page or from no page at all, and if its Host is allowed.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from starlette.responses import Response
 from starlette.routing import Route
 from starlette.types import Scope
 
-from distinv.web.access import WHO
+from distinv.web.access import BEARER_CHALLENGE
 from distinv.web.conditions import answer_query, for_query
-from distinv.web.problems import Refused, busy, refusal
+from distinv.web.problems import RequestError, busy, error_response
 
 Headers = Mapping[str, str]
 
@@ -34,9 +34,9 @@ _PROXY_HEADERS = (
 
 
 def headers_of(scope: Scope) -> Headers:
-    """Return the first value of each header, and all values of a condition, as one list.
+    """Return the first value of each header, but all values of If-Match and If-None-Match.
 
-    Starlette's own class searches the list for every name.
+    A dict is faster than Starlette's `Headers`, which scans the list on every lookup.
     """
     fields = scope["headers"]
     headers = {name.decode("latin-1"): text.decode("latin-1") for name, text in fields[::-1]}
@@ -53,14 +53,14 @@ def open_route(path: str, answer: Callable[[Request], Awaitable[Response]]) -> R
     async def endpoint(request: Request) -> Response:
         try:
             return answer_query(for_query(headers_of(request.scope)), await answer(request))
-        except Refused as refused:
-            return refusal(refused)
+        except RequestError as rejection:
+            return error_response(rejection)
 
     return Route(path, endpoint)
 
 
-class Room:
-    """A context for so many at once; who comes then is refused, and does not wait."""
+class ConcurrencyLimit:
+    """Context manager that limits concurrency by rejecting excess requests, not queuing them."""
 
     def __init__(self, most: int, what: str) -> None:
         self.used = 0
@@ -69,7 +69,7 @@ class Room:
 
     def __enter__(self) -> None:
         if self.used >= self._most:
-            raise busy(f"There are too many {self._what} already: try again.")
+            raise busy(f"There are too many {self._what}. Try again later.")
         self.used += 1
 
     def __exit__(self, *exception: object) -> None:
@@ -77,15 +77,18 @@ class Room:
 
 
 @frozen
-class OwnRights:
-    """Who may use the rights of the application itself. See `make_app`."""
+class AnonymousPolicy:
+    """Policy for requests without a credential, which use the application's own rights.
+
+    See `make_app` for the meaning of the fields.
+    """
 
     hosts: Sequence[str] | None
     direct: bool
     needs_credential: bool
 
     def check(self, scope: Scope, headers: Headers) -> None:
-        """Raise Refused unless this request without a credential may use them."""
+        """Raise RequestError unless this request may proceed without a credential."""
         if self.needs_credential:
             raise _needs_credential("Send a credential")
         if self.direct and (sign := _sign_of_proxy(scope, headers)):
@@ -93,9 +96,10 @@ class OwnRights:
         self.check_host(headers)
 
     def check_host(self, headers: Headers, *, or_address: bool = False) -> None:
-        """Raise Refused for a host name that another site may have pointed at this machine.
+        """Raise RequestError for a Host that is not allowed, to prevent DNS rebinding.
 
-        `or_address`: accept any IP address as well, which no other site can have as its name.
+        With `or_address`, also accept any IP address, since another site cannot use one as its
+        name.
         """
         host = headers.get("host", "")
         name = _name_in(f"//{host}")
@@ -105,31 +109,31 @@ class OwnRights:
             with suppress(ValueError):
                 ip_address(name or "")
                 return
-        raise Refused(
+        raise RequestError(
             421,
             "unknown_host",
-            f"The Host {host!r:.100} is not allowed: name it with --allow-host, or in `hosts`.",
+            f"Host {host!r:.100} is not allowed. Add it with --allow-host, or to `hosts`.",
         )
 
 
 def _sign_of_proxy(scope: Scope, headers: Headers) -> str | None:
-    if scope.get("http_version") in ("0.9", "1.0"):  # all that nginx shows by default
+    if scope.get("http_version") in ("0.9", "1.0"):  # By default, this is the only sign of nginx.
         return f"HTTP/{scope['http_version']}"
     return next((f"{name:.40}" for name in headers if name.startswith(_PROXY_HEADERS)), None)
 
 
-def _needs_credential(problem: str) -> Refused:
+def _needs_credential(problem: str) -> RequestError:
     how = "`Authorization: Bearer …`, with the last line of a file from `distinv credential`"
-    return Refused(401, "credential_needed", f"{problem}: {how}.", WHO)
+    return RequestError(401, "credential_needed", f"{problem}: {how}.", BEARER_CHALLENGE)
 
 
 def check_same_origin(headers: Headers) -> None:
-    """Raises Refused for a request that a page of another site has made."""
+    """Raise RequestError if a page on another site made the request."""
     origin = headers.get("origin")
     if headers.get("sec-fetch-site", "none") not in ("none", "same-origin") or (
         origin is not None and origin.partition("://")[2].lower() != headers.get("host", "").lower()
     ):
-        raise Refused(403, "cross_site", "A page of another site gets nothing here.")
+        raise RequestError(403, "cross_site", "Cross-site requests are not allowed.")
 
 
 @lru_cache

@@ -1,4 +1,4 @@
-"""Idempotency keys of requests: reading them, and knowing which may have been applied."""
+"""Parsing of Idempotency-Key headers, and tracking of keys that may have been applied."""
 
 from __future__ import annotations
 
@@ -19,24 +19,26 @@ from distinv.errors import (
     VersionMismatch,
 )
 from distinv.inventory.protocol.queries import KeyStatus
-from distinv.web.problems import Refused
+from distinv.web.problems import RequestError
 
 KEYS_KEPT = 50_000
-"""The latest keys that were applied: about 6 MB."""
+"""Number of recently applied keys to remember; they take about 6 MB."""
 
 _QUOTED = re.compile(r'"((?:[^"\\]|\\["\\])*+)"')
 _ESCAPE = re.compile(r"\\(.)")
 
 
 def key_as_sent(headers: Mapping[str, str]) -> str | None:
-    """Return the Idempotency-Key. Headers arrive as Latin-1, whatever was sent."""
+    """Return the Idempotency-Key header decoded as UTF-8; headers arrive decoded as Latin-1."""
     key = headers.get("idempotency-key")
     if key is None or key.isascii():
         return key
     try:
         return key.encode("latin-1").decode("utf-8")
     except UnicodeDecodeError:
-        raise Refused(400, "invalid_request", "Idempotency-Key must be ASCII or UTF-8.") from None
+        raise RequestError(
+            400, "invalid_request", "Idempotency-Key must be ASCII or UTF-8."
+        ) from None
 
 
 def unquoted(key: str) -> str:
@@ -50,10 +52,10 @@ def quoted(key: str) -> str:
 
 
 async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = False) -> str:
-    """Return a key without its quotes, unless an earlier release has stored it with them."""
+    """Return the key without its quotes, unless an older release stored it with them."""
     key = unquoted(sent)
     if key != sent:
-        # An import stores a key for each batch, and always one of the first two.
+        # An import stores one key per batch, and batch 0 or batch 1 always has one.
         for stored in (f"{sent}:0", f"{sent}:1") if is_import else (sent,):
             if await is_stored(client, stored):
                 return sent
@@ -61,7 +63,7 @@ async def key_to_use(client: InventoryClient, sent: str, *, is_import: bool = Fa
 
 
 async def is_stored(client: InventoryClient, key: str) -> bool:
-    with suppress(InvalidRequest):  # its quotes can make a key too long
+    with suppress(InvalidRequest):  # The quotes can make a key too long.
         return (
             await backend_of(client).query(query_builders.resolve(key))
         ).status is not KeyStatus.ABSENT
@@ -69,17 +71,17 @@ async def is_stored(client: InventoryClient, key: str) -> bool:
 
 
 class KeysInUse:
-    """Keeps a request from being told "not applied" when another one with its key may have been.
+    """Tracker that avoids reporting "not applied" if a request with the same key may have been.
 
-    The clients do that for their own calls. They know neither of a request that has not reached
-    one of them yet, nor whether a response has reached its caller.
+    Each client does this for its own calls. However, a client does not know about requests that
+    have not reached it yet, or whether a response reached the HTTP caller.
     """
 
     def __init__(self, client: InventoryClient) -> None:
         self._client = client
         self._open = Counter[str]()
         self._applied: OrderedDict[int, None] = OrderedDict()
-        """By hash: a collision only turns a 503 into a 504."""
+        """Hashes of keys that may have been applied. A collision only turns a 503 into a 504."""
 
     @contextmanager
     def request(self, key: str | None) -> Iterator[None]:
@@ -89,7 +91,7 @@ class KeysInUse:
         self._open[key] += 1
         try:
             yield
-        except BaseException:  # a cancellation, or a bug
+        except BaseException:  # The request was cancelled, or hit a bug.
             self.may_be_applied(key)
             raise
         finally:
@@ -103,9 +105,11 @@ class KeysInUse:
             if len(self._applied) > KEYS_KEPT:
                 self._applied.popitem(last=False)
 
-    def checked(self, key: str | None, error: DistinvError | Refused) -> DistinvError | Refused:
-        """Return the error to answer with, from inside `request`: OutcomeUnknown if in doubt."""
-        cause = Unavailable() if isinstance(error, Refused) and error.status == 503 else error
+    def checked(
+        self, key: str | None, error: DistinvError | RequestError
+    ) -> DistinvError | RequestError:
+        """Return `error`, or OutcomeUnknown if the key is in doubt. Call this inside `request`."""
+        cause = Unavailable() if isinstance(error, RequestError) and error.status == 503 else error
         if key is None or not isinstance(cause, Unavailable | PermissionDenied | VersionMismatch):
             return error
         is_open_or_applied = self._open[key] > 1 or hash(key) in self._applied

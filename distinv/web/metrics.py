@@ -1,4 +1,4 @@
-"""Prometheus metrics of the HTTP application: its requests, and its clients of the cluster."""
+"""Prometheus metrics for the HTTP application's requests and its cluster clients."""
 
 from __future__ import annotations
 
@@ -14,20 +14,23 @@ from starlette.responses import Response
 
 from distinv.telemetry.metrics import BUCKETS_S
 from distinv.web.access import Access
-from distinv.web.guards import Room
+from distinv.web.guards import ConcurrencyLimit
 
 
 class WebMetrics(Collector):
-    def __init__(self, access: Access, rooms: Mapping[str, Room]) -> None:
+    def __init__(self, access: Access, limits: Mapping[str, ConcurrencyLimit]) -> None:
         self._access = access
-        self._rooms = rooms
+        self._limits = limits
         self._registry = registry = CollectorRegistry()
         self._requests = Counter(
-            "distinv_http_requests", "Answered requests.", ("operation", "code"), registry=registry
+            "distinv_http_requests",
+            "Completed HTTP requests.",
+            ("operation", "code"),
+            registry=registry,
         )
         self._durations = Histogram(
             "distinv_http_request_duration_seconds",
-            "Time from a request to the start of its answer.",
+            "Time from a request to the start of its response.",
             ("operation",),
             buckets=BUCKETS_S,
             registry=registry,
@@ -37,7 +40,7 @@ class WebMetrics(Collector):
         registry.register(self)
 
     def count(self, operation: str, status: int, start_s: float) -> None:
-        """`start_s`: by `perf_counter`."""
+        """Record a request that started at `start_s`, a `perf_counter` value."""
         labels = operation, status
         if labels not in self._series:
             self._series[labels] = self._requests.labels(*labels), self._durations.labels(operation)
@@ -46,10 +49,10 @@ class WebMetrics(Collector):
         duration.observe(perf_counter() - start_s)
 
     def collect(self) -> Iterator[Metric]:
-        for name, room in self._rooms.items():
-            yield GaugeMetricFamily(f"distinv_http_open_{name}", f"Open {name}.", room.used)
+        for name, limit in self._limits.items():
+            yield GaugeMetricFamily(f"distinv_http_open_{name}", f"Open {name}.", limit.used)
         yield CounterMetricFamily(
-            "distinv_client_retries", "Commands that were sent again.", self._access.retries()
+            "distinv_client_retries", "Command retries.", self._access.retries()
         )
 
     def answer(self, request: Request) -> Response:

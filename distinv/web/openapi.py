@@ -1,4 +1,4 @@
-"""The OpenAPI document of the operations, made from them."""
+"""The OpenAPI document, generated from the registered operations."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from distinv.web.watching import EVENT_STREAM
 
 _PROBLEM = {
     "type": "object",
-    "description": "RFC 9457. `code` is stable; `retryable`: the same request may succeed later.",
+    "description": "RFC 9457 problem details. `code` is stable, and `retryable` means that the "
+    "same request may succeed later.",
     "properties": {
         "type": {"type": "string"},
         "title": {"type": "string"},
@@ -30,7 +31,7 @@ _PROBLEM = {
 _KEY = {
     "name": "Idempotency-Key",
     "in": "header",
-    "description": "The same key takes effect once, however often it is sent. It may be quoted.",
+    "description": "Requests with the same key take effect only once. The key may be quoted.",
     "schema": {"type": "string", "minLength": 1, "maxLength": 128},
 }
 _CONDITIONS = [
@@ -41,13 +42,19 @@ _CONDITIONS = [
         "schema": {"type": "string", "pattern": '^([*]|(W/)?"[!#-~]*"(, *(W/)?"[!#-~]*")*)$'},
     }
     for name, meaning in (
-        ("If-Match", "412 unless the resource exists, and has one of them."),
-        ("If-None-Match", "412, or 304 for GET, if the resource exists and has one of them."),
+        ("If-Match", "The response is 412 unless the resource exists and matches."),
+        (
+            "If-None-Match",
+            "The response is 412, or 304 for GET, if the resource exists and matches.",
+        ),
     )
 ]
-_ETAG = {"description": "For If-Match and If-None-Match.", "schema": {"type": "string"}}
+_ETAG = {
+    "description": "Entity tag for use in If-Match and If-None-Match.",
+    "schema": {"type": "string"},
+}
 _WARNING = {
-    "description": "The default of `sellable` has put a closed location on sale.",
+    "description": "Sent if omitting `sellable` made a closed location sellable again.",
     "schema": {"type": "string"},
 }
 
@@ -63,7 +70,7 @@ def document() -> dict[str, Any]:
         "info": {
             "title": "distinv",
             "version": __version__,
-            "description": "A distributed inventory. Without a credential a request has the rights "
+            "description": "A distributed inventory. A request without a credential has the rights "
             "of the application.",
         },
         "paths": paths,
@@ -79,7 +86,7 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
     parameters = [_part(name) for name in each.parts]
     if each.query is not None:
         parameters += _query(each.query, schemas)
-    # What is asked of the cluster itself may be repeated without a key.
+    # Admin requests are idempotent, so they need no key.
     if each.method != "GET" and not each.path.startswith(("/cluster/", "/revocations/")):
         parameters.append(_KEY)
     has_etag = each.gives in (Item, Level)
@@ -91,11 +98,12 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
         "parameters": parameters,
         "responses": {
             str(each.status): {
-                "description": "Done",
+                "description": "Success",
                 "content": {each.media: {"schema": schemas.of(each.gives)}},
             },
             "default": {
-                "description": "Refused, unavailable or unknown",
+                "description": "The request was rejected, the cluster is unavailable, or the "
+                "outcome is unknown",
                 "content": {
                     "application/problem+json": {"schema": {"$ref": "#/components/schemas/Problem"}}
                 },
@@ -115,7 +123,9 @@ def _operation(each: Operation, schemas: Schemas) -> dict[str, Any]:
         done["content"] = {media: {} for media in EXPORT_MEDIA.values()}
     elif each.media == EVENT_STREAM:
         change, progress = schemas.of(Change)["$ref"], schemas.of(Progress)["$ref"]
-        done["description"] = f"The data of `change` is {change}, that of `progress` {progress}."
+        done["description"] = (
+            f"`change` events carry {change}, and `progress` events carry {progress}."
+        )
     if each.takes_file:
         kind = {"type": "string", "contentMediaType": "application/octet-stream"}
         content = {"application/octet-stream": {"schema": kind}}

@@ -1,13 +1,12 @@
-"""Every operation that HTTP offers: its place, what it takes and gives, and the method behind it.
+"""The HTTP operations: their paths, input and output types, and handlers.
 
-A function says by its annotations what it takes: `query`, `body`, or the bytes of a `file`.
-A plain `command` or `query` needs no function. Requests are decoded by these types, and the OpenAPI
-document is made from them.
+A handler declares its input by annotating a `query`, `body` or `file` parameter. Simple operations
+need no handler, and are declared with `command` or `query`. The declared types are used both to
+decode requests and to generate the OpenAPI document.
 """
 
 from __future__ import annotations
 
-import inspect
 import json
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
@@ -29,25 +28,26 @@ from distinv.client.client import InventoryClient
 from distinv.errors import DistinvError, InvalidRequest, StaleVersion
 from distinv.model import Item, Level, Location, Page, Receipt
 from distinv.web.conditions import ANY, Conditions, Resource, send_if_met
+from distinv.web.docstrings import summary_of
 from distinv.web.idempotency import is_stored, quoted, unquoted
-from distinv.web.problems import Refused
+from distinv.web.problems import RequestError
 from distinv.web.requests import (
     Availability,
+    BasketQuery,
     Body,
     Builder,
     Execute,
     ItemChange,
     LedgerListing,
     LevelListing,
+    LevelQuery,
     Listing,
     LocationChange,
-    Numbered,
+    LocationQuery,
     OnHand,
-    Place,
-    Question,
+    PagedQuery,
+    ReadQuery,
     ReservationListing,
-    Several,
-    Where,
     arguments_of,
     body_of,
     call_of,
@@ -61,14 +61,14 @@ V = TypeVar("V")
 
 WARNING_HEADER = "Distinv-Warning"
 NUMBERS = ("id", "seq")
-"""The parts of a path that are numbers."""
+"""Names of the numeric path parameters."""
 
 
 @frozen
 class Operation:
     method: Method
     path: str
-    """With the names of its parts in braces. The last part may hold slashes, as a sku may."""
+    """Path template with parameters in braces. A trailing SKU or name may contain slashes."""
     name: str
     summary: str
     run: Run
@@ -77,30 +77,30 @@ class Operation:
     gives: Any
     status: int
     compares: bool
-    """The command checks If-Match and If-None-Match. Any other command refuses them."""
+    """Whether the command supports If-Match and If-None-Match. Other commands reject them."""
     media: str
-    """What it answers in."""
+    """Media type of the response."""
     takes_file: bool
-    """The body is the file itself."""
+    """Whether the request body is an uploaded file."""
     parts: tuple[str, ...]
-    """The names of what stands in the path."""
+    """Names of the path parameters."""
 
 
 @define
 class Call:
-    """One request, read."""
+    """A parsed request, with the client that serves it."""
 
     client: InventoryClient
     name: str
-    """The last part of the path: a sku, a location, a key."""
+    """The text parameter of the path, such as a SKU, a location or a key."""
     number: int
-    """The number in the path, of a reservation or a stocktake."""
+    """The numeric parameter of the path: a seq, or the id of a reservation or a stocktake."""
     conditions: Conditions
     last_event: str | None = None
-    """Where a browser was cut off from a stream."""
+    """The Last-Event-ID header, which a browser sends to resume an event stream."""
     idempotency_key: str | None = None
     warnings: list[str] = Factory(list)
-    """ASCII texts for the log and the response's headers."""
+    """ASCII warnings for the log and for the response headers."""
 
     async def send_if_met(
         self,
@@ -115,19 +115,20 @@ class Call:
         )
 
     async def send_and_warn(self, command: calls.Call[V]) -> V:
-        """Send a command, and warn if it puts a closed location on sale by default."""
+        """Send a command, and warn if the default of `sellable` reopens a closed location."""
         value, accepted = await backend_of(self.client).send(with_outcome(command), None)
         closed = {row.name for row in accepted.locations if not row.sellable}
         sellable = {row.name: row.sellable for row in accepted.locations}
         by_default = command.sellable_by_default
         if reopened := [name for name in by_default if name in closed and sellable[name]]:
             self.warnings.append(
-                f"The default of `sellable` has put {', '.join(map(ascii, reopened[:3]))} on sale. "
-                "Send null to leave an existing location as it is, or true to open it on purpose."
+                f"Omitting `sellable` made {', '.join(map(ascii, reopened[:3]))} sellable again. "
+                "Send null to leave an existing location unchanged, or true to reopen it "
+                "deliberately."
             )
         return value
 
-    def about(self, body: Body) -> CommandOptions:
+    def metadata(self, body: Body) -> CommandOptions:
         return {
             "reason": body.reason,
             "reference": body.reference,
@@ -150,10 +151,9 @@ def operation(
 ) -> Callable[[T], T]:
     def add(run: T) -> T:
         hints = get_type_hints(run)
-        summary = inspect.cleandoc(run.__doc__ or "").partition("\n")[0]
         OPERATIONS.append(
             Operation(
-                *(method, path, run.__name__, summary, run),
+                *(method, path, run.__name__, summary_of(run.__doc__), run),
                 hints.get("query"),
                 hints.get("body"),
                 hints["return"],
@@ -172,9 +172,9 @@ def operation(
 def command(
     method: Method, path: str, builder: Builder, *, status: int = 200, title: str = ""
 ) -> None:
-    """Offer a command whose arguments are the body, but for a first one that is in the path.
+    """Register a command. Its first argument may be in the path; the rest form the body.
 
-    `title` names the body's schema; by default it follows from the builder's name.
+    `title` names the body's schema, and is derived from the builder's name by default.
     """
     name = builder.__name__
 
@@ -189,15 +189,15 @@ def command(
 def query(
     path: str,
     builder: Callable[..., query_builders.PreparedQuery[Any]],
-    kind: type[Question],
+    kind: type[ReadQuery],
     summary: str = "",
 ) -> None:
-    """Offer a query whose arguments are the fields of `kind`, but for a first one in the path.
+    """Register a query. Its first argument may be in the path; the rest are fields of `kind`.
 
-    `summary` is for the OpenAPI document; by default it comes from the builder's docstring.
+    `summary` is for the OpenAPI document, and defaults to that of the builder's docstring.
     """
 
-    async def run(call: Call, query: Question) -> Any:
+    async def run(call: Call, query: ReadQuery) -> Any:
         arguments = msgspec.structs.asdict(query)
         for name, read in (("since", _seq_or_time), ("after", cursor)):
             if name in arguments:
@@ -215,39 +215,41 @@ def _named_after(builder: Callable[..., Any], run: T, summary: str, **takes: typ
     """Give `run` the name, docstring and annotations that `operation` reads."""
     (result,) = get_args(get_type_hints(builder)["return"])
     run.__name__ = builder.__name__
-    run.__doc__ = summary or (builder.__doc__ or "").partition(" Raises ")[0]
+    run.__doc__ = summary or builder.__doc__
     run.__annotations__ = {**takes, "return": result}
     return run
 
 
-def reads(query: Question) -> ReadOptions:
+def reads(query: ReadQuery) -> ReadOptions:
     return {"read": query.read, "min_seq": query.min_seq}
 
 
 def cursor(text: str | None) -> Any:
-    """What `shown_cursor` has made of a page's `next`. Raises InvalidRequest."""
+    """Decode a pagination cursor made by `encode_cursor`. Raises InvalidRequest."""
     if text is None:
         return None
     try:
         found = json.loads(urlsafe_b64decode(text + "=" * (-len(text) % 4)))
     except (ValueError, RecursionError):
         raise InvalidRequest(
-            "`after` is the `next` of the page before, as it stands there."
+            "`after` must be the unmodified `next` value of the previous page."
         ) from None
     return tuple(found) if isinstance(found, list) else found
 
 
 def _seq_or_time(text: str | None) -> int | datetime | None:
-    """Raises InvalidRequest."""
+    """Parse the `since` parameter. Raises InvalidRequest."""
     if text is None or (text.isdecimal() and len(text) < 19):
         return None if text is None else int(text)
     try:
         return datetime.fromisoformat(text)
     except ValueError:
-        raise InvalidRequest("`since` is a seq, or a time such as 2027-01-31T18:00Z.") from None
+        raise InvalidRequest(
+            "`since` must be a seq, or a time such as 2027-01-31T18:00Z."
+        ) from None
 
 
-def shown_cursor(after: Any) -> str | None:
+def encode_cursor(after: Any) -> str | None:
     if after is None:
         return None
     return urlsafe_b64encode(json.dumps(after).encode()).decode("ascii").rstrip("=")
@@ -256,13 +258,13 @@ def shown_cursor(after: Any) -> str | None:
 # --- catalogue ------------------------------------------------------------------------------------
 
 
-query("/items", query_builders.list_items, Listing, "Items by sku.")
-query("/items/{sku}", query_builders.get_item, Question, "The catalogue entry of a sku.")
+query("/items", query_builders.list_items, Listing, "List items, ordered by SKU.")
+query("/items/{sku}", query_builders.get_item, ReadQuery, "Return the item with this SKU.")
 
 
 @operation("PUT", "/items/{sku}", compares=True)
 async def put_item(call: Call, body: ItemChange) -> Item:
-    """Create a catalogue entry, or change what is given of it."""
+    """Create an item, or update the given fields."""
     return await call.send_if_met(
         partial(call.client.get_item, call.name),
         lambda version: call.client.put_item(
@@ -276,7 +278,7 @@ async def put_item(call: Call, body: ItemChange) -> Item:
 
 @operation("DELETE", "/items/{sku}", compares=True)
 async def delete_item(call: Call) -> Receipt:
-    """Remove a catalogue entry of which there is no stock."""
+    """Delete an item that has no stock."""
     return await call.send_if_met(
         partial(call.client.get_item, call.name),
         lambda version: call.client.delete_item(
@@ -287,22 +289,23 @@ async def delete_item(call: Call) -> Receipt:
 
 command("PUT", "/reorder-points/{sku}", calls.set_thresholds, title="Thresholds")
 query(
-    "/low-stock", query_builders.list_low_stock, Listing, "Items at or below their reorder point."
+    "/low-stock", query_builders.list_low_stock, Listing, "List items at or below their reorder point."
 )
-query("/locations", query_builders.list_locations, Question, "All locations.")
+query("/locations", query_builders.list_locations, ReadQuery, "List all locations.")
 
 
 @operation("PUT", "/locations/{name}", compares=True)
 async def put_location(call: Call, body: LocationChange) -> Location:
-    """Create or change a location; with `"sellable": null`, only make sure that it exists."""
+    """Create or update a location; with `"sellable": null`, only ensure that it exists."""
 
     async def send(version: int | None) -> Location:
-        # "Only create" must never open a location that somebody else has just created closed.
+        # A create-only request must not reopen a location that another client has just created as
+        # not sellable.
         sellable = None if version == 0 and body.sellable else body.sellable
-        command = calls.put_location(call.name, sellable=sellable, **call.about(body))
+        command = calls.put_location(call.name, sellable=sellable, **call.metadata(body))
         location = await call.send_and_warn(command)
         if body.sellable and not location.sellable:
-            raise StaleVersion("The location exists already.", current=location.version)
+            raise StaleVersion("The location already exists.", current=location.version)
         return location
 
     return await call.send_if_met(partial(_find_location, call), send, has_if_version=False)
@@ -310,7 +313,7 @@ async def put_location(call: Call, body: LocationChange) -> Location:
 
 @operation("DELETE", "/locations/{name}", compares=True)
 async def delete_location(call: Call) -> Receipt:
-    """Remove a location where there is no stock."""
+    """Delete a location that has no stock."""
     return await call.send_if_met(
         partial(_find_location, call),
         lambda _: call.client.delete_location(call.name, idempotency_key=call.idempotency_key),
@@ -326,16 +329,16 @@ async def _find_location(call: Call) -> Location | None:
 # --- stock ----------------------------------------------------------------------------------------
 
 
-query("/levels", query_builders.list_levels, LevelListing, "Stock by sku and location.")
-query("/levels/{sku}", query_builders.level, Place)
+query("/levels", query_builders.list_levels, LevelListing, "List stock levels, ordered by SKU and location.")
+query("/levels/{sku}", query_builders.level, LevelQuery)
 
 
 @operation("PUT", "/levels/{sku}", compares=True)
-async def set_on_hand(call: Call, query: Where, body: OnHand) -> Receipt:
-    """Say what is on hand, if it still is what was seen."""
+async def set_on_hand(call: Call, query: LocationQuery, body: OnHand) -> Receipt:
+    """Set the on-hand quantity, provided that the level has not changed since it was read."""
     is_compared = call.conditions.if_match is not None or call.conditions.if_none_match == ANY
     if not (is_compared or body.if_on_hand is not None or body.force):
-        raise Refused(
+        raise RequestError(
             428,
             "precondition_required",
             "A precondition is required: send If-Match with the level's ETag, or `if_on_hand`, "
@@ -350,21 +353,21 @@ async def set_on_hand(call: Call, query: Where, body: OnHand) -> Receipt:
             if_version=version,
             if_on_hand=body.if_on_hand,
             force=version is None and (body.force or body.if_on_hand is None),
-            **call.about(body),
+            **call.metadata(body),
         ),
     )
 
 
 @operation("GET", "/basket")
-async def levels(call: Call, query: Several) -> tuple[Level, ...]:
-    """The stock of several skus at one moment."""
+async def levels(call: Call, query: BasketQuery) -> tuple[Level, ...]:
+    """Return the stock of several SKUs from one consistent snapshot."""
     keys = [(sku, query.location) for sku in query.sku]
     return await call.client.levels(keys, **reads(query))
 
 
 @frozen
 class Available:
-    """What may be sold of a sku."""
+    """The quantity of an item that is available for sale."""
 
     sku: str
     available: int
@@ -372,7 +375,7 @@ class Available:
 
 @operation("GET", "/available/{sku}")
 async def available(call: Call, query: Availability) -> Available:
-    """What may be sold, over all sellable locations or over those named."""
+    """Return the quantity available at the given locations, or at all sellable ones."""
     found = await call.client.available(call.name, locations=query.location or None, **reads(query))
     return Available(call.name, found)
 
@@ -387,8 +390,8 @@ command("POST", "/reverse/{seq}", calls.reverse)
 
 @operation("POST", "/execute")
 async def execute(call: Call, body: Execute) -> Receipt:
-    """Several operations as one command: all of them, or none."""
-    return await call.send_and_warn(calls.execute(map(call_of, body.ops), **call.about(body)))
+    """Apply several operations atomically, as one command."""
+    return await call.send_and_warn(calls.execute(map(call_of, body.ops), **call.metadata(body)))
 
 
 # --- reservations ---------------------------------------------------------------------------------
@@ -403,9 +406,9 @@ query(
     "/reservations",
     query_builders.list_reservations,
     ReservationListing,
-    "Reservations in the order in which they were made.",
+    "List reservations in order of creation.",
 )
-query("/reservations/{id}", query_builders.get_reservation, Question)
+query("/reservations/{id}", query_builders.get_reservation, ReadQuery)
 
 
 # --- stocktakes -----------------------------------------------------------------------------------
@@ -415,34 +418,35 @@ command("POST", "/counts", calls.open_count, status=201, title="CountPlace")
 command("POST", "/counts/{id}/record", calls.record_count, title="Counted")
 command("POST", "/counts/{id}/apply", calls.apply_count)
 command("POST", "/counts/{id}/discard", calls.discard_count)
-query("/counts", query_builders.list_counts, Numbered)
-query("/counts/{id}", query_builders.get_count, Question)
+query("/counts", query_builders.list_counts, PagedQuery)
+query("/counts/{id}", query_builders.get_count, ReadQuery)
 
 
-# --- looking back ---------------------------------------------------------------------------------
+# --- history --------------------------------------------------------------------------------------
 
 
-query("/ledger", query_builders.ledger, LedgerListing, "What happened, by seq.")
-query("/digest", query_builders.digest, Question, "The fingerprint of all stock.")
+query("/ledger", query_builders.ledger, LedgerListing, "List ledger entries, ordered by seq.")
+query("/digest", query_builders.digest, ReadQuery, "Return the digest (fingerprint) of all stock.")
 
 
 @frozen
 class Outcome:
-    """What became of a command."""
+    """The outcome of a command."""
 
     outcome: Literal["applied", "refused", "none"]
-    """none: it had no effect so far, and may be sent again with its key."""
+    """`none` means that the command has had no effect, and can be retried with the same key."""
     receipt: Receipt | None = None
     problem: Mapping[str, Any] | None = None
-    """Its code, what it says in `detail`, and what else there is."""
+    """The error of a rejected command: its code, `detail` and any other fields."""
 
 
 @operation("GET", "/outcomes/{key}")
 async def outcome(call: Call) -> Outcome:
-    """What became of the command with this idempotency key, or with that of a 504."""
+    """Look up a command's outcome by its idempotency key, or by the key in a 504 response."""
     key = unquoted(call.name)
     found = await call.client.resolve(key)
-    if found is None and await is_stored(call.client, quoted(key)):  # by an earlier release
+    # Older releases stored keys with their quotes.
+    if found is None and await is_stored(call.client, quoted(key)):
         found = await call.client.resolve(quoted(key))
     if found is None:
         return Outcome("none")
@@ -452,14 +456,14 @@ async def outcome(call: Call) -> Outcome:
 
 
 _encode = msgspec.json.Encoder(enc_hook=dict).encode
-"""It knows attrs classes; the hook is for mappings that are no dicts."""
+"""msgspec supports attrs classes natively; the hook handles mappings other than dict."""
 
 
 def as_json(value: Any) -> bytes:
-    """What is answered: a page with its cursor as text, everything else as it is."""
+    """Encode a response body as JSON, converting the cursor of a page to text."""
     if isinstance(value, Page):
-        value = {"items": value.items, "next": shown_cursor(value.next), "as_of": value.as_of}
+        value = {"items": value.items, "next": encode_cursor(value.next), "as_of": value.as_of}
     receipt = value.receipt if isinstance(value, Outcome) else value
     if isinstance(receipt, Receipt):
-        _ = receipt.levels  # they are made on first use, and the encoder skips what is not there
+        _ = receipt.levels  # Levels are computed lazily, and the encoder skips unset fields.
     return _encode(value)

@@ -1,4 +1,4 @@
-"""The problem documents of this application: its own refusals, and errors in its terms."""
+"""Problem responses (RFC 9457) for invalid requests and for inventory errors."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ _WORDS = {
     "with put_location": "with PUT /locations/NAME",
     "`resolve(error.idempotency_key)`": "at the link `outcome`",
 }
-"""Errors name methods, but here is somebody who sends requests."""
+"""Replacements that turn the method names in error messages into HTTP requests."""
 
 
-class Refused(Exception):
-    """The request itself is refused, before any inventory hears of it."""
+class RequestError(Exception):
+    """A request that the HTTP layer rejects before it reaches the inventory."""
 
     def __init__(
         self, status: int, code: str, detail: str, headers: Mapping[str, str] | None = None
@@ -31,17 +31,20 @@ class Refused(Exception):
         self.headers = dict(headers or {})
 
 
-def busy(detail: str) -> Refused:
-    return Refused(503, "busy", detail, {"Retry-After": str(RETRY_AFTER_S)})
+def busy(detail: str) -> RequestError:
+    return RequestError(503, "busy", detail, {"Retry-After": str(RETRY_AFTER_S)})
 
 
-def refusal(refused: Refused) -> JSONResponse:
-    body, status, headers = make_problem(refused.status, refused.code, refused.detail)
-    return JSONResponse(body, status, headers | refused.headers)
+def error_response(rejection: RequestError) -> JSONResponse:
+    body, status, headers = make_problem(rejection.status, rejection.code, rejection.detail)
+    return JSONResponse(body, status, headers | rejection.headers)
 
 
 def problem(error: DistinvError, *, root: str = "", compared: bool = False) -> JSONResponse:
-    """`root`: where the application is mounted. `compared`: the request had a condition."""
+    """Return the problem response for an error.
+
+    `root` is the application's mount path. `compared` means that the request was conditional.
+    """
     is_stale = compared and isinstance(error, StaleVersion)
     body, status, headers = problem_of(error, 412 if is_stale else None)
     for method, request in _WORDS.items():

@@ -15,15 +15,15 @@ from typing import Any, cast
 import httptools
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 
-from distinv.web.problems import Refused, refusal
+from distinv.web.problems import RequestError, error_response
 
 HEAD_BYTES_MAX = 64 << 10
-"""The request line and all headers."""
+"""Maximum total size of the request line and the headers."""
 HEAD_TIMEOUT_S = 20
 
 
 class JoinedWrites:
-    """A transport that holds headers back until the next write, or the loop's next iteration."""
+    """Transport wrapper that delays headers until the next write or event loop iteration."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
@@ -56,10 +56,10 @@ class JoinedWrites:
 
 class HttpProtocol(HttpToolsProtocol):
     _unparsed_bytes = 0
-    """Received since the parser last delivered a head or a part of a body."""
+    """Bytes received since the parser last delivered a request head or a body chunk."""
     _in_body = False
     _is_broken = False
-    """After an invalid request, further input is discarded."""
+    """Whether an invalid request was received, after which all input is discarded."""
     _head_timer: asyncio.TimerHandle | None = None
 
     def connection_made(self, transport: Any) -> None:
@@ -80,8 +80,8 @@ class HttpProtocol(HttpToolsProtocol):
             self._parse(data)
             if self._unparsed_bytes > HEAD_BYTES_MAX:
                 raise _head_too_large()
-        except Refused as refused:
-            self._refuse(refused)
+        except RequestError as rejection:
+            self._reject(rejection)
         if self.cycle is None or self.cycle.response_complete:
             self._start_head_timer()
 
@@ -94,9 +94,11 @@ class HttpProtocol(HttpToolsProtocol):
                 data = self._head_without_upgrade() + data[upgrade.args[0] :]
                 self.parser = httptools.HttpRequestParser(self)
             except httptools.HttpParserError as error:
-                if isinstance(error.__context__, Refused):
+                if isinstance(error.__context__, RequestError):
                     raise error.__context__ from None
-                raise Refused(400, "invalid_request", f"Invalid HTTP request: {error}.") from None
+                raise RequestError(
+                    400, "invalid_request", f"Invalid HTTP request: {error}."
+                ) from None
 
     def _head_without_upgrade(self) -> bytes:
         method, version = self.parser.get_method(), self.parser.get_http_version().encode()
@@ -113,13 +115,13 @@ class HttpProtocol(HttpToolsProtocol):
             raise _head_too_large()
         if self.parser.should_upgrade():
             if self.parser.get_method() == b"CONNECT":
-                raise Refused(501, "method_not_allowed", "CONNECT is not supported.")
+                raise RequestError(501, "method_not_allowed", "CONNECT is not supported.")
             return
         super().on_headers_complete()
         self._stop_head_timer()
         self._unparsed_bytes, self._in_body = 0, True
         if self.expect_100_continue:
-            # After an early refusal the body may never come, and the next request would be
+            # After an early rejection the body may never arrive, and the next request would be
             # mistaken for it.
             self._keep_alive, self.cycle.keep_alive = self.cycle.keep_alive, False
 
@@ -134,23 +136,24 @@ class HttpProtocol(HttpToolsProtocol):
                 self.cycle.keep_alive = self._keep_alive
             super().on_message_complete()
 
-    def _refuse(self, refused: Refused) -> None:
-        """End the connection, without letting the refusal pass for another request's response."""
+    def _reject(self, rejection: RequestError) -> None:
+        """Close the connection, making sure that the error is not read as another response."""
         self._is_broken = True
         cycle = self.cycle
         is_open = cycle is not None and not cycle.response_complete
         if is_open and not self._in_body:
-            cycle.keep_alive = False  # the previous request is complete, and gets its response
+            # The previous request is complete, so it still gets its response.
+            cycle.keep_alive = False
         elif self.pipeline or (self._in_body and cycle.response_started):
             self.transport.close()
         else:
             if is_open:
                 cycle.disconnected, cycle.waiting_for_100_continue = True, False
                 cycle.message_event.set()
-            response = refusal(refused)
+            response = error_response(rejection)
             fields = b"".join([b"%b: %b\r\n" % field for field in response.raw_headers])
             self.transport.write(
-                STATUS_LINE[refused.status] + fields + b"connection: close\r\n\r\n"
+                STATUS_LINE[rejection.status] + fields + b"connection: close\r\n\r\n"
             )
             self.transport.write(response.body)
             # Closing with unread input would reset the connection, and lose the response.
@@ -168,6 +171,6 @@ class HttpProtocol(HttpToolsProtocol):
             self._head_timer = None
 
 
-def _head_too_large() -> Refused:
+def _head_too_large() -> RequestError:
     detail = f"The request line and headers exceed {HEAD_BYTES_MAX:,} bytes."
-    return Refused(431, "too_large", detail)
+    return RequestError(431, "too_large", detail)

@@ -1,6 +1,6 @@
-"""What requests may hold: their bodies, and what stands behind the question mark.
+"""Types of request bodies and query strings.
 
-Only shapes and types are checked here; what a quantity or a sku may be is for the inventory.
+Only structure and types are checked here. The inventory validates quantities and SKUs.
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ from distinv.model import MAIN, AttributeValue, Count, Line, Read, Reservation, 
 
 
 class Empty(msgspec.Struct, forbid_unknown_fields=True):
-    """The query or body of an operation that takes none."""
+    """The query string or body of an operation that takes none."""
 
 
 class Body(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, omit_defaults=True):
-    """What every command may say about itself. Its idempotency key is a header."""
+    """Metadata that every command accepts. The idempotency key is sent as a header."""
 
     reason: str | None = None
     reference: str | None = None
@@ -44,7 +44,7 @@ class Body(msgspec.Struct, forbid_unknown_fields=True, kw_only=True, omit_defaul
 
 
 class LineWanted(msgspec.Struct, forbid_unknown_fields=True):
-    """Without a location it takes the command's."""
+    """A line of a command. Its location defaults to that of the command."""
 
     sku: str
     quantity: int
@@ -52,12 +52,11 @@ class LineWanted(msgspec.Struct, forbid_unknown_fields=True):
 
 
 Lines: TypeAlias = dict[str, int] | list[LineWanted]
-"""`{"MUG": 2}`, or a list of lines with locations of their own."""
+"""A mapping such as `{"MUG": 2}`, or a list of lines that can have their own locations."""
 
 
 class OnHand(Body):
-    """`on_hand` replaces what is there, if that is still what was seen: give If-Match,
-    `if_on_hand`, or `force`."""
+    """A new on-hand quantity. The request also needs If-Match, `if_on_hand` or `force`."""
 
     on_hand: int
     if_on_hand: int | None = None
@@ -65,7 +64,7 @@ class OnHand(Body):
 
 
 class ItemChange(Body):
-    """What is not given stays as it is."""
+    """Changes to an item. Omitted fields stay unchanged."""
 
     name: str | None = None
     unit: str | None = None
@@ -76,7 +75,7 @@ class ItemChange(Body):
 
 class LocationChange(Body):
     sellable: bool | None = calls.IMPLICIT_TRUE
-    """Null creates a sellable location, and leaves an existing one as it is."""
+    """Null creates a sellable location, but leaves an existing one unchanged."""
 
 
 class HandOver(msgspec.Struct, forbid_unknown_fields=True):
@@ -89,7 +88,7 @@ class Promotion(msgspec.Struct, forbid_unknown_fields=True):
 
 class Removal(Promotion):
     confirmed: bool = False
-    """Also if one voter of three would be left."""
+    """Whether to proceed even if only one of three voters would remain."""
 
 
 # --- bodies derived from the signatures in `calls` ------------------------------------------------
@@ -97,12 +96,12 @@ class Removal(Promotion):
 Builder: TypeAlias = Callable[..., calls.Call[Any]]
 
 _NOT_AS_IN_PYTHON = {("set_on_hand", "quantity"): "on_hand", ("adjust", "delta"): ""}
-"""The released name of an argument in JSON; empty if HTTP does not offer it."""
+"""JSON names of arguments that differ from Python; empty if HTTP does not offer the argument."""
 _bodies: dict[str, tuple[type[Body], object]] = {}
 
 
 def _fields_of(builder: Builder) -> dict[str, tuple[Any, ...]]:
-    """For each argument of a builder: its name, type and default in JSON."""
+    """Return the JSON name, type and default of each argument of a builder."""
     hints, fields = get_type_hints(builder), {}
     for name, parameter in inspect.signature(builder).parameters.items():
         in_json = _NOT_AS_IN_PYTHON.get((builder.__name__, name), name)
@@ -113,7 +112,7 @@ def _fields_of(builder: Builder) -> dict[str, tuple[Any, ...]]:
 
 
 def _json_type(name: str, hint: Any) -> Any:
-    """Lines have their own form, and a reservation or a stocktake is given by its id."""
+    """Return the JSON type for a type hint. Reservations and stocktakes are given by id."""
     choices = get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
     if name == "lines":
         return Lines | None if NoneType in choices else Lines
@@ -121,7 +120,7 @@ def _json_type(name: str, hint: Any) -> Any:
 
 
 def body_of(builder: Builder, title: str, in_path: int) -> type[Body]:
-    """The body of a command's own route. The first `in_path` arguments are in the path."""
+    """Return the body type for a command's route, omitting the first `in_path` arguments."""
     fields = list(_fields_of(builder).values())[in_path:]
     if not fields:
         return Body
@@ -129,7 +128,9 @@ def body_of(builder: Builder, title: str, in_path: int) -> type[Body]:
         _bodies[title] = cast(type[Body], _struct(title, fields)), fields
     body, earlier_fields = _bodies[title]
     if earlier_fields != fields:
-        raise TypeError(f"The body of {builder.__name__} differs from {title}: give it a title.")
+        raise TypeError(
+            f"the body of {builder.__name__} differs from {title}; give it its own title"
+        )
     return body
 
 
@@ -159,7 +160,7 @@ class Execute(Body):
 
 
 def arguments_of(name: str, body: Body) -> dict[str, Any]:
-    """The keyword arguments for the builder or method `name`."""
+    """Convert a body to keyword arguments for the builder or method `name`."""
     arguments = msgspec.structs.asdict(body)
     if isinstance(lines := arguments.get("lines"), list):
         arguments["lines"] = [Line(each.sku, each.quantity, each.location) for each in lines]
@@ -170,37 +171,37 @@ def arguments_of(name: str, body: Body) -> dict[str, Any]:
 
 
 def call_of(op: Op) -> calls.Call[Any]:
-    """Raises InvalidRequest."""
+    """Build the call for one operation of an `execute` request. Raises InvalidRequest."""
     name = str(op.__struct_config__.tag)
     return calls.BUILDERS[name](**arguments_of(name, op))
 
 
-# --- behind the question mark ---------------------------------------------------------------------
+# --- query strings --------------------------------------------------------------------------------
 
 
 Seq: TypeAlias = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
 Rows: TypeAlias = Annotated[int, msgspec.Meta(ge=1, le=1_000)]
 
 
-class Question(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
-    """`local` answers at once and may lag; with `min_seq` it has at least come so far."""
+class ReadQuery(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
+    """Consistency options of a query. A `local` read may be stale, but reaches `min_seq`."""
 
     read: Read = "linearizable"
     min_seq: Seq | None = None
 
 
-class Place(Question):
+class LevelQuery(ReadQuery):
     location: str = MAIN
 
 
-class Where(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
+class LocationQuery(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     location: str = MAIN
 
 
-class Listing(Question):
+class Listing(ReadQuery):
     prefix: str = ""
     after: str | None = None
-    """The `next` of the page before."""
+    """The `next` value of the previous page."""
     limit: Rows = 100
 
 
@@ -209,49 +210,49 @@ class LevelListing(Listing):
     below: int | None = None
 
 
-class Several(Question):
+class BasketQuery(ReadQuery):
     sku: list[str]
     location: str = MAIN
 
 
-class Availability(Question):
+class Availability(ReadQuery):
     location: list[str] = msgspec.field(default_factory=list)
 
 
-class Numbered(Question):
+class PagedQuery(ReadQuery):
     after: str | None = None
     limit: Rows = 100
 
 
-class ReservationListing(Numbered):
+class ReservationListing(PagedQuery):
     state: ReservationState | None = None
     sku: str | None = None
     reference: str | None = None
     newest_first: bool = False
 
 
-class LedgerListing(Numbered):
+class LedgerListing(PagedQuery):
     sku: str | None = None
     location: str | None = None
     reference: str | None = None
     since: str | None = None
-    """A seq, or a time."""
+    """A seq or an ISO 8601 time."""
     newest_first: bool = False
 
 
-class Watching(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
+class WatchQuery(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     prefix: str = ""
     location: str | None = None
     kind: list[str] = []
     after: str | None = None
-    """A token or a seq. A browser that comes back says Last-Event-ID instead."""
+    """Token or seq to start after. A reconnecting browser sends Last-Event-ID instead."""
 
 
 # --- files ----------------------------------------------------------------------------------------
 
 
 class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
-    """What is not said is found out. The Idempotency-Key names the import."""
+    """Import options; omitted ones are detected. The Idempotency-Key is the import id."""
 
     format: Literal["csv", "json", "jsonl", "xlsx"] | None = None
     dry_run: bool = False
@@ -262,7 +263,7 @@ class ImportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):
     encoding: str | None = None
     separator: str | None = None
     count: int | None = None
-    """The stocktake that was counted for."""
+    """Id of the stocktake that receives the counts."""
 
 
 class ExportOptions(msgspec.Struct, forbid_unknown_fields=True, kw_only=True):

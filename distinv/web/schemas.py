@@ -1,4 +1,4 @@
-"""JSON Schema of what requests hold and answers say, from the types themselves."""
+"""JSON Schemas for requests and responses, derived from their Python types."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ import msgspec
 
 from distinv.api.calls import IMPLICIT_TRUE
 from distinv.model import Page
+from distinv.web.docstrings import description_of
 
 _SIMPLE: dict[Any, dict[str, Any]] = {
     str: {"type": "string"},
@@ -25,14 +26,14 @@ _SIMPLE: dict[Any, dict[str, Any]] = {
 
 
 class Schemas:
-    """Of classes each has a name, under which others refer to it."""
+    """Schema generator that collects each class as a named component, for use in references."""
 
     def __init__(self) -> None:
         self.components: dict[str, Any] = {}
         self._classes: dict[str, type] = {}
 
     def of(self, kind: Any) -> dict[str, Any]:
-        """The schema of a type."""
+        """Return the schema of a type."""
         if kind in _SIMPLE:
             return dict(_SIMPLE[kind])
         origin, parts = get_origin(kind), get_args(kind)
@@ -56,15 +57,16 @@ class Schemas:
         if origin in (dict, Mapping):
             return {"type": "object", "additionalProperties": self.of(parts[1])}
         if self._classes.setdefault(kind.__name__, kind) is not kind:
-            raise TypeError(f"Two schemas are named {kind.__name__}: give one another title.")
+            raise TypeError(f"two schemas are named {kind.__name__}; give one a different title")
         if kind.__name__ not in self.components:
-            self.components[kind.__name__] = {}  # it may refer to itself
-            made = self.inline(kind) if issubclass(kind, msgspec.Struct) else self._answer(kind)
+            # Reserve the name first, because the class may refer to itself.
+            self.components[kind.__name__] = {}
+            made = self.inline(kind) if issubclass(kind, msgspec.Struct) else self._response(kind)
             self.components[kind.__name__] = made
         return {"$ref": f"#/components/schemas/{kind.__name__}"}
 
     def _page(self, kind: Any) -> dict[str, Any]:
-        """`next` is null on the last one."""
+        """Return the schema of a page of results. `next` is null on the last page."""
         next_page = {"anyOf": [_SIMPLE[str], _SIMPLE[NoneType]]}
         properties = {
             "items": {"type": "array", "items": self.of(kind)},
@@ -74,7 +76,7 @@ class Schemas:
         return {"type": "object", "properties": properties, "required": list(properties)}
 
     def inline(self, kind: type[msgspec.Struct]) -> dict[str, Any]:
-        """The schema of a body or a query string itself, not a reference to it."""
+        """Return the full schema of a body or query string, rather than a reference."""
         fields = msgspec.structs.fields(kind)
         config = kind.__struct_config__
         tags = [] if config.tag_field is None else [config.tag_field]
@@ -91,13 +93,13 @@ class Schemas:
             "additionalProperties": False,
         }
 
-    def _answer(self, kind: type) -> dict[str, Any]:
-        """What an answer says: everything is there."""
+    def _response(self, kind: type) -> dict[str, Any]:
+        """Return the schema of a response class, in which every field is required."""
         hints = get_type_hints(kind)
         names = [field.name for field in attrs.fields(kind)]
         return {
             "type": "object",
-            "description": " ".join((kind.__doc__ or "").split()),
+            "description": description_of(kind.__doc__),
             "properties": {name: self.of(hints[name]) for name in names},
             "required": names,
         }

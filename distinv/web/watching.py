@@ -1,8 +1,8 @@
-"""Everything that happens, as server-sent events: a browser that was cut off misses nothing.
+"""Changes as server-sent events, which a browser can resume without missing any.
 
-All streams of one client share one watch, the `Feed`: the cluster is asked once, and each change is
-encoded once. A stream that is behind what the feed keeps asks by itself until it has caught up, so
-a slow reader holds up nobody and needs no queue.
+All streams of one client share a single watch, the `Feed`, so the cluster is queried once and each
+change is encoded once. A stream that falls behind the feed's buffer queries the cluster itself
+until it catches up. A slow reader therefore delays no other stream and needs no queue.
 """
 
 from __future__ import annotations
@@ -27,23 +27,27 @@ from distinv.http_errors import detail_of
 from distinv.inventory.protocol.queries import History
 from distinv.model import Change, Progress
 from distinv.web.operations import Call, as_json, operation
-from distinv.web.requests import Watching
+from distinv.web.requests import WatchQuery
 
 EVENT_STREAM = "text/event-stream"
 STREAMS_MAX = 2_000
 BATCHES_KEPT = 8
 PAUSE_PER_STREAM_S = 0.0008
-"""Between two batches. Each costs one write per stream, so many streams get fewer, larger ones."""
+"""Pause between batches, per open stream.
+
+Each batch costs one write per stream, so with many streams the batches are fewer and larger.
+"""
 PAUSE_MAX_S = 0.8
 
 
 @operation("GET", "/watch", media=EVENT_STREAM)
-async def watch(call: Call, query: Watching) -> str:
-    """Every change from now on, or behind a token; `progress` comes each second without one."""
+async def watch(call: Call, query: WatchQuery) -> str:
+    """Stream changes from now or after a token, with a `progress` event each idle second."""
     after = call.last_event or query.after
     watch_after = partial(Watch, query.prefix, query.location, kinds=query.kind or None)
     own = watch_after(int(after) if after and after.isdecimal() and len(after) < 19 else after)
-    # Where it cannot begin, an error is the answer: a browser then does not come back.
+    # Read once before responding, so that a watch that cannot start gets an error status and the
+    # browser does not reconnect.
     first = await _read(call.client, own)
     filter_key = query.prefix, query.location, *query.kind
     return _EventResponse(  # type: ignore[return-value]
@@ -89,7 +93,7 @@ async def _events(
 
 
 async def _read(client: InventoryClient, own: Watch) -> tuple[bytes, bool]:
-    """The next events of a stream that asks by itself, and whether they were all that there is."""
+    """Fetch the next events for a single stream, and return them and whether it has caught up."""
     history = await backend_of(client).next_history(own)
     return b"".join(map(_event, own.read(history))), _is_all(history)
 
@@ -105,7 +109,7 @@ def _event(change: Change | Progress) -> bytes:
 
 
 class _Batch:
-    """The changes behind `start`, up to `end`; there may be none."""
+    """The changes after `start` up to `end`, which may be none."""
 
     def __init__(self, shared: Watch, history: History) -> None:
         self.start = shared.token.position
@@ -114,7 +118,7 @@ class _Batch:
         self._encoded: dict[Hashable, bytes] = {}
 
     def events(self, after: HistoryPosition, own: Watch, filter_key: Hashable) -> bytes:
-        """What passes the filter of `own`; filters with equal keys are equal."""
+        """Return the encoded events that pass the filter of `own`, cached by `filter_key`."""
         key = after, filter_key
         if key not in self._encoded:
             passed = [
@@ -126,7 +130,10 @@ class _Batch:
 
 
 class Feed:
-    """It has no task: the first stream that needs the next batch fetches it for all."""
+    """A watch shared by many streams.
+
+    A feed has no task of its own: the first stream that needs the next batch fetches it for all.
+    """
 
     def __init__(self, client: InventoryClient, start: WatchToken) -> None:
         self.streams = 0
@@ -139,13 +146,13 @@ class Feed:
         self._fetch_at = float("-inf")
 
     async def after(self, place: HistoryPosition) -> _Batch | None:
-        """The batch that goes on from a place; None if that is no longer kept."""
+        """Return the batch that follows a position, or None if it is no longer buffered."""
         batches = self._batches
         while place >= self._watch.token.position:
             last = batches[-1] if batches else None
             await (self._fetch() if self._fetching is None else self._fetching.wait())
             if self.failure is not None:
-                return None  # each stream finds out for itself
+                return None  # Each stream then queries the cluster itself.
             if batches and batches[-1] is not last and batches[-1].start == place:
                 return batches[-1]
         return next((each for each in batches if each.start <= place < each.end.position), None)
@@ -166,14 +173,14 @@ class Feed:
             done.set()
 
     def serves(self, token: WatchToken) -> bool:
-        """False once it has failed, or has fallen behind because none of its streams is read."""
+        """Return False if the feed has failed, or has fallen behind because no stream is read."""
         is_read = self._fetching is not None or token.seq - self._watch.token.seq < _BEHIND_MAX
         return self.failure is None and is_read
 
 
 _BEHIND_MAX = 1_000
 _feeds: WeakValueDictionary[InventoryClient, Feed] = WeakValueDictionary()
-"""A feed lives as long as a stream uses it."""
+"""The feed of each client. A feed lives as long as a stream uses it."""
 
 
 def _feed_of(client: InventoryClient, token: WatchToken) -> Feed:

@@ -1,4 +1,4 @@
-"""Calls an ASGI application in the event loop of the test: no sockets, and streams can be read."""
+"""In-process ASGI test client that needs no sockets and supports streaming responses."""
 
 from __future__ import annotations
 
@@ -24,20 +24,20 @@ class Response:
 
     @property
     def code(self) -> str:
-        """Of a problem."""
+        """The error code of a problem response."""
         return self.json["code"]
 
 
 class Caller:
     def __init__(self, app: Any, **headers: str) -> None:
-        """`headers` go with each request; underscores in their names stand for hyphens."""
+        """Send `headers` with every request, replacing underscores in their names with hyphens."""
         self.app = app
         self._headers = {"host": "localhost:8080", **headers}
 
     async def __call__(
         self, method: str, path: str, value: Any = None, *, body: bytes = b"", **headers: str
     ) -> Response:
-        """`value` is sent as JSON."""
+        """Send a request, with `value` as its JSON body, and return the whole response."""
         if value is not None:
             headers = {"content_type": "application/json", **headers}
             body = json.dumps(value).encode()
@@ -49,7 +49,7 @@ class Caller:
     async def stream(
         self, method: str, path: str, body: bytes = b"", **headers: str
     ) -> AsyncIterator[AsyncIterator[Any]]:
-        """First the status and the headers, then what the body is made of, as it comes."""
+        """Yield an iterator over the status and headers, then the body chunks as they arrive."""
         target, _, query = path.partition("?")
         length = {"content_length": str(len(body))} if body else {}
         given = {**self._headers, **length, **headers}
@@ -59,7 +59,7 @@ class Caller:
             "http_version": "1.1",
             "method": method,
             "scheme": "http",
-            "path": unquote(target),  # as servers hand it on
+            "path": unquote(target),  # ASGI servers pass the path decoded.
             "root_path": "",
             "query_string": query.encode(),
             "headers": [

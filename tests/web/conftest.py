@@ -1,4 +1,4 @@
-"""A shop with three servers in memory, and its HTTP interface."""
+"""Fixture for the HTTP interface of a three-server in-memory cluster."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 async def call(distinv_cluster: MemoryCluster) -> AsyncIterator[Caller]:
-    """Sends requests to an application with the rights of a client that may do everything."""
+    """Test client for an application that has all rights and some initial stock."""
     async with distinv_cluster.client("web") as client:
         call = Caller(make_app(client, hosts=("localhost",)))
         await call("PUT", "/items/MUG", {"name": "Mug"})

@@ -25,7 +25,7 @@ _FIELDS = {"lines": {"MUG": 1}, "server": "nobody", "source": "main", "destinati
 
 
 def _body(operation: Any) -> Any:
-    """Only the required fields: 1 for a number, and a sku for any other text."""
+    """Return a minimal body, with 1 for each required number and a SKU for other text."""
     required = [each for each in msgspec.structs.fields(operation.body) if each.required]
     return _BODIES.get(operation.name) or {
         each.name: _FIELDS.get(each.name, "MUG" if each.type is str else 1) for each in required
@@ -33,7 +33,7 @@ def _body(operation: Any) -> Any:
 
 
 def every_request() -> list[tuple[Any, str, Any]]:
-    """Each operation, with a path and a JSON body (or None)."""
+    """Return each operation with a path and a JSON body (or None)."""
     return [
         (
             each,
@@ -45,5 +45,5 @@ def every_request() -> list[tuple[Any, str, Any]]:
 
 
 async def last_seq(call: Any) -> int:
-    """Every command that reaches the cluster takes a seq, also a refused one."""
+    """Return the latest seq. Every command that reaches the cluster gets one, even if rejected."""
     return (await call("GET", "/items/MUG")).json["as_of"]

@@ -1,4 +1,4 @@
-"""Serves an application on a loopback port, in the test's event loop, as `distinv web` does."""
+"""Test helper that serves an application like `distinv web`, in the test's event loop."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from distinv.web.protocol import HttpProtocol
 
 @asynccontextmanager
 async def served(app: Any) -> AsyncIterator[int]:
-    """Yield the port."""
+    """Serve `app` on a loopback port, and yield the port."""
     config = uvicorn.Config(app, http=HttpProtocol, ws="none", log_config=None, proxy_headers=False)
     server = uvicorn.Server(config)
     with socket.create_server(("127.0.0.1", 0)) as listening, anyio.fail_after(60):

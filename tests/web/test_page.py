@@ -1,4 +1,4 @@
-"""The page without a browser, and so without its script: forms, rights, languages."""
+"""Forms, rights and languages of the live page, tested without a browser or JavaScript."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from distinv import InventoryStore, Item, LiveStock, new_key
 from distinv.credentials import make_claims, write_credential
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import make_app, page
-from distinv.web.page.articles import curve_of
+from distinv.web.page.items import curve_of
 from distinv.web.page.language import LANGUAGES, FormError
 from distinv.wire.keyring import make_credential
 
@@ -39,7 +39,7 @@ class Shop:
         self.headers = {}
 
     async def get(self, path, **headers):
-        await anyio.sleep(0.3)  # the clock jumps: the copy has caught up
+        await anyio.sleep(0.3)  # Let the stock copy catch up in virtual time.
         return await Caller(self.app)("GET", path, **self.headers, **headers)
 
     async def text(self, path, **headers):
@@ -76,7 +76,7 @@ async def shop():
                 yield Shop(cluster, client, stock, app)
 
 
-async def test_search_filters_and_pages(shop):
+async def test_overview_supports_search_filters_and_paging(shop):
     async def listed(query):
         return re.findall(r'<tr data-key="(.*?)"', await shop.text(f"/?{query}"))
 
@@ -92,7 +92,7 @@ async def test_search_filters_and_pages(shop):
 
 
 @pytest.mark.parametrize("path", ["/", MUG, COUNT, "/ui/stocktakes"])
-async def test_a_view_is_sent_again_only_when_it_has_changed(shop, path):
+async def test_unchanged_view_returns_304(shop, path):
     await shop.client.open_count()
     await shop.client.record_count(1, {"MUG": 1})
     version = (await shop.get(path)).headers["etag"]
@@ -101,18 +101,18 @@ async def test_a_view_is_sent_again_only_when_it_has_changed(shop, path):
     assert (await shop.get(path, if_none_match=version)).status == 200
 
 
-async def test_a_form_is_booked_once_and_keeps_what_was_refused(shop):
+async def test_form_is_booked_once_and_keeps_rejected_input(shop):
     for notice in ("Booked: +3.", "not booked again"):
         done = await shop.post(MUG, action="receive", quantity="3", key="a")
         assert notice in await shop.text(done.headers["location"])
-    refused = await shop.post(MUG, action="adjust", quantity="9", note="dropped", key="b")
-    assert b"too little of MUG" in refused.body
-    assert b'value="dropped"' in refused.body
+    rejected = await shop.post(MUG, action="adjust", quantity="9", note="dropped", key="b")
+    assert b"not enough stock of MUG" in rejected.body
+    assert b'value="dropped"' in rejected.body
     await shop.post(MUG, action="adjust", quantity="2", direction="remove", key="c")
     assert await shop.client.available("MUG") == 6
 
 
-async def test_a_form_without_an_answer_keeps_its_key(shop):
+async def test_form_keeps_its_key_after_a_timeout(shop):
     shop.cluster.cut(*await shop.cluster.followers())
     lost = await shop.post(MUG, action="receive", quantity="3", key="a")
     assert lost.status == 504
@@ -123,7 +123,7 @@ async def test_a_form_without_an_answer_keeps_its_key(shop):
     assert await shop.client.available("MUG") == 8
 
 
-async def test_scans_add_up_also_when_they_come_together_or_twice(shop):
+async def test_concurrent_and_repeated_scans_are_counted_once_each(shop):
     assert (await shop.post("/ui/stocktakes")).headers["location"] == COUNT
     async with anyio.create_task_group() as group:
         for key in "abcab":
@@ -137,7 +137,7 @@ async def test_scans_add_up_also_when_they_come_together_or_twice(shop):
     assert b"is closed" in (await shop.post(COUNT, code="MUG")).body
 
 
-async def test_users_text_stays_text(shop):
+async def test_page_escapes_user_text(shop):
     text = '"><i>{0}'
     async with shop.cluster.client(text) as client:
         await client.put_item(text, name=text, unit=text)
@@ -150,7 +150,7 @@ async def test_users_text_stays_text(shop):
         assert "&#34;&gt;&lt;i&gt;{0}" in html
 
 
-async def test_another_site_may_link_to_it_and_nothing_else(shop):
+async def test_page_allows_only_links_from_other_sites(shop):
     shop.headers = {"sec_fetch_site": "cross-site", "sec_fetch_mode": "navigate"}
     assert (await shop.get("/")).status == 200
     assert (await shop.post(MUG, quantity="1")).status == 403
@@ -162,7 +162,7 @@ async def test_another_site_may_link_to_it_and_nothing_else(shop):
     assert await shop.client.available("MUG") == 5
 
 
-async def test_a_visitor_has_the_rights_and_the_name_of_the_credential(shop):
+async def test_visitor_has_the_name_and_rights_of_the_credential(shop):
     answer = await shop.sign_in(make_credential(KEY, make_claims("ramp", "read,receive")))
     assert {"HttpOnly", "Secure"} <= set(answer.headers["set-cookie"].split("; "))
     assert re.findall(r'<form id="(\w+)"', await shop.text(MUG)) == ["receive"]
@@ -179,7 +179,7 @@ async def test_a_visitor_has_the_rights_and_the_name_of_the_credential(shop):
     assert "not accepted" in await shop.text("/")
 
 
-async def test_an_outage_does_not_let_a_revoked_visitor_back_in(shop):
+async def test_revoked_visitor_stays_locked_out_during_an_outage(shop):
     await shop.sign_in(make_credential(KEY, make_claims("ramp", "read")))
     await shop.client.revoke_credentials("ramp")
     await anyio.sleep(4)
@@ -189,7 +189,7 @@ async def test_an_outage_does_not_let_a_revoked_visitor_back_in(shop):
     assert (await shop.get("/")).status == 503
 
 
-async def test_who_may_not_read_sees_no_stock(shop):
+async def test_page_hides_stock_without_the_read_right(shop):
     seller, reader = make_credential(KEY, make_claims("a", "sell")), make_claims("a", "read")
     for credential in seller, replace(seller, claims=reader), make_credential(new_key(), reader):
         assert (await shop.sign_in(credential)).status == 403
@@ -197,19 +197,19 @@ async def test_who_may_not_read_sees_no_stock(shop):
         assert "Blue mug" not in await shop.text("/")
 
 
-async def test_it_can_be_mounted(shop):
+async def test_page_links_work_when_mounted(shop):
     shop.app = Starlette(routes=[Mount("/stock", shop.app)])
     links = re.findall(r'(?:href|src|action)="(/.*?)"', await shop.text("/stock/"))
     assert {(await shop.get(link)).status for link in links} == {200}
 
 
-async def test_the_language_is_the_browsers_until_one_is_chosen(shop):
+async def test_language_follows_the_browser_until_one_is_chosen(shop):
     assert "Ausverkauft" in await shop.text("/", accept_language="fr,de-AT;q=0.8,en;q=0.5")
     cookie = (await shop.get("/?lang=en")).headers["set-cookie"].partition(";")[0]
     assert "Sold out" in await shop.text("/", accept_language="de", cookie=cookie)
 
 
-def test_every_text_is_translated():
+def test_every_page_text_has_a_german_translation():
     folder = Path(page.__file__).parent
     source = "".join(p.read_text("utf-8") for p in [*folder.glob("*.py"), *folder.rglob("*.html")])
     german = LANGUAGES["de"].texts
@@ -219,27 +219,27 @@ def test_every_text_is_translated():
 
 
 @pytest.mark.parametrize(
-    ("code", "scale", "read", "refused"),
+    ("code", "scale", "read", "rejected"),
     [
         ("de", 3, {"1,5": 1500, "1.5": 1500, "1,250": 1250, "0.250": 250, ",5": 500}, ["1.250"]),
         ("en", 3, {"1.250": 1250, " 2 ": 2000}, ["1,250", "0.0001"]),
         ("en", 0, {"+12": 12, "0": 0}, ["1.000", "1,000", "", "-1", "1e3", "40123455", "²"]),
     ],
 )
-def test_a_quantity_is_read_as_meant_or_refused(code, scale, read, refused):
+def test_quantity_parsing_rejects_ambiguous_input(code, scale, read, rejected):
     item = Item("A", scale=scale)
     assert {text: LANGUAGES[code].quantity(text, item) for text in read} == read
-    for text in refused:
+    for text in rejected:
         with pytest.raises(FormError):
             LANGUAGES[code].quantity(text, item)
 
 
-def test_numbers_are_written_as_in_the_language():
+def test_number_formatting_follows_the_language():
     assert LANGUAGES["de"].number(-1_200_500, Item("A", unit="kg", scale=3)) == "−1.200,5\xa0kg"
     assert LANGUAGES["en"].number(1_000, signed=True) == "+1,000"
 
 
-def test_the_curve_is_the_sum_of_all_locations():
+def test_stock_chart_sums_all_locations():
     with InventoryStore() as store:
         store.put_item("A")
         store.put_location("back")

@@ -63,7 +63,7 @@ def page(shop, browser):
         assert problems == []
 
 
-def test_it_stays_live_while_the_leader_and_then_the_quorum_are_lost(shop, page):
+def test_page_stays_live_through_leader_and_quorum_loss(shop, page):
     row = page.locator("tr[data-key=MUG]")
     row.get_by_role("link").focus()
     leader = shop.call(shop.servers.leader)
@@ -85,7 +85,7 @@ def test_it_stays_live_while_the_leader_and_then_the_quorum_are_lost(shop, page)
     expect(page.locator("#offline")).to_be_visible()
 
 
-def test_goods_are_received_by_keyboard_while_others_sell(shop, page):
+def test_receive_form_works_by_keyboard_during_live_updates(shop, page):
     expect(page.get_by_role("searchbox")).to_be_focused()
     page.keyboard.type("CUP\n")
     page.locator("#receive").get_by_label("Quantity").press("1")
@@ -102,7 +102,7 @@ def test_goods_are_received_by_keyboard_while_others_sell(shop, page):
     expect(page.locator("#summary")).to_contain_text("73 available")
 
 
-def test_no_scan_is_lost_or_counted_twice_on_a_bad_network(shop, page):
+def test_scans_are_counted_exactly_once_on_a_bad_network(shop, page):
     page.get_by_role("link", name="Stocktakes").click()
     page.get_by_role("button", name="Start a stocktake").click()
     page.wait_for_url("**/stocktake?id=*")
@@ -117,15 +117,16 @@ def test_no_scan_is_lost_or_counted_twice_on_a_bad_network(shop, page):
         return route.continue_()
 
     page.route("**/ui/stocktake?*", lose_the_second_answer)
-    page.get_by_role("heading", level=1).click()  # the field loses the focus
+    page.get_by_role("heading", level=1).click()  # Take the focus away from the field.
     page.keyboard.type("4006381333931\n" * 4 + "999\n" + "4006381333931\n" * 3)
     expect(page.locator("#waiting")).to_be_hidden()
     expect(page.locator("#last b")).to_have_text("7")
-    expect(page.locator("#refused")).to_have_text("No article has the code “999”.")
+    expect(page.locator("#refused")).to_have_text("No item has the code “999”.")
     assert posts[1] == posts[2]
     page.unroute_all(behavior="wait")
     page.get_by_label("Total (optional)").click()
-    page.keyboard.type("1222423\n4006381333931\n")  # the first scan lands behind a total of 12
+    # The first scan is appended to a typed total of 12.
+    page.keyboard.type("1222423\n4006381333931\n")
     expect(page.locator("#refused")).to_contain_text("Not counted")
     expect(page.locator("#last b")).to_have_text("8")
     page.get_by_label("Total (optional)").click()
@@ -140,8 +141,8 @@ def test_no_scan_is_lost_or_counted_twice_on_a_bad_network(shop, page):
 
 
 @pytest.mark.parametrize("first", [0, pytest.param(1, marks=pytest.mark.sweep)])
-def test_every_view_fits_and_passes_axe(shop, page, first):
-    """The views take turns with the two looks; the sweep gives each view the other one."""
+def test_every_view_fits_the_viewport_and_passes_axe(shop, page, first):
+    """The views alternate between two display settings, and the sweep swaps them."""
     count = shop.client.open_count()
     shop.client.record_count(count, {"MUG": 1, "LONG": 0})
     paths = "/?", "/ui/article?sku=MUG", "/ui/stocktakes?", f"/ui/stocktake?id={count.id}&last=MUG"

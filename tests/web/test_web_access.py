@@ -1,4 +1,4 @@
-"""Callers without a valid credential: which rights they get, and what they can learn."""
+"""Rights of callers without a valid credential, and the information they can see."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ async def shop(**access):
 
 @in_virtual_time
 @pytest.mark.parametrize("direct", [True, False])
-async def test_every_sign_of_a_proxy_asks_for_a_credential(direct):
+async def test_proxied_requests_require_a_credential(direct):
     async with shop(direct=direct) as app:
 
         async def by_http_1_0(scope, receive, send):
@@ -82,25 +82,25 @@ async def test_metrics_are_not_served_under_a_foreign_host_name(needs_credential
     async with shop(needs_credential=needs_credential) as app:
         for host, status in ("other.example", 421), ("localhost:1", 200), ("192.0.2.7:8080", 200):
             assert (await Caller(app, host=host)("GET", "/metrics")).status == status
-        refused = await Caller(app, host="other.example")("GET", "/items")
-        assert refused.status == (401 if needs_credential else 421)
-        assert not ADDRESS.search(refused.body)
+        rejected = await Caller(app, host="other.example")("GET", "/items")
+        assert rejected.status == (401 if needs_credential else 421)
+        assert not ADDRESS.search(rejected.body)
 
 
 @in_virtual_time
 @pytest.mark.parametrize("key", [new_key(), KEY], ids=["foreign", "revoked"])
-async def test_an_invalid_credential_learns_no_address(key):
+async def test_invalid_credential_sees_no_server_address(key):
     async with shop() as app, app.router.lifespan_context(app):
         await Caller(app)("PUT", "/revocations/ann")
         call = Caller(app, authorization=f"Bearer {token(key)}")
         for operation, path, value in every_request():
-            refused = await call(operation.method, path, value)
-            assert refused.status == 403, path
-            assert not ADDRESS.search(refused.body), refused.body
+            rejected = await call(operation.method, path, value)
+            assert rejected.status == 403, path
+            assert not ADDRESS.search(rejected.body), rejected.body
 
 
 @in_virtual_time
-async def test_a_valid_credential_sees_the_servers_without_a_quorum():
+async def test_valid_credential_sees_cluster_status_without_a_quorum():
     async with MemoryCluster(key=KEY) as cluster:
         till = make_credential(KEY, make_claims("till", "sell"))
         async with cluster.client(None, key=till) as client:
@@ -119,7 +119,7 @@ async def test_readyz_shows_no_address():
     assert not ADDRESS.search(answer.body)
 
 
-def test_problem_of_hides_addresses_of_servers_only():
+def test_problem_of_hides_only_server_addresses():
     assert "10." not in problem_of(errors.NoServer("It answers at 10.0.0.1:4747.")).body["detail"]
     assert "1.2.3.4" in problem_of(errors.UnknownItem("No item '1.2.3.4'.")).body["detail"]
 
@@ -129,7 +129,7 @@ def test_problem_of_hides_addresses_of_servers_only():
 
 @asynccontextmanager
 async def nginx(folder, block, scheme):
-    """Run a `server` block whose `listen` says PORT, and yield a client of it."""
+    """Run nginx with a `server` block that listens on PORT, and yield an HTTP client for it."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     kinds = "client_body", "proxy", "fastcgi", "uwsgi", "scgi"
@@ -143,7 +143,7 @@ async def nginx(folder, block, scheme):
     certificate = authority.issue_cert("127.0.0.1")
     certificate.cert_chain_pems[0].write_to_path(folder / "stock.example.crt")
     certificate.private_key_pem.write_to_path(folder / "stock.example.key")
-    transport = httpx.AsyncHTTPTransport(verify=trust, retries=6)  # until nginx listens
+    transport = httpx.AsyncHTTPTransport(verify=trust, retries=6)  # Retry until nginx is listening.
     url = f"{scheme}://127.0.0.1:{port}"
     with subprocess.Popen([NGINX, "-e", "stderr", "-c", folder / "nginx.conf"]) as process:
         try:
@@ -155,7 +155,7 @@ async def nginx(folder, block, scheme):
 
 @needs_nginx
 @on_sockets
-async def test_a_default_nginx_passes_on_no_rights(tmp_path):
+async def test_default_nginx_config_grants_no_anonymous_rights(tmp_path):
     async with shop(direct=True) as app, served(app) as port:
         block = f"server {{ listen PORT; location / {{ proxy_pass http://127.0.0.1:{port}; }} }}"
         async with nginx(tmp_path, block, "http") as web:
@@ -165,7 +165,7 @@ async def test_a_default_nginx_passes_on_no_rights(tmp_path):
 
 @needs_nginx
 @on_sockets
-async def test_the_shipped_nginx_block(tmp_path):
+async def test_example_nginx_config_works(tmp_path):
     async with shop(direct=True) as app, served(app) as port:
         block = SHIPPED.read_text().replace("8080", str(port)).replace("listen 443", "listen PORT")
         async with nginx(tmp_path, block.replace("/etc/distinv", str(tmp_path)), "https") as web:

@@ -1,4 +1,4 @@
-"""No operation runs with a part of its request missing or ignored."""
+"""No operation runs if part of its request is missing or would be ignored."""
 
 from __future__ import annotations
 
@@ -17,32 +17,32 @@ pytestmark = pytest.mark.anyio
 async def test_no_operation_runs_without_its_announced_body(call, headers):
     before = await last_seq(call)
     for operation, path, _ in every_request():
-        refused = await call(operation.method, path, **headers)
-        assert (refused.status, refused.code) == (400, "incomplete_body"), path
+        rejected = await call(operation.method, path, **headers)
+        assert (rejected.status, rejected.code) == (400, "incomplete_body"), path
     assert await last_seq(call) == before
 
 
-async def test_every_operation_refuses_unknown_parameters_and_fields(call):
+async def test_every_operation_rejects_unknown_parameters_and_fields(call):
     before = await last_seq(call)
     for operation, path, value in every_request():
         unknown = f"{path}{'&' if '?' in path else '?'}locaton=back"
-        refusals = [await call(operation.method, unknown, value)]
+        rejections = [await call(operation.method, unknown, value)]
         if not operation.takes_file:
-            refusals.append(await call(operation.method, path, {**(value or {}), "locaton": "x"}))
-        for refused in refusals:
-            assert refused.status == 400, path
-            assert "locaton" in refused.json["detail"]
+            rejections.append(await call(operation.method, path, {**(value or {}), "locaton": "x"}))
+        for rejected in rejections:
+            assert rejected.status == 400, path
+            assert "locaton" in rejected.json["detail"]
     assert await last_seq(call) == before
 
 
-async def test_an_unreadable_upload_is_a_400_without_a_local_path(call):
+async def test_unreadable_upload_returns_400_without_a_local_path(call):
     for query in "format=xlsx", "encoding=none", "encoding=utf-32":
-        refused = await call("POST", f"/imports/receive?{query}", body=b"sku,quantity\nMUG,1\n")
-        assert refused.status == 400
-        assert "/file." not in refused.json["detail"]
+        rejected = await call("POST", f"/imports/receive?{query}", body=b"sku,quantity\nMUG,1\n")
+        assert rejected.status == 400
+        assert "/file." not in rejected.json["detail"]
 
 
-async def test_an_upload_that_cannot_be_stored_is_a_507(call, monkeypatch):
+async def test_upload_returns_507_if_the_disk_is_full(call, monkeypatch):
     async def disk_is_full(*_):
         raise OSError(28, "No space left on device")
 
@@ -50,7 +50,7 @@ async def test_an_upload_that_cannot_be_stored_is_a_507(call, monkeypatch):
     assert (await call("POST", "/imports/receive", body=b"x")).status == 507
 
 
-async def test_imports_at_once_are_limited(distinv_cluster, monkeypatch):
+async def test_concurrent_imports_are_limited(distinv_cluster, monkeypatch):
     monkeypatch.setattr(app, "IMPORTS_MAX", 0)
     async with distinv_cluster.client() as client:
         call = Caller(make_app(client))

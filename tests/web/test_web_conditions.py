@@ -1,4 +1,4 @@
-"""Every route honours If-Match and If-None-Match, or refuses them."""
+"""Every route either honors If-Match and If-None-Match or rejects them."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def call():
         yield Caller(make_app(client, stock=stock))
 
 
-async def test_every_route_honours_or_refuses_a_false_condition(call):
+async def test_every_route_honors_or_rejects_a_false_precondition(call):
     requests = [(each.method, path, value) for each, path, value in every_request()]
     for route in call.app.routes[len({each.path for each, _, _ in every_request()}) :]:
         requests.append((min(route.methods), f"{route.path}?sku=MUG&id=1", None))
@@ -52,11 +52,11 @@ async def test_every_route_honours_or_refuses_a_false_condition(call):
         assert exists.status == (412 if is_resource else 400), (method, path)
         dated = await call(method, path, value, if_unmodified_since="Sat, 01 Jan 2000 00:00:00 GMT")
         assert dated.status == 400, (method, path)
-    assert await last_seq(call) == before + 3, "the cluster has refused three commands"
+    assert await last_seq(call) == before + 3, "the cluster rejected three commands"
     assert (await call("GET", "/levels/MUG")).json["on_hand"] == 5
 
 
-async def test_the_etag_of_a_level_changes_when_a_reservation_expires(call):
+async def test_level_etag_changes_when_a_reservation_expires(call):
     await call("POST", "/reservations", {"lines": {"MUG": 1}, "ttl": 1})
     seen = await call("GET", "/levels/MUG")
     await anyio.sleep(3)
@@ -67,8 +67,8 @@ async def test_the_etag_of_a_level_changes_when_a_reservation_expires(call):
     assert (await call("PUT", "/levels/MUG", NINE, if_match=now.headers["etag"])).status == 200
 
 
-async def test_an_etag_of_another_history_does_not_match(call):
-    """A database that was put back issues the same versions for other content."""
+async def test_etag_from_a_different_history_does_not_match(call):
+    """A database that was rolled back reuses versions for different content."""
     async with MemoryCluster(1) as cluster, cluster.client() as client:
         other = Caller(make_app(client))
         await client.put_item("MUG", name="Another mug")
@@ -82,14 +82,14 @@ async def test_an_etag_of_another_history_does_not_match(call):
             assert (await other("PUT", path, value, if_match=seen.headers["etag"])).status == 412
 
 
-async def test_a_bare_version_is_still_an_etag_for_if_match(call):
+async def test_if_match_accepts_a_bare_version(call):
     version = (await call("GET", "/levels/MUG")).json["version"]
     assert (await call("PUT", "/levels/MUG", NINE, if_match=f'"{version}"')).status == 200
 
 
-async def test_lists_stars_and_weak_etags_in_queries(call):
+async def test_queries_support_etag_lists_wildcards_and_weak_etags(call):
     for path in "/items/MUG", "/levels/MUG", "/ui/stocktakes":
-        await anyio.sleep(10)  # the page's copy has heard of its server
+        await anyio.sleep(10)  # Wait until the page's stock copy has the server's status.
         tag = (await call("GET", path)).headers["etag"]
         strong = tag.removeprefix("W/")
         for method in "GET", "HEAD":
@@ -115,7 +115,7 @@ async def test_lists_stars_and_weak_etags_in_queries(call):
         ("if_none_match", '"999", W/TAG', 412),
     ],
 )
-async def test_a_conditional_command_and_its_retry(call, header, text, status):
+async def test_retry_of_a_conditional_command_gets_the_same_status(call, header, text, status):
     await call("PUT", "/items/CUP", {})
     for method, path, value in (
         ("PUT", "/items/MUG", {"name": "Mug"}),
@@ -131,7 +131,7 @@ async def test_a_conditional_command_and_its_retry(call, header, text, status):
         assert has_changed == (status == 200)
 
 
-async def test_stars_on_what_does_not_exist(call):
+async def test_wildcard_preconditions_on_missing_resources(call):
     for path in "/items/NEW", "/locations/new":
         for tag in "*", '"0"':
             assert (await call("PUT", path, {}, if_match=tag)).status == 412
@@ -142,7 +142,7 @@ async def test_stars_on_what_does_not_exist(call):
         assert (await call("DELETE", path, if_match="*")).status == 200
 
 
-async def test_a_change_between_the_check_and_the_command_is_a_412(call, monkeypatch):
+async def test_change_between_check_and_command_returns_412(call, monkeypatch):
     level = InventoryClient.level
 
     async def read_and_sell(client, *arguments):
@@ -162,11 +162,11 @@ async def test_a_change_between_the_check_and_the_command_is_a_412(call, monkeyp
     assert not (await call("GET", "/locations")).json[0]["sellable"]
 
 
-async def test_a_false_condition_does_not_resolve_the_key_of_a_session(call):
+async def test_false_precondition_does_not_resolve_a_session_key(call):
     key = (await call("POST", "/ship", {"lines": {"MUG": 1}})).json["idempotency_key"]
     assert (await call("PUT", "/items/NEW", {}, if_match="*", idempotency_key=key)).status == 400
 
 
-def test_a_condition_on_several_lines_is_one_list():
+def test_repeated_precondition_headers_are_joined():
     fields = [(b"if-match", b'"1"'), (b"host", b"a"), (b"if-match", b'"2"')]
     assert headers_of({"headers": fields}) == {"if-match": '"1","2"', "host": "a"}

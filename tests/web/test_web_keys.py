@@ -1,4 +1,4 @@
-"""Idempotency keys over HTTP and on the page: quotes, and outcomes that stay unknown."""
+"""Idempotency keys in the API and on the page: quoting, and unknown outcomes."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def shop():
 
 @pytest.fixture
 def key():
-    """A process remembers keys in doubt, so each test needs its own."""
+    """A unique key for each test, because the process remembers keys that are in doubt."""
     return secrets.token_hex(8)
 
 
@@ -63,11 +63,11 @@ async def lose_quorum(shop):
     shop.cluster.cut(*await shop.cluster.followers())
 
 
-def fill_rooms(monkeypatch):
+def exhaust_limits(monkeypatch):
     def refuse(_):
         raise busy("Too many.")
 
-    monkeypatch.setattr(guards.Room, "__enter__", refuse)
+    monkeypatch.setattr(guards.ConcurrencyLimit, "__enter__", refuse)
 
 
 async def post(shop, path, form, **headers):
@@ -78,13 +78,13 @@ async def post(shop, path, form, **headers):
 
 
 @pytest.mark.parametrize(("sent", "meant"), [(r'"a\"b\\"', 'a"b\\'), (f'"{"k" * 128}"', "k" * 128)])
-async def test_a_quoted_key_is_the_key_without_its_quotes(shop, sent, meant):
+async def test_quoted_key_is_equivalent_to_the_unquoted_key(shop, sent, meant):
     assert (await shop.call("POST", "/ship", ONE, idempotency_key=sent)).status == 200
     assert (await shop.client.ship({"MUG": 1}, idempotency_key=meant)).replayed
     assert (await shop.call("POST", "/ship", ONE, idempotency_key=sent)).json["replayed"]
 
 
-async def test_a_key_that_was_stored_with_its_quotes_is_found(shop, tmp_path):
+async def test_key_stored_with_quotes_is_still_found(shop, tmp_path):
     await shop.client.ship({"MUG": 1}, idempotency_key='"old"')
     assert (await shop.call("POST", "/ship", ONE, idempotency_key='"old"')).json["replayed"]
     for name in "old", "%22old%22":
@@ -99,23 +99,23 @@ async def test_a_key_that_was_stored_with_its_quotes_is_found(shop, tmp_path):
 # --- unknown outcomes -----------------------------------------------------------------------------
 
 
-async def test_a_retry_after_a_504_is_never_a_503(shop, key, monkeypatch):
+async def test_retry_after_a_504_never_returns_503(shop, key, monkeypatch):
     monkeypatch.setattr(access, "CLIENTS_MAX", 1)
     ann, bob = ({"authorization": f"Bearer {token(name)}"} for name in ("ann", "bob"))
 
     async def ship(key, **headers):
         return await shop.call("POST", "/ship", ONE, idempotency_key=key, **headers)
 
-    await shop.call("PUT", "/items/MUG", {}, **ann)  # opens a session
+    await shop.call("PUT", "/items/MUG", {}, **ann)  # Open a session.
     await lose_quorum(shop)
     assert (await ship(key, **ann)).status == 504
-    for headers in ann, bob, ann, {}:  # each bearer evicts the other one's client
+    for headers in ann, bob, ann, {}:  # Each bearer evicts the other's client.
         for sent in key, f'"{key}"':
             retry = await ship(sent, **headers)
             assert (retry.status, retry.json["outcome"]) == (504, f"/outcomes/{key}")
     assert (await shop.call("GET", f"/outcomes/{key}")).status == 504
     assert (await ship(key + "-other")).status == 503
-    fill_rooms(monkeypatch)
+    exhaust_limits(monkeypatch)
     assert [(await ship(each)).status for each in (key, key + "-other")] == [504, 503]
     monkeypatch.undo()
     shop.cluster.heal()
@@ -124,15 +124,15 @@ async def test_a_retry_after_a_504_is_never_a_503(shop, key, monkeypatch):
     assert await shop.client.available("MUG") == 4
 
 
-async def test_a_retry_whose_condition_cannot_be_read_stays_unknown(shop, key):
+async def test_retry_stays_unknown_if_its_precondition_cannot_be_checked(shop, key):
     await lose_quorum(shop)
     for headers in {}, {"if_match": "*"}:
         put = await shop.call("PUT", "/items/MUG", {}, idempotency_key=key, **headers)
         assert put.status == 504
 
 
-async def test_a_retry_after_a_lost_response_is_never_a_503(shop, key):
-    """Nothing tells the application whether a response has reached its caller."""
+async def test_retry_after_a_lost_response_never_returns_503(shop, key):
+    """The application cannot know whether a response reached the caller."""
     await shop.call("POST", "/ship", ONE, idempotency_key=key)
     await post(shop, MUG, {"quantity": 1, "key": f"{key}-form"})
     await lose_quorum(shop)
@@ -141,7 +141,7 @@ async def test_a_retry_after_a_lost_response_is_never_a_503(shop, key):
     assert (await post(shop, MUG, {"quantity": 1, "key": f"{key}-form"})).status == 504
 
 
-async def test_a_retry_is_no_503_while_the_first_request_is_being_read(shop, key):
+async def test_retry_returns_504_while_the_first_request_is_being_read(shop, key):
     async def slow_upload(scope, receive, send):
         await shop.call.app(scope, anyio.sleep_forever, send)
 
@@ -161,9 +161,9 @@ async def test_a_retry_is_no_503_while_the_first_request_is_being_read(shop, key
         ("/ui/stocktake?id=1", {"action": "apply"}),
     ],
 )
-async def test_a_form_stays_unknown_and_keeps_its_key(shop, key, path, fields, signed_in):
+async def test_form_with_an_unknown_outcome_keeps_its_key(shop, key, path, fields, signed_in):
     headers = {"cookie": f"distinv-credential={token('ann')}"} if signed_in else {}
-    await post(shop, MUG, {"quantity": 1}, **headers)  # opens a session
+    await post(shop, MUG, {"quantity": 1}, **headers)  # Open a session.
     await lose_quorum(shop)
     for _ in range(2):
         page = await post(shop, path, {**fields, "key": key}, **headers)
@@ -173,7 +173,7 @@ async def test_a_form_stays_unknown_and_keeps_its_key(shop, key, path, fields, s
         await anyio.sleep(3)
 
 
-async def test_a_scan_stays_unknown(shop, key, monkeypatch):
+async def test_retried_scan_keeps_its_unknown_outcome(shop, key, monkeypatch):
     record_count = shop.client.record_count
 
     async def record_in_outage(*arguments, **options):
@@ -183,11 +183,11 @@ async def test_a_scan_stays_unknown(shop, key, monkeypatch):
     monkeypatch.setattr(shop.client, "record_count", record_in_outage)
     scan = "/ui/stocktake?id=1", {"action": "scan", "code": "MUG", "key": key}
     assert [(await post(shop, *scan)).status for _ in range(2)] == [504, 504]
-    fill_rooms(monkeypatch)
+    exhaust_limits(monkeypatch)
     assert (await post(shop, *scan)).status == 504
 
 
-async def test_a_form_gets_a_new_key_only_when_the_cluster_has_refused_it(shop, key):
+async def test_form_gets_a_new_key_only_after_a_rejection(shop, key):
     for quantity, keeps in ("no number", True), ("99", False):
         page = await post(shop, MUG, {"action": "adjust", "quantity": quantity, "key": key})
         assert (key in re.findall(r'name="key" value="(.*?)"', page.body.decode())) == keeps

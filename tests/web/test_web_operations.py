@@ -1,4 +1,4 @@
-"""HTTP offers what the client does: commands of several operations, the cluster, metrics."""
+"""HTTP coverage of the client's API, including `execute`, administration and metrics."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from distinv.web import app
 pytestmark = pytest.mark.anyio
 
 
-def test_every_method_has_a_route():
+def test_every_client_method_has_a_route():
     methods = {name for name, _ in inspect.getmembers(InventoryClient, inspect.isfunction)}
     missing = {name for name in methods if name[0] != "_"} - {each.name for each in app.OPERATIONS}
     under_other_names = {"hold", "iter_levels", "resolve", "status", "counters", "check_commits"}
     assert missing == under_other_names | {"add_key", "use_key", "drop_key", "open", "aclose"}
 
 
-async def test_many_kinds_of_operation_in_one_command(call):
+async def test_execute_applies_many_kinds_of_operation_atomically(call):
     one = {"lines": {"CUP": 1}}
     seq = (await call("POST", "/receive", {"lines": {"MUG": 1}})).json["seq"]
     ops = [
@@ -45,21 +45,23 @@ async def test_many_kinds_of_operation_in_one_command(call):
         ("reverse", {"seq": seq}),
     ]
     sent = [{"op": op, **rest} for op, rest in ops]
-    refused = await call("POST", "/execute", {"ops": [*sent, {"op": "ship", "lines": {"MUG": 99}}]})
-    assert refused.code == "insufficient_stock", refused.json
+    rejected = await call(
+        "POST", "/execute", {"ops": [*sent, {"op": "ship", "lines": {"MUG": 99}}]}
+    )
+    assert rejected.code == "insufficient_stock", rejected.json
     assert (await call("GET", "/items/CUP")).status == 404
     assert (await call("POST", "/execute", {"ops": sent})).status == 200
     for path, available in ("CUP", 8), ("CUP?location=back", 1), ("PLATE", 4), ("MUG", 5):
         assert (await call("GET", f"/available/{path}")).json["available"] == available
 
 
-async def test_a_sku_that_is_named_twice_is_refused(call):
+async def test_duplicate_sku_in_a_json_body_is_rejected(call):
     body = b'{"lines": {"MUG": 1, "MUG": 2}}'
-    refused = await call("POST", "/ship", body=body, content_type="application/json")
-    assert (refused.status, refused.json["detail"][:20]) == (400, "'MUG' is there twice")
+    rejected = await call("POST", "/ship", body=body, content_type="application/json")
+    assert (rejected.status, rejected.json["detail"][:20]) == (400, "Duplicate key 'MUG':")
 
 
-async def test_the_cluster_is_operated(call, distinv_cluster):
+async def test_admin_routes_revoke_and_transfer_leadership(call, distinv_cluster):
     assert (await call("GET", "/whoami")).json["name"] is None
     assert (await call("PUT", "/revocations/till-7")).json == {"used_lately": False}
     assert [each["name"] for each in (await call("GET", "/revocations")).json] == ["till-7"]
@@ -72,7 +74,7 @@ async def test_the_cluster_is_operated(call, distinv_cluster):
         assert (await call("POST", f"/cluster/{order}", {"server": "nobody"})).status == 404
 
 
-async def test_a_workbook_goes_out_and_in(call):
+async def test_exported_workbook_can_be_imported(call):
     book = await call("GET", "/exports/levels?format=xlsx")
     assert "spreadsheetml" in book.headers["content-type"]
     await call("POST", "/ship", {"lines": {"MUG": 2}})
@@ -82,7 +84,7 @@ async def test_a_workbook_goes_out_and_in(call):
     ]
 
 
-async def test_metrics(call):
+async def test_web_metrics_count_requests_and_pass_promtool(call):
     await call("POST", "/ship", {"lines": {"MUG": 99}})
     text = (await call("GET", "/metrics")).body
     assert b'distinv_http_requests_total{code="409",operation="ship"} 1.0' in text
@@ -93,12 +95,12 @@ async def test_metrics(call):
     assert (ran.returncode, ran.stdout + ran.stderr) == (0, b"")
 
 
-async def test_a_receipt_has_its_levels_also_inside_an_outcome(call):
+async def test_outcome_receipt_includes_levels(call):
     sold = await call("POST", "/ship", {"lines": {"MUG": 1}}, idempotency_key="a")
     assert (await call("GET", "/outcomes/a")).json["receipt"]["levels"] == sold.json["levels"] != []
 
 
-async def test_a_location_is_reopened_only_by_true_or_with_a_warning(call):
+async def test_reopening_a_location_by_default_adds_a_warning(call):
     for sent, sellable, warns in ({"sellable": None}, False, False), ({}, True, True):
         ops = {"ops": [{"op": "put_location", "name": "ö", **sent}]}
         for request in ("PUT", "/locations/%C3%B6", sent), ("POST", "/execute", ops):
@@ -115,7 +117,7 @@ async def test_a_location_is_reopened_only_by_true_or_with_a_warning(call):
     assert {"type": "null"} in described["anyOf"]
 
 
-async def test_a_watched_change_has_the_entries_of_each_order(call):
+async def test_watch_event_has_the_entries_of_each_order(call):
     ops = [{"op": "ship", "lines": {"MUG": 1}, "reference": order} for order in ("a", "b")]
     seq = (await call("POST", "/execute", {"ops": ops})).json["seq"]
     async with call.stream("GET", f"/watch?after={seq - 1}") as parts:

@@ -28,7 +28,7 @@ def anyio_backend():
 
 
 async def exchange(port, *parts, then_eof=False):
-    """Send the parts, each in answer to a response, and return all that comes back."""
+    """Send each part after the response to the previous one, and return all received data."""
     async with await anyio.connect_tcp("127.0.0.1", port) as stream:
         await stream.send(parts[0])
         received = b""
@@ -40,7 +40,7 @@ async def exchange(port, *parts, then_eof=False):
         return received + await read_to_end(stream)
 
 
-async def test_a_request_that_offers_an_upgrade_keeps_its_body(call):
+async def test_request_with_an_upgrade_header_keeps_its_body(call):
     async with served(call.app) as port:
         for parts, expected in (
             ([PUT + OFFER + SIZED + BODY + LAST], [200, 200]),
@@ -54,7 +54,7 @@ async def test_a_request_that_offers_an_upgrade_keeps_its_body(call):
             assert b'"sellable":false' in received
 
 
-async def test_a_broken_body_runs_no_command(call):
+async def test_broken_body_runs_no_command(call):
     before = await last_seq(call)
     delete = b"DELETE /items/PLATE HTTP/1.1\r\nHost: localhost\r\n"
     async with served(call.app) as port:
@@ -65,18 +65,18 @@ async def test_a_broken_body_runs_no_command(call):
     assert await last_seq(call) == before
 
 
-async def test_garbage_after_a_command_does_not_pass_for_its_refusal(call):
+async def test_garbage_after_a_request_does_not_replace_its_response(call):
     async with served(call.app) as port:
         assert statuses(await exchange(port, PUT + SIZED + BODY + b"garbage")) == [200]
 
 
-async def test_a_trailer_is_no_header(call):
+async def test_trailers_are_not_treated_as_headers(call):
     async with served(call.app) as port:
         await exchange(port, PUT + CHUNKED + CHUNK + b"0\r\nIdempotency-Key: a\r\n\r\n" + LAST)
     assert (await call("GET", "/outcomes/a")).json["outcome"] == "none"
 
 
-async def test_an_oversized_content_length_is_refused_before_100_continue(call):
+async def test_oversized_content_length_is_rejected_before_100_continue(call):
     async with served(call.app) as port:
         for path in b"/ship", b"/imports/receive":
             head = b"POST %b HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1073741824\r\n" % path
@@ -112,6 +112,6 @@ async def test_headers_are_limited_in_time(call, monkeypatch):
             assert await read_to_end(stream) == b""
 
 
-async def test_connect_is_refused(call):
+async def test_connect_is_rejected(call):
     async with served(call.app) as port:
         assert statuses(await exchange(port, b"CONNECT localhost:1 HTTP/1.1\r\n\r\n")) == [501]

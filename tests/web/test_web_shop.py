@@ -1,4 +1,4 @@
-"""What a web shop does over HTTP."""
+"""Typical workflows of a web shop over HTTP."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ pytestmark = pytest.mark.anyio
 BASKET = {"lines": {"MUG": 2, "PLATE": 1}, "reason": "sold", "reference": "order 7"}
 
 
-async def test_a_basket_is_sold_once(call: Caller) -> None:
+async def test_ship_with_an_idempotency_key_is_applied_once(call: Caller) -> None:
     first = await call("POST", "/ship", BASKET, idempotency_key="order-7")
     again = await call("POST", "/ship", BASKET, idempotency_key="order-7")
     assert (first.status, again.status) == (200, 200)
     assert (first.json["replayed"], again.json["replayed"]) == (False, True)
     assert [level["on_hand"] for level in again.json["levels"]] == [3, 0]
-    refused = await call("POST", "/ship", {"lines": {"MUG": 4, "PLATE": 2}})
-    assert (refused.status, refused.code) == (409, "insufficient_stock")
-    assert refused.headers["content-type"] == "application/problem+json"
-    assert [(each["sku"], each["available"]) for each in refused.json["shortages"]] == [
+    rejected = await call("POST", "/ship", {"lines": {"MUG": 4, "PLATE": 2}})
+    assert (rejected.status, rejected.code) == (409, "insufficient_stock")
+    assert rejected.headers["content-type"] == "application/problem+json"
+    assert [(each["sku"], each["available"]) for each in rejected.json["shortages"]] == [
         ("MUG", 3),
         ("PLATE", 0),
     ]
@@ -36,30 +36,30 @@ async def test_a_basket_is_sold_once(call: Caller) -> None:
     assert (entry["delta"], entry["actor"]) == (-2, "web")
 
 
-async def test_a_reservation_from_cart_to_parcel(call: Caller) -> None:
+async def test_reservation_lifecycle_over_http(call: Caller) -> None:
     made = await call("POST", "/reservations", {"lines": [{"sku": "MUG", "quantity": 1}]})
     assert made.status == 201
-    place = made.headers["location"]
-    assert (await call("POST", f"{place}/extend", {"ttl": 60})).json["state"] == "held"
-    assert (await call("POST", f"{place}/commit")).json["state"] == "committed"
-    assert (await call("POST", f"{place}/fulfill", {"note": "sent"})).json["state"] == "fulfilled"
-    closed = await call("POST", f"{place}/release")
+    path = made.headers["location"]
+    assert (await call("POST", f"{path}/extend", {"ttl": 60})).json["state"] == "held"
+    assert (await call("POST", f"{path}/commit")).json["state"] == "committed"
+    assert (await call("POST", f"{path}/fulfill", {"note": "sent"})).json["state"] == "fulfilled"
+    closed = await call("POST", f"{path}/release")
     assert (closed.status, closed.json["state"]) == (409, "fulfilled")
-    assert (await call("GET", place)).json["state"] == "fulfilled"
+    assert (await call("GET", path)).json["state"] == "fulfilled"
     assert (await call("GET", "/levels/MUG")).json["on_hand"] == 4
 
 
-async def test_a_stocktake(call: Caller) -> None:
-    place = (await call("POST", "/counts", {})).headers["location"]
-    (line,) = (await call("POST", f"{place}/record", {"lines": {"MUG": 4}})).json
+async def test_stocktake_lifecycle_over_http(call: Caller) -> None:
+    path = (await call("POST", "/counts", {})).headers["location"]
+    (line,) = (await call("POST", f"{path}/record", {"lines": {"MUG": 4}})).json
     assert (line["expected"], line["variance"]) == (5, -1)
-    assert (await call("POST", f"{place}/apply")).json["levels"][0]["on_hand"] == 4
-    assert (await call("GET", place)).json["state"] == "applied"
-    assert (await call("POST", f"{place}/discard")).code == "already_exists"
+    assert (await call("POST", f"{path}/apply")).json["levels"][0]["on_hand"] == 4
+    assert (await call("GET", path)).json["state"] == "applied"
+    assert (await call("POST", f"{path}/discard")).code == "already_exists"
     assert len((await call("GET", "/counts")).json["items"]) == 1
 
 
-async def test_places_and_thresholds(call: Caller) -> None:
+async def test_locations_and_reorder_points_over_http(call: Caller) -> None:
     assert (await call("PUT", "/locations/shop%2F1", {})).json["name"] == "shop/1"
     moved = {"lines": {"MUG": 2}, "source": "main", "destination": "shop/1"}
     seq = (await call("POST", "/transfer", moved)).json["seq"]
@@ -79,20 +79,20 @@ async def test_places_and_thresholds(call: Caller) -> None:
     assert len((await call("GET", "/digest")).json["value"]) == 16
 
 
-async def test_lists_come_in_pages(call: Caller) -> None:
-    place, skus = "/levels?limit=1", []
+async def test_lists_are_paginated(call: Caller) -> None:
+    path, skus = "/levels?limit=1", []
     while True:
-        page = (await call("GET", place)).json
+        page = (await call("GET", path)).json
         skus += [level["sku"] for level in page["items"]]
         if page["next"] is None:
             break
-        place = f"/levels?limit=1&after={page['next']}"
+        path = f"/levels?limit=1&after={page['next']}"
     assert skus == ["MUG", "PLATE"]
     assert (await call("GET", "/items?prefix=PL")).json["items"][0]["sku"] == "PLATE"
     assert (await call("GET", "/items?after=nonsense")).code == "invalid_request"
 
 
-async def test_what_was_seen_is_compared(call: Caller) -> None:
+async def test_set_on_hand_requires_a_matching_precondition(call: Caller) -> None:
     seen = (await call("GET", "/levels/MUG")).headers["etag"]
     assert (await call("GET", "/levels/MUG", if_none_match=seen)).status == 304
     assert (await call("PUT", "/levels/MUG", {"on_hand": 9})).status == 428
@@ -106,7 +106,7 @@ async def test_what_was_seen_is_compared(call: Caller) -> None:
     assert (await call("PUT", "/items/MUG", {}, if_match="W/x")).status == 400
 
 
-async def test_a_watch_goes_on_where_it_was_cut_off(call: Caller) -> None:
+async def test_watch_resumes_from_last_event_id(call: Caller) -> None:
     async def events(count: int, **headers: str) -> list[dict[str, str]]:
         found: list[dict[str, str]] = []
         async with call.stream("GET", "/watch?after=0&kind=ship&kind=receive", **headers) as parts:
@@ -127,7 +127,7 @@ async def test_a_watch_goes_on_where_it_was_cut_off(call: Caller) -> None:
     assert (wrong.status, wrong.code) == (400, "invalid_request")
 
 
-async def test_files_go_in_and_out(call: Caller) -> None:
+async def test_import_and_export_over_http(call: Caller) -> None:
     rows = b"sku,quantity\nMUG,3\nPLATE,4\n"
     tried = await call("POST", "/imports/receive?dry_run=true", body=rows)
     assert tried.json["level_change_count"] == 2
@@ -141,11 +141,11 @@ async def test_files_go_in_and_out(call: Caller) -> None:
     assert (
         (await call("HEAD", "/exports/levels")).body == (await call("HEAD", "/watch")).body == b""
     )
-    assert "choose of" in (await call("POST", "/imports/nonsense", body=rows)).json["detail"]
-    assert "choose of" in (await call("GET", "/exports/nonsense")).json["detail"]
+    assert "expected one of" in (await call("POST", "/imports/nonsense", body=rows)).json["detail"]
+    assert "expected one of" in (await call("GET", "/exports/nonsense")).json["detail"]
 
 
-async def test_it_may_be_mounted_in_another_application(call: Caller) -> None:
+async def test_app_can_be_mounted_in_another_application(call: Caller) -> None:
     app = Starlette(routes=[Mount("/stock", call.app), Mount("/shops/{shop}/stock", call.app)])
     mounted = Caller(app, authorization="Basic its-own")
     assert (await mounted("GET", "/shops/7/stock/levels/MUG")).json["sku"] == "MUG"

@@ -1,4 +1,4 @@
-"""Streams share one watch, and each still gets exactly what a watch of its own would."""
+"""Streams share one watch, but each receives the same changes as a separate watch would."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from distinv.credentials import make_claims
 from distinv.testing import MemoryCluster, jumping_clock
 from distinv.web import watching
 from distinv.web.operations import Call, as_json
-from distinv.web.requests import Watching
+from distinv.web.requests import WatchQuery
 from distinv.wire.keyring import make_credential
 
 pytestmark = pytest.mark.anyio
@@ -26,7 +26,7 @@ def anyio_backend(request):
 
 
 async def open_stream(client, **query):
-    response = await watching.watch(Call(client, "", 0, None, None), Watching(**query))
+    response = await watching.watch(Call(client, "", 0, None, None), WatchQuery(**query))
     return aclosing(response.body_iterator)
 
 
@@ -65,7 +65,7 @@ async def test_slow_and_interrupted_readers_miss_nothing(seed):
                 await anyio.sleep(random.uniform(0, 0.2))
                 if number == 20:
                     await shop.crash(await shop.leader())
-            await anyio.sleep(2)  # reservations expire
+            await anyio.sleep(2)  # Let the reservations expire.
             await client.receive({"A": 9, "B": 9})
             await client.ship({"A": 1, "B": 1}, reference="last")
         for prefix, changes in got:
@@ -76,7 +76,7 @@ async def test_slow_and_interrupted_readers_miss_nothing(seed):
             ]
 
 
-async def test_many_streams_are_one_watcher_and_all_end_with_a_revocation():
+async def test_streams_share_one_watch_and_all_end_on_revocation():
     key, last = new_key(), []
     credential = make_credential(key, make_claims("page", "read"))
 

@@ -1,4 +1,4 @@
-"""The page's languages: texts, and numbers as people read and type them."""
+"""Localization of the page: translations, and formatting and parsing of numbers."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ from attrs import frozen
 from distinv.model import Item
 
 _NUMBER = re.compile(r"([+-]?)([0-9]{0,7})(?:([.,])([0-9]{1,18}))?")
-"""The shortest barcode has eight digits: one that is scanned into a quantity is refused."""
+"""At most seven digits, so that a barcode (eight or more) is never read as a quantity."""
 
 
 class FormError(Exception):
-    """What was entered cannot be used. The message is in the visitor's language."""
+    """Invalid form input. The message is in the visitor's language."""
 
 
 @frozen
@@ -25,22 +25,22 @@ class Language:
     decimal: str
     thousands: str
     texts: Mapping[str, str]
-    """By the English text."""
+    """Translations, keyed by the English text."""
 
     def __call__(self, text: str, /, **values: object) -> str:
         return self.texts.get(text, text).format(**values)
 
     def number(self, quantity: int, item: Item | None = None, *, signed: bool = False) -> str:
-        """A quantity in the item's unit."""
+        """Format a quantity in the item's unit."""
         amount = (item or Item("")).from_units(quantity).normalize()
         text = format(amount, "+,f" if signed and quantity else ",f")
         text = text.translate(str.maketrans(".,-", f"{self.decimal}{self.thousands}−"))
         return text if item is None or item.unit in ("each", "") else f"{text}\xa0{item.unit}"
 
     def quantity(self, text: str, item: Item) -> int:
-        """What somebody has typed, in the item's unit. Raises FormError.
+        """Parse a quantity that was typed in the item's unit. Raises FormError.
 
-        Either decimal mark is taken, unless it may be meant to separate thousands.
+        Both decimal marks are accepted, unless the mark could be a thousands separator.
         """
         found = _NUMBER.fullmatch(text.strip().replace("−", "-"))
         sign, whole, mark, decimals = found.groups("") if found else ("", "", "", "")
@@ -56,7 +56,7 @@ class Language:
             raise FormError(self("Enter the quantity without a thousands separator."))
         if len(decimals) > item.scale:
             raise FormError(
-                self("This article is counted with {places} decimal places.", places=item.scale)
+                self("This item allows at most {places} decimal places.", places=item.scale)
             )
         return item.to_units(f"0{whole}.{decimals}0")
 
@@ -70,6 +70,6 @@ LANGUAGES = {
 
 
 def choose_language(chosen: str, accept_language: str) -> Language:
-    """The visitor's own choice, else the first of the browser's list that there is."""
+    """Return the language that the visitor chose, or else the browser's first supported one."""
     codes = [chosen, *[part.strip()[:2].lower() for part in accept_language.split(",")]]
     return LANGUAGES[next((code for code in codes if code in LANGUAGES), "en")]

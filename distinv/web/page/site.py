@@ -1,7 +1,8 @@
-"""The routes of the page: who the visitor is, and how a view becomes a response.
+"""Routes of the live page, with sign-in and error handling for its views.
 
-The stock that it shows is the application's own copy. So a server has to confirm that a visitor's
-credential may read; commands go through the visitor's own client, and the servers judge them.
+The page shows the application's own copy of the stock, so a server must first confirm that the
+visitor's credential may read. Commands go through the visitor's own client, and the servers
+authorize them.
 """
 
 from __future__ import annotations
@@ -26,19 +27,19 @@ from distinv.errors import DistinvError, OutcomeUnknown, PermissionDenied, Unava
 from distinv.web.access import Access
 from distinv.web.bodies import read_body
 from distinv.web.conditions import answer_query, for_command, for_query
-from distinv.web.guards import OwnRights, Room, check_same_origin, open_route
+from distinv.web.guards import AnonymousPolicy, ConcurrencyLimit, check_same_origin, open_route
 from distinv.web.idempotency import KeysInUse
-from distinv.web.page import articles, stocktakes
+from distinv.web.page import items, stocktakes
 from distinv.web.page.language import LANGUAGES
 from distinv.web.page.visit import CREDENTIAL_COOKIE, LANGUAGE_COOKIE, Visit
-from distinv.web.problems import Refused
+from distinv.web.problems import RequestError
 
 View = Callable[[Visit], Awaitable[Response]]
 
 CONFIRM_EVERY_S = 1.0
-"""So long a revoked credential may still see the page."""
+"""Interval between credential checks. A revoked credential can see the page for this long."""
 _OPEN_PAGE_S = 2.0
-"""The credential of an open page has been confirmed within this time."""
+"""A page counts as open if its credential was confirmed within this time."""
 _YEAR_S = 365 * 24 * 3600
 _FIELDS_MAX = 20
 _STATIC = {"page.css": "text/css", "page.js": "text/javascript", "icon.svg": "image/svg+xml"}
@@ -46,22 +47,27 @@ _STATIC = {"page.css": "text/css", "page.js": "text/javascript", "icon.svg": "im
 
 class Site:
     def __init__(
-        self, stock: LiveStock, access: Access, own_rights: OwnRights, keys: KeysInUse, room: Room
+        self,
+        stock: LiveStock,
+        access: Access,
+        anonymous: AnonymousPolicy,
+        keys: KeysInUse,
+        limit: ConcurrencyLimit,
     ) -> None:
         self._stock = stock
         self._access = access
-        self._own_rights = own_rights
+        self._anonymous = anonymous
         self._keys = keys
-        self._room = room
+        self._limit = limit
         self._confirmed: WeakKeyDictionary[InventoryClient, tuple[Claims, float]]
-        """What a server has said of a visitor's client, and when."""
+        """The confirmed claims of each visitor's client, and the time of confirmation."""
         self._confirmed = WeakKeyDictionary()
 
     def routes(self) -> list[Route]:
         views: list[tuple[str, str, View]] = [
-            ("GET", "/", articles.overview),
-            ("GET", "/ui/article", articles.article),
-            ("POST", "/ui/article", articles.book),
+            ("GET", "/", items.overview),
+            ("GET", "/ui/article", items.item_page),
+            ("POST", "/ui/article", items.book),
             ("GET", "/ui/stocktakes", stocktakes.listing),
             ("POST", "/ui/stocktakes", stocktakes.begin),
             ("GET", "/ui/stocktake", stocktakes.stocktake),
@@ -78,8 +84,8 @@ class Site:
         visit = Visit(request, self._stock, self._keys)
         with ExitStack() as stack:
             try:
-                self._enter_room(stack, request)
-                # Another site may link to a page. It cannot read it, or show it in a frame.
+                self._enter_limit(stack, request)
+                # Other sites may link to a page, but cannot read it or show it in a frame.
                 if request.method == "POST" or visit.headers.get("sec-fetch-mode") != "navigate":
                     check_same_origin(visit.headers)
                 if request.method == "POST":
@@ -89,7 +95,7 @@ class Site:
                     response = await view(visit)
                 else:
                     response = answer_query(for_query(visit.headers), await view(visit))
-            except (Refused, DistinvError) as error:
+            except (RequestError, DistinvError) as error:
                 visit.fail(error)
                 response = visit.render("problem")
             except ClientDisconnect:
@@ -98,11 +104,12 @@ class Site:
             visit.set_cookie(response, LANGUAGE_COOKIE, visit.language.code, _YEAR_S)
         return response
 
-    def _enter_room(self, stack: ExitStack, request: Request) -> None:
+    def _enter_limit(self, stack: ExitStack, request: Request) -> None:
         try:
-            stack.enter_context(self._room)
-        except Refused:
-            if request.method == "POST":  # its key has not been read, and may be in doubt
+            stack.enter_context(self._limit)
+        except RequestError:
+            # The form's key has not been read yet, and an earlier attempt may have been applied.
+            if request.method == "POST":
                 raise OutcomeUnknown from None
             raise
 
@@ -111,10 +118,10 @@ class Site:
         return await self._admit_with(cookies.get(CREDENTIAL_COOKIE), view, visit)
 
     async def _admit_with(self, token: str | None, view: View, visit: Visit) -> Response:
-        """Show the view, or the form to sign in."""
+        """Render the view, or the sign-in form if the visitor lacks access."""
         try:
             if token is None:
-                self._own_rights.check(visit.request.scope, visit.headers)
+                self._anonymous.check(visit.request.scope, visit.headers)
             async with self._access.client(None if token is None else f"Bearer {token}") as client:
                 claims = backend_of(client).claims if token is None else await self._confirm(client)
                 visit.admit(client, claims, signed_in=token is not None)
@@ -122,8 +129,8 @@ class Site:
                 if response.status_code == 303:
                     self._keys.may_be_applied(visit.form.get("key"))
                 return response
-        except Refused as refused:
-            if refused.status != 401:
+        except RequestError as rejection:
+            if rejection.status != 401:
                 raise
             _ = visit.language
             problem = _(
@@ -132,20 +139,20 @@ class Site:
             return visit.render("sign_in", 403, problem="" if token is None else problem)
 
     async def _confirm(self, client: InventoryClient) -> Claims | None:
-        """The claims as a server reads them: those in the file can be edited."""
+        """Return the claims as confirmed by a server, since those in the file can be edited."""
         known = self._confirmed.get(client)
         if known is not None and anyio.current_time() - known[1] < CONFIRM_EVERY_S:
             return known[0]
         try:
             claims = await client.whoami(timeout=None if known is None else CONFIRM_EVERY_S)
             if claims is None or not claims.may("read"):
-                raise PermissionDenied("It may not read.")
+                raise PermissionDenied("The credential lacks the right to read.")
         except PermissionDenied as denied:
             self._confirmed.pop(client, None)
-            raise Refused(401, denied.code, str(denied)) from None
+            raise RequestError(401, denied.code, str(denied)) from None
         except (Unavailable, OutcomeUnknown):
-            # Who had the page open when an outage began keeps the last stock. Anybody else may
-            # have lost the right before the copy got its last changes.
+            # A visitor whose page was open when the outage began may keep seeing the last known
+            # stock. Any other visitor may have been revoked before the copy's last update.
             if known is not None and self._stock.heard_at - known[1] < _OPEN_PAGE_S:
                 return known[0]
             raise Unavailable from None
@@ -153,7 +160,7 @@ class Site:
         return claims
 
     async def _sign_in(self, visit: Visit) -> Response:
-        text = visit.form.get("credential", "").replace("\0", "")  # the file may be in UTF-16
+        text = visit.form.get("credential", "").replace("\0", "")  # The file may be in UTF-16.
         token = "".join(text.rpartition(CREDENTIAL_PREFIX)[2].partition("#")[0].split())
 
         async def remember(visit: Visit) -> Response:
@@ -175,7 +182,7 @@ async def _read_form(request: Request) -> dict[str, str]:
         text = (await read_body(request.receive, request.headers)).decode()
         return dict(parse_qsl(text, errors="strict", max_num_fields=_FIELDS_MAX))
     except ValueError:
-        raise Refused(400, "invalid_request", "Invalid form: load the page again.") from None
+        raise RequestError(400, "invalid_request", "Invalid form data. Reload the page.") from None
 
 
 async def _static(name: str, request: Request) -> Response:

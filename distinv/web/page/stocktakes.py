@@ -1,5 +1,4 @@
-"""The views of stocktakes. Each scan is recorded in the cluster at once, so none lives only in a
-browser."""
+"""Views of stocktakes. Each scan is recorded in the cluster at once, not kept in the browser."""
 
 from __future__ import annotations
 
@@ -61,7 +60,10 @@ async def stocktake(visit: Visit) -> Response:
 
 
 async def change(scanning: anyio.Lock, visit: Visit) -> Response:
-    """`scanning` is held while a scan reads the count so far and records the new one."""
+    """Handle a scan, or apply or discard the stocktake.
+
+    The `scanning` lock is held while a scan reads the current count and records the new one.
+    """
     number, action, key = visit.number("id"), visit.form.get("action"), visit.form.get("key")
     last = ""
     try:
@@ -84,11 +86,11 @@ def _scanned(visit: Visit) -> Item:
     _, code = visit.language, visit.form.get("code", "")
     skus = visit.stock.copy.scanned(code) or visit.stock.copy.scanned(code.strip())
     if not skus:
-        raise FormError(_("No article has the code “{code}”.", code=code[:80]))
+        raise FormError(_("No item has the code “{code}”.", code=code[:80]))
     if len(skus) > 1:
         raise FormError(
             _(
-                "Several articles have this barcode. Enter one of: {skus}.",
+                "Several items have this barcode. Enter one of: {skus}.",
                 skus=", ".join(skus[:10]),
             )
         )
@@ -96,7 +98,7 @@ def _scanned(visit: Visit) -> Item:
 
 
 async def _record(visit: Visit, number: int, item: Item) -> None:
-    """One more, or the total that was entered."""
+    """Add one to an item's count, or replace the count with the total that was entered."""
     _, client, total = visit.language, visit.client, visit.form.get("total", "").strip()
     key = visit.form.get("key")
     if total:
@@ -108,7 +110,8 @@ async def _record(visit: Visit, number: int, item: Item) -> None:
         )
     lines = (await client.get_count(number)).lines
     counted = next((line.counted for line in lines if line.sku == item.sku), 0)
-    # A scan that is sent again comes to another sum, and its key is refused: it was counted.
+    # A retried scan computes a different total, so its key is rejected as reused. That means the
+    # scan was already counted.
     with suppress(IdempotencyKeyReused):
         own_key = key and f"{key}-{crc32(item.sku.encode()):x}"
         await client.record_count(number, {item.sku: counted + 1}, idempotency_key=own_key)

@@ -1,4 +1,4 @@
-"""One request for a page: the visitor's client, language and form, and what templates may use."""
+"""Per-request state of the page: the visitor's client, language and form, and template helpers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from distinv.web.conditions import for_query
 from distinv.web.guards import headers_of
 from distinv.web.idempotency import KeysInUse
 from distinv.web.page.language import FormError, choose_language
-from distinv.web.problems import Refused
+from distinv.web.problems import RequestError
 
 CREDENTIAL_COOKIE = "distinv-credential"
 LANGUAGE_COOKIE = "distinv-language"
@@ -47,7 +47,7 @@ _HEADERS = {
 
 class Visit:
     client: InventoryClient
-    """Once it is admitted."""
+    """The visitor's client, set by `admit`."""
 
     def __init__(self, request: Request, stock: LiveStock, keys: KeysInUse) -> None:
         self.request = request
@@ -62,7 +62,7 @@ class Visit:
         self.admitted = self.signed_in = False
         self.claims: Claims | None = None
         self.version = ""
-        """The ETag of what is shown."""
+        """ETag of the rendered page."""
         self._keys = keys
         self._problem, self._status = "", 200
 
@@ -70,16 +70,16 @@ class Visit:
         self.admitted, self.client, self.claims, self.signed_in = True, client, claims, signed_in
 
     def may(self, right: str) -> bool:
-        """Only decides which forms are shown."""
+        """Return whether to show the forms that need `right`. This does not enforce the right."""
         return self.claims is None or self.claims.may(right)
 
     def locations(self) -> list[str]:
-        """Where the visitor may change stock."""
+        """Return the locations where the visitor may change stock."""
         allowed = self.claims.locations if self.claims else ()
         return sorted(allowed or self.stock.copy.locations, key=lambda name: (name != MAIN, name))
 
     def number(self, name: str) -> int:
-        """From the address; 0 if it is missing or no number."""
+        """Return a numeric query parameter, or 0 if it is missing or invalid."""
         text = self.query.get(name, "")
         return int(text) if text.isdecimal() and len(text) < 18 else 0
 
@@ -88,24 +88,26 @@ class Visit:
         return f"{self.request.scope.get('root_path', '')}{path}{'?' if given else ''}{given}"
 
     def here(self, **changes: object) -> str:
-        """This page with other parameters."""
+        """Return the URL of this page with some query parameters changed."""
         if self.request.url.path.endswith(("/sign-in", "/sign-out")):
             return self.url("/", **changes)
         return f"?{urlencode({**self.query, **changes})}"
 
     def key(self, action: str) -> str:
-        """Return a form's idempotency key. A failed form keeps it, unless the cluster refused."""
+        """Return a form's idempotency key, reusing it after any failure except a rejection."""
         again = self._status not in (404, 409, 422) and self.form.get("action") == action
         return (again and self.form.get("key")) or f"page-{secrets.token_hex(12)}"
 
     def entered(self, action: str, field: str) -> str:
-        """What stood in a form that has failed."""
+        """Return the value that was submitted in a field of a failed form."""
         return self.form.get(field, "") if self.form.get("action") == action else ""
 
-    # --- answers ------------------------------------------------------------------------------
+    # --- responses ----------------------------------------------------------------------------
 
     def is_unchanged(self, *shown: object) -> bool:
-        """Whether the browser already has this state, and that of the cluster."""
+        """Set the ETag from `shown` and the cluster's state, and return whether the browser has
+        it.
+        """
         stock = self.stock
         state = shown, stock.is_current, stock.leader_changes, self.language.code
         servers = [(each.node, each.role, each.votes, each.lag) for each in stock.servers]
@@ -115,18 +117,19 @@ class Visit:
     def not_modified(self) -> Response:
         return Response(status_code=304, headers={**_HEADERS, "ETag": self.version})
 
-    def fail(self, error: errors.DistinvError | FormError | Refused) -> None:
-        """Show the error, and answer with its status."""
+    def fail(self, error: errors.DistinvError | FormError | RequestError) -> None:
+        """Record an error, so that the rendered page shows it and has its status code."""
         if isinstance(error, FormError):
             self._problem, self._status = str(error), 400
             return
         key = self.form.get("key")
         error = self._keys.checked(key, error)
-        if isinstance(error, Refused):
+        if isinstance(error, RequestError):
             self._problem, self._status = error.detail, error.status
             return
         if isinstance(error, errors.OutcomeUnknown):
-            self._keys.may_be_applied(key)  # a scan is sent under a key derived from this one
+            # A scan is sent under a different key, derived from this one.
+            self._keys.may_be_applied(key)
         self._problem, self._status = self.explain(error), status_of(error)
 
     def may_send_again(self) -> bool:
@@ -145,27 +148,29 @@ class Visit:
         return RedirectResponse(self.url(path, **query), 303)
 
     def set_cookie(self, response: Response, name: str, value: str, age_s: int | None) -> None:
-        """Without an age it lasts until the browser is closed."""
+        """Set a cookie. If `age_s` is None, it lasts until the browser is closed."""
         secure = "https" in (self.request.url.scheme, self.request.headers.get("x-forwarded-proto"))
         response.set_cookie(name, value, age_s, path=self.url("/"), secure=secure, httponly=True)
 
     def explain(self, error: errors.DistinvError) -> str:
-        """The usual errors in the visitor's language; the rare ones as they are."""
+        """Return the message for an error, translated if the error is a common one."""
         _ = self.language
         match error:
             case errors.InsufficientStock() | errors.CountBelowCommitted():
                 skus = ", ".join([each.sku for each in error.shortages[:10]])
-                return _("Not booked: too little of {skus} is available.", skus=skus)
+                return _("Not booked: not enough stock of {skus}.", skus=skus)
             case errors.OutcomeUnknown():
-                return _("No answer from the servers. Send it again: it is booked only once.")
+                return _(
+                    "The servers did not respond. Send the form again; it will be booked only once."
+                )
             case errors.Unavailable():
                 return _("The servers cannot be reached. Try again in a moment.")
             case errors.IdempotencyKeyReused():
                 return _("This form was already booked with other values. Check the history.")
             case errors.ItemDiscontinued():
-                return _("This article is discontinued.")
+                return _("This item is discontinued.")
             case errors.UnknownItem():
-                return _("There is no such article.")
+                return _("There is no such item.")
             case errors.UnknownCount():
                 return _("There is no such stocktake.")
             case errors.AlreadyExists():

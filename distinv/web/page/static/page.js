@@ -1,7 +1,7 @@
 // Every view works without this script. It adds live updates, local times and a queue for scans.
 "use strict";
 
-// Polling, not an event stream: over HTTP/1.1 six open tabs with streams would block the browser.
+// The page polls because, over HTTP/1.1, six tabs with event streams would block the browser.
 const POLL_MS = 400;
 const RETRY_MS = 1000;
 const TIMEOUT_MS = 30000;
@@ -35,8 +35,8 @@ function showLocalTimes(page) {
   }
 }
 
-// Changes only the nodes that differ, so focus, selection and a screen reader's place stay.
-// An element with data-key stays with its article when rows come and go.
+// Patches only the nodes that differ, which preserves focus, selection and screen reader position.
+// An element with data-key stays with its item when rows are added or removed.
 function update(old, fresh) {
   if (old.isEqualNode(fresh)) return;
   if (old.nodeType !== Node.ELEMENT_NODE) {
@@ -55,7 +55,7 @@ function update(old, fresh) {
   });
   for (const node of unused) node.remove();
   wanted.forEach((node, at) => {
-    // Moving an element would take its focus away: move what stands before it instead.
+    // Moving an element would make it lose focus, so move the nodes before it instead.
     while (node.contains(document.activeElement) && old.childNodes[at] !== node) old.childNodes[at].remove();
     if (old.childNodes[at] !== node) old.insertBefore(node, old.childNodes[at] || null);
   });
@@ -80,8 +80,8 @@ async function stayLive() {
   }
 }
 
-// A scanner types faster than a page loads. Scans wait here, and are sent in order, each with its
-// own idempotency key, until there is an answer.
+// A scanner types faster than a page loads. Scans are queued here and sent in order. Each has its
+// own idempotency key, and is retried until it gets a response.
 const scans = [];
 
 function queueScans(form) {
@@ -95,12 +95,12 @@ function queueScans(form) {
     showWaiting();
     if (scans.length === 1) sendScans(form.getAttribute("action"));
   });
-  // After a tap elsewhere a scan would get lost, and its Enter would press what has the focus.
+  // After a tap elsewhere, a scan would be lost and its Enter would activate the focused element.
   document.addEventListener("keydown", (event) => {
     const typed = /^\S$/u.test(event.key) && !(event.ctrlKey || event.metaKey || event.altKey);
     if (typed && event.target !== total) code.focus();
   });
-  // A scan into the total cannot be told from a number, so its Enter is never accepted there.
+  // A scan into the total field looks like a typed number, so Enter alone never submits there.
   total.addEventListener("keydown", (event) => {
     if (event.key !== "Enter" || code.value) return;
     event.preventDefault();
@@ -140,7 +140,7 @@ function showWaiting() {
   for (const button of document.querySelectorAll("#finish button")) button.disabled = scans.length > 0;
 }
 
-// Who scans looks at the shelf, not at the screen.
+// Errors are audible, because a person who is scanning looks at the shelf and not at the screen.
 let audio;
 function beep() {
   if (!window.AudioContext) return;
@@ -160,8 +160,8 @@ function signInByFile(input) {
   });
 }
 
-// The Back button restores a form with its idempotency key. That is right after a lost answer. After
-// a booking the next one needs a new key.
+// The Back button restores a form with its idempotency key. That is correct after a lost
+// response, but after a successful booking the form needs a new key.
 function renewUsedForms() {
   if (byId("booked")) sessionStorage.bookedAt = Date.now();
   const known = sessionStorage.bookedAt;

@@ -1,4 +1,4 @@
-"""Requests that are refused, and what they are told."""
+"""Status codes and problem details of rejected requests."""
 
 from __future__ import annotations
 
@@ -58,22 +58,22 @@ ONE = {"lines": {"MUG": 1}}
     ids=lambda each: str(each)[:40],
 )
 @pytest.mark.parametrize("anyio_backend", [jumping_clock("asyncio")], ids=["asyncio"])
-async def test_it_is_said_what_is_wrong(
+async def test_invalid_request_gets_a_problem_response(
     call: Caller, method: str, path: str, value: object, headers: dict, status: int, code: str
 ) -> None:
-    refused = await call(method, path, value, **headers)
-    assert (refused.status, refused.code) == (status, code)
-    assert refused.json["detail"]
+    rejected = await call(method, path, value, **headers)
+    assert (rejected.status, rejected.code) == (status, code)
+    assert rejected.json["detail"]
     assert (await call("GET", "/levels/MUG")).json["on_hand"] == 5
 
 
-async def test_a_form_with_a_file_is_no_file(call: Caller) -> None:
-    """Each has another boundary, so the same file would count twice."""
-    refused = await call("POST", "/imports/receive", body=b"x", content_type="multipart/form-data")
-    assert (refused.status, refused.code) == (415, "unsupported")
+async def test_import_rejects_a_multipart_form(call: Caller) -> None:
+    """Each form has a different boundary, so the same file would be imported twice."""
+    rejected = await call("POST", "/imports/receive", body=b"x", content_type="multipart/form-data")
+    assert (rejected.status, rejected.code) == (415, "unsupported")
 
 
-async def test_a_page_of_its_own_may_change_the_stock(call: Caller) -> None:
+async def test_same_origin_request_may_change_the_stock(call: Caller) -> None:
     headers = {"origin": "http://localhost:8080", "sec_fetch_site": "same-origin"}
     assert (await call("POST", "/ship", ONE, **headers)).status == 200
 
@@ -90,26 +90,24 @@ async def test_a_page_of_its_own_may_change_the_stock(call: Caller) -> None:
     ],
     ids=lambda each: type(each).__name__,
 )
-def test_what_to_do_next_follows_from_the_status(
+def test_errors_map_to_status_and_retry_after(
     error: Exception, status: int, retry_after: str | None
 ) -> None:
-    said = problem(error, root="/stock")
-    assert said.status_code == status
-    assert said.headers.get("retry-after") == retry_after
+    message = problem(error, root="/stock")
+    assert message.status_code == status
+    assert message.headers.get("retry-after") == retry_after
     if isinstance(error, OutcomeUnknown):
-        assert b'"outcome":"/stock/outcomes/order%2F7"' in said.body
+        assert b'"outcome":"/stock/outcomes/order%2F7"' in message.body
 
 
-async def test_what_is_too_large_is_refused_at_once(
-    call: Caller, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_oversized_body_returns_413(call: Caller, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bodies, "BODY_BYTES_MAX", 10)
     monkeypatch.setattr(bodies, "FILE_BYTES_MAX", 10)
     assert (await call("POST", "/ship", ONE)).status == 413
     assert (await call("POST", "/imports/receive", body=bytes(11))).status == 413
 
 
-async def test_so_is_one_stream_too_many(
+async def test_stream_over_the_limit_returns_503(
     distinv_cluster: MemoryCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(app, "STREAMS_MAX", 1)
@@ -122,15 +120,15 @@ async def test_so_is_one_stream_too_many(
             assert (await call("GET", "/items")).status == 200
 
 
-async def test_an_import_that_is_cut_short_may_be_applied_in_part(
+async def test_interrupted_import_is_reported_as_possibly_partial(
     call: Caller, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def import_file(*_: object, **__: object) -> None:
         raise NoLeader
 
     monkeypatch.setattr(InventoryClient, "import_file", import_file)
-    said = await call("POST", "/imports/receive", body=b"x")
-    assert (said.status, said.code) == (504, "import_cut_short")
+    message = await call("POST", "/imports/receive", body=b"x")
+    assert (message.status, message.code) == (504, "import_cut_short")
 
 
 # --- credentials ----------------------------------------------------------------------------------
@@ -141,7 +139,7 @@ def bearer(key: bytes, name: str, may: str) -> str:
     return f"Bearer {text.splitlines()[-1]}"
 
 
-async def test_a_credential_means_what_it_means_elsewhere(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_bearer_credential_has_its_usual_rights(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(access, "CLIENTS_MAX", 1)
     key = new_key()
     async with MemoryCluster(key=key) as cluster, cluster.client("web", key=key) as client:
@@ -155,8 +153,8 @@ async def test_a_credential_means_what_it_means_elsewhere(monkeypatch: pytest.Mo
         assert (await call("GET", "/healthz")).status == 200
         assert (await call("GET", "/readyz")).json["status"] == "ok"
         for header, code in (("Basic eA==", "needed"), ("Bearer eA==", "damaged")):
-            refused = await call("GET", "/items", authorization=header)
-            assert (refused.status, refused.code) == (401, f"credential_{code}")
+            rejected = await call("GET", "/items", authorization=header)
+            assert (rejected.status, rejected.code) == (401, f"credential_{code}")
         office, till = bearer(key, "ann", "office"), bearer(key, "till-7", "till")
         assert (await call("GET", "/items", authorization=till)).status == 501
         async with made.router.lifespan_context(made):
@@ -166,7 +164,7 @@ async def test_a_credential_means_what_it_means_elsewhere(monkeypatch: pytest.Mo
             denied = await call("POST", "/receive", ONE, authorization=till)
             assert (denied.status, denied.code) == (403, "permission_denied")
             sold = await call("POST", "/ship", ONE, authorization=till, origin=ELSEWHERE)
-            assert sold.status == 200, "no browser adds a bearer's credential by itself"
+            assert sold.status == 200, "browsers never add a bearer token automatically"
             (entry, _) = (await call("GET", "/ledger", authorization=till)).json["items"][::-1]
             assert entry["actor"] == "till-7"
             async with call.stream("GET", "/watch", authorization=till) as parts:
@@ -175,7 +173,7 @@ async def test_a_credential_means_what_it_means_elsewhere(monkeypatch: pytest.Mo
             assert (await call("GET", "/items", authorization=office)).status == 200
 
 
-async def test_a_client_that_cannot_be_opened_is_nobody_elses_trouble(
+async def test_failed_bearer_client_does_not_affect_other_requests(
     distinv_cluster: MemoryCluster,
 ) -> None:
     async def fails() -> None:
@@ -192,6 +190,8 @@ async def test_a_client_that_cannot_be_opened_is_nobody_elses_trouble(
         call = Caller(made)
         async with made.router.lifespan_context(made):
             for _ in range(2):
-                said = await call("GET", "/items", authorization=bearer(new_key(), "ann", "office"))
-                assert (said.status, said.code) == (503, "unavailable")
+                message = await call(
+                    "GET", "/items", authorization=bearer(new_key(), "ann", "office")
+                )
+                assert (message.status, message.code) == (503, "unavailable")
             assert (await call("GET", "/items")).status == 200

@@ -1,4 +1,4 @@
-"""The views of the stock: all articles, and one with its history and its forms."""
+"""Views of the stock: the item list, and an item's page with its history and forms."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ async def overview(visit: Visit) -> Response:
     )
 
 
-async def article(visit: Visit) -> Response:
+async def item_page(visit: Visit) -> Response:
     copy, item = visit.stock.copy, visit.stock.get_item(visit.query.get("sku", ""))
     levels = copy.levels(item.sku)
     available, shortage = copy.available(item.sku), copy.shortage(item.sku)
@@ -68,19 +68,19 @@ async def article(visit: Visit) -> Response:
 
 
 async def _history(visit: Visit, sku: str) -> Sequence[LedgerEntry] | None:
-    """Newest first. None while the servers are away."""
+    """Return an item's ledger entries, newest first, or None if the cluster is unavailable."""
     if visit.stock.is_current:
         with suppress(Unavailable):
             page = await visit.client.ledger(
                 sku=sku, limit=HISTORY, newest_first=True, timeout=READ_TIMEOUT_S
             )
             return page.items
-        visit.version = ""  # the next request tries again
+        visit.version = ""  # Send no ETag, so that the next poll tries again.
     return None
 
 
 async def book(visit: Visit) -> Response:
-    """Goods have come in, or the stock is corrected."""
+    """Handle the form that receives goods or adjusts the stock."""
     _, form, client = visit.language, visit.form, visit.client
     item = visit.stock.get_item(visit.query.get("sku", ""))
     adjusts = form.get("action") == "adjust"
@@ -97,7 +97,7 @@ async def book(visit: Visit) -> Response:
         )
     except (DistinvError, FormError) as error:
         visit.fail(error)
-        return await article(visit)
+        return await item_page(visit)
     with suppress(Unavailable):
         await visit.stock.wait(receipt.seq, timeout=READ_TIMEOUT_S)
     return visit.redirect(
@@ -106,10 +106,10 @@ async def book(visit: Visit) -> Response:
 
 
 class Curve(NamedTuple):
-    """What was on hand over time, at all locations together."""
+    """Chart of an item's total on-hand quantity over time."""
 
     path: str
-    """For SVG, in a box of 100 by 100."""
+    """SVG path data for a 100 by 100 view box."""
     lowest: int
     highest: int
     start: datetime
@@ -117,11 +117,15 @@ class Curve(NamedTuple):
 
 
 def curve_of(entries: Sequence[LedgerEntry], levels: Sequence[Level]) -> Curve:
-    """`entries`: at least one, newest first. `levels` add the locations that they do not name."""
+    """Build the chart from at least one ledger entry, newest first.
+
+    `levels` supplies the stock at locations that the entries do not mention.
+    """
     on_hand = {level.location: level.on_hand for level in levels}
     on_hand |= {entry.location: entry.on_hand_after for entry in reversed(entries)}
     total = sum(on_hand.values())
-    steps: dict[int, tuple[datetime, int]] = {}  # by seq: a transfer is one step, of no height
+    # Steps are keyed by seq, so that a transfer is a single step of zero height.
+    steps: dict[int, tuple[datetime, int]] = {}
     for entry in entries:
         steps.setdefault(entry.seq, (entry.at, total))
         total -= entry.delta
